@@ -132,7 +132,7 @@ def test_a_scan_with_a_limit_costs_what_it_returns_however_much_is_buffered(tmp_
 
     async def work() -> None:
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)
-        backend.hold()
+        backend.pause_commits()
         count = 100_000
         backend.append(rev(1 << 30), b"later")
         for number in range(count):
@@ -141,7 +141,7 @@ def test_a_scan_with_a_limit_costs_what_it_returns_however_much_is_buffered(tmp_
         for at in range(0, count, count // 500):
             assert [key for key, _ in backend.scan(KEY, rev(at), None, 2)] == [rev(at), rev(at + 1)]
         assert asyncio.get_running_loop().time() - began < 5, "500 times 0.1 s before"
-        backend.release()
+        backend.resume_commits()
         await backend.close()
 
     run(work)
@@ -214,12 +214,12 @@ def test_no_commit_splits_what_is_written_between_hold_and_release(
 ) -> None:
     async def work() -> None:
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, writes_max=5)
-        backend.hold()
-        backend.hold()
+        backend.pause_commits()
+        backend.pause_commits()
         for n in range(2, 60):
             backend.append(rev(n), b"v")
             await asyncio.sleep(0)
-        backend.release()
+        backend.resume_commits()
         for n in range(60, 100):
             backend.append(rev(n), b"v")
             await asyncio.sleep(0)
@@ -230,7 +230,7 @@ def test_no_commit_splits_what_is_written_between_hold_and_release(
         assert backend.full  # but even that has a bound
         await backend.drained()  # whoever holds must not be made to wait for itself
         assert backend.commits == 0
-        backend.release()
+        backend.resume_commits()
         await backend.commit()
         assert backend.commits == 1
         assert not backend.full
@@ -247,7 +247,7 @@ def test_closing_drops_what_is_not_whole_instead_of_waiting_for_it(
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None)
         backend.append(rev(2), b"whole")
         await backend.commit()
-        backend.hold()
+        backend.pause_commits()
         backend.append(rev(3), b"half")
         waiting = asyncio.ensure_future(backend.commit()) if commit_is_wanted else None
         await asyncio.sleep(0)
@@ -353,16 +353,16 @@ def test_a_large_commit_is_built_in_short_slices(tmp_path: Path) -> None:
     async def work() -> None:
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)
         loop = asyncio.get_running_loop()
-        backend.hold()
+        backend.pause_commits()
         for n in range(2, 30_002):
             backend.append(rev(n), b"v" * 100)
-        backend.release()
+        backend.resume_commits()
         await backend.commit()
         assert backend.commits == 1
-        backend.hold()
+        backend.pause_commits()
         for n in range(2, 29_000):
             backend.delete(KEY, rev(n))
-        backend.release()
+        backend.resume_commits()
         turns: list[float] = []
         running = True
 

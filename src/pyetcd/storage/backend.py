@@ -26,6 +26,7 @@ at random, `scan` 0.45 us a row.
 from __future__ import annotations
 
 import asyncio
+import warnings
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import Executor
@@ -111,11 +112,11 @@ class Backend:
         self._durable = 0  # the last generation that is on disk
         self._waiters: list[tuple[int, asyncio.Future[None]]] = []
         self._drain_waiters: list[asyncio.Future[None]] = []
-        self._holds = 0
+        self._pauses = 0
         self._wanted = False
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._released: asyncio.Future[None] | None = None
+        self._resumed: asyncio.Future[None] | None = None
         self._closing = False
 
     @classmethod
@@ -235,7 +236,7 @@ class Backend:
         if self._writes >= self._commit_writes or self._bytes >= COMMIT_BYTES:
             self._want_commit()
             self._check_at = self._writes + self._commit_writes
-            if self._holds:
+            if self._pauses:
                 self.full = self._bytes >= HELD_BYTES
             else:
                 self.full = self._writes >= self._full_writes or self._bytes >= FULL_BYTES
@@ -341,21 +342,32 @@ class Backend:
     # -- commits
     # --------------------------------------------------------------------------------------------------
 
+    def pause_commits(self) -> None:
+        """Start no commit until `resume_commits` is called. Pauses nest."""
+        self._pauses += 1
+
+    def resume_commits(self) -> None:
+        """End one pause."""
+        self._pauses -= 1
+        assert self._pauses >= 0, "only paused commits can be resumed"
+        if self._pauses == 0 and self._resumed is not None:
+            self._resumed.set_result(None)
+            self._resumed = None
+
     def hold(self) -> None:
-        """No commit may begin until `release`. Holds nest."""
-        self._holds += 1
+        """Deprecated alias of `pause_commits`."""
+        warnings.warn("Backend.hold is deprecated: use pause_commits", DeprecationWarning, stacklevel=2)
+        self.pause_commits()
 
     def release(self) -> None:
-        self._holds -= 1
-        assert self._holds >= 0, "every release has its hold"
-        if self._holds == 0 and self._released is not None:
-            self._released.set_result(None)
-            self._released = None
+        """Deprecated alias of `resume_commits`."""
+        warnings.warn("Backend.release is deprecated: use resume_commits", DeprecationWarning, stacklevel=2)
+        self.resume_commits()
 
     @property
     def is_held(self) -> bool:
-        """Between `hold` and `release`."""
-        return self._holds > 0
+        """Whether commits are paused."""
+        return self._pauses > 0
 
     async def commit(self) -> None:
         """Returns when everything put so far is on disk. BackendFailed when it cannot be."""
@@ -368,7 +380,7 @@ class Backend:
     async def drained(self) -> None:
         """Returns when the buffer is no longer full. While a commit is held back this returns at once:
         waiting would keep the holder from ever releasing."""
-        while self.full and self.failure is None and self._holds == 0:
+        while self.full and self.failure is None and self._pauses == 0:
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(waiter)
             await waiter
@@ -381,11 +393,11 @@ class Backend:
         """
         self._closing = True
         try:
-            if self._holds == 0 and self.failure is None:
+            if self._pauses == 0 and self.failure is None:
                 await self.commit()
-            elif self._released is not None:
-                self._released.set_result(None)
-                self._released = None
+            elif self._resumed is not None:
+                self._resumed.set_result(None)
+                self._resumed = None
             if self._task is not None:
                 await asyncio.wait([self._task])
         finally:
@@ -397,7 +409,7 @@ class Backend:
     async def quiesce(self) -> None:
         """Hold commits back, for `replace` and `exchange`; returns when none is under way. BackendFailed."""
         self._raise_failure()
-        self.hold()
+        self.pause_commits()
         if self._frozen is not None:
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._waiters.append((self._generation - 1, waiter))
@@ -406,7 +418,7 @@ class Backend:
     def replace(self, fresh: Backend) -> None:
         """Go on with the database of `fresh`, which was opened for this and is not used otherwise. What is
         buffered here belongs to the old one and is dropped; so are all holds."""
-        assert self._holds, "quiesce first"
+        assert self._pauses, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
         self._database = fresh._database
@@ -419,14 +431,14 @@ class Backend:
         self.commits += 1  # sizes have changed
         self._durable = self._generation
         self._generation += 1
-        self._holds = 1
-        self.release()
+        self._pauses = 1
+        self.resume_commits()
         self._wake(None)
 
     def exchange(self, copy: Database) -> None:
         """Go on with a database that holds the same as what is committed. What is buffered stays; so do pins,
         which are of the old one."""
-        assert self._holds, "quiesce first"
+        assert self._pauses, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
         self._database = copy
@@ -455,11 +467,11 @@ class Backend:
     async def _run(self) -> None:
         try:
             while self._wanted:
-                while self._holds:
+                while self._pauses:
                     if self._closing:
                         return
-                    self._released = asyncio.get_running_loop().create_future()
-                    await self._released
+                    self._resumed = asyncio.get_running_loop().create_future()
+                    await self._resumed
                 self._wanted = False
                 await self._commit_once()
         except BaseException as error:

@@ -177,7 +177,7 @@ class _Copy:
                     await self._advance(copy)
                 await self._exchange(copy)
             finally:
-                self._backend.release()
+                self._backend.resume_commits()
 
     def close(self) -> None:
         """However it has ended: leave nothing behind."""
