@@ -30,6 +30,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "testing": {"launching"},
     "launching": set(),
     "loop": set(),
+    "former_names": set(),
 }
 LEAVES = {"version", "logs"}  # known to everyone but to each other
 

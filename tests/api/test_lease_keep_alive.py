@@ -110,7 +110,7 @@ class Line:
         )
         member = SimpleNamespace(
             leases=self.leases,
-            elsewhere=self,
+            leader_leases=self,
             is_certain=True,
             config=config,
             store=self,
@@ -131,7 +131,7 @@ class Line:
         )
 
     def renew(self, lease_id: int, again: Any, answered: Any, fail: Any) -> None:
-        """As `member.elsewhere` where this member is about to know by itself."""
+        """As `member.leader_leases` where this member is about to know by itself."""
         self.leases.when_primary(again, fail)
 
     def propose(

@@ -18,13 +18,13 @@ SNAPSHOT_COUNT = 150
 
 def small_segments() -> None:
     """Have the log change its file, and files removed, many times in a second instead of once in hours."""
-    from pyetcd.member import snapshots
+    from pyetcd.member import retention
     from pyetcd.member.opening import open_member
 
     assert open_member.__kwdefaults__ is not None
-    assert snapshots.PURGE_SECONDS > 1
+    assert retention.PURGE_SECONDS > 1
     open_member.__kwdefaults__["segment_bytes"] = SEGMENT_BYTES
-    snapshots.PURGE_SECONDS = 0.1
+    retention.PURGE_SECONDS = 0.1
 
 
 def test_a_loaded_member_that_is_killed_many_times_has_everything_and_nothing_else(tmp_path: Path) -> None:

@@ -24,7 +24,7 @@ from crash_power import Image, PowerAppender, PowerFiles
 from google.protobuf.message import Message
 
 from pyetcd.cluster.datadir import DataDirError
-from pyetcd.member import snapshots
+from pyetcd.member import retention
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.opening import CannotOpen, open_member
@@ -323,12 +323,12 @@ async def live_and_die(directory: Path, seed: int, fsync: bool = True) -> None:
 def test_whenever_power_fails_everything_acknowledged_is_there(
     seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshots, "PURGE_SECONDS", 0.02)
+    monkeypatch.setattr(retention, "PURGE_SECONDS", 0.02)
     asyncio.run(live_and_die(tmp_path, seed))
 
 
 def test_a_member_that_does_not_sync_is_found_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The disk of these tests does lose what is not synced."""
-    monkeypatch.setattr(snapshots, "PURGE_SECONDS", 0.02)
+    monkeypatch.setattr(retention, "PURGE_SECONDS", 0.02)
     with pytest.raises((AssertionError, WalError, DatabaseError, DataDirError, CannotOpen)):
         asyncio.run(live_and_die(tmp_path, SEED, fsync=False))

@@ -17,7 +17,7 @@ from whole_member import UnsyncedFiles, put
 from pyetcd.cluster.urls import Url
 from pyetcd.member.corruption import Corruption, Inconsistent
 from pyetcd.member.member import Member
-from pyetcd.member.serving import Serving
+from pyetcd.member.peer_service import PeerService
 from pyetcd.peer.calls import CallFailed, PeerHash
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest
 from pyetcd.storage import schema
@@ -38,7 +38,7 @@ class Calls:
     async def hash_kv(self, url: Url, cluster_id: int, revision: int, timeout_seconds: float) -> PeerHash:
         for member in self._members().values():
             if url.text in (member.cluster.members[member.id].peer_urls or ()):
-                return await Serving(member).hash_kv(revision)
+                return await PeerService(member).hash_kv(revision)
         raise CallFailed("refused")
 
 

@@ -175,7 +175,7 @@ def test_what_was_given_up_while_its_token_was_not_known_yet_never_happens(
             old = PutRequest(key=b"k", value=b"old")
             call = alone.clients.begin(PUT, old, None if says_so else 1, token)
             alone.clients.turn()
-            assert len(alone.member.late_tokens.waiting) == 1
+            assert len(alone.member.token_waits.waiting) == 1
             await asyncio.sleep(1.2)
             if says_so:
                 alone.clients.give_up(call)

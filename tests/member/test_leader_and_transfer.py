@@ -12,8 +12,8 @@ from small_cluster import member, membership
 
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.urls import Url
-from pyetcd.member.elsewhere import Elsewhere
 from pyetcd.member.leader import ASKED_AT_ONCE, Leader, WeLead
+from pyetcd.member.leader_leases import LeaderLeases
 from pyetcd.member.transfer import TOOK_TOO_LONG, Transfer
 from pyetcd.peer.calls import CallFailed
 from pyetcd.proto import errors
@@ -235,7 +235,7 @@ def test_who_asks_elsewhere_is_told_exactly_once(answer: object, told: str) -> N
         asking = Asking()
         heard: list[str] = []
         tasks: list[asyncio.Task[None]] = []
-        elsewhere = Elsewhere(
+        elsewhere = LeaderLeases(
             FakeLeases(),  # type: ignore[arg-type]
             asking.node,  # type: ignore[arg-type]
             asking.leader,

@@ -14,7 +14,7 @@ from two_members import Between, leading, learner_of, level, running, until
 from whole_member import UnsyncedFiles, configured
 
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.member import snapshot_out, snapshots
+from pyetcd.member import retention, snapshot_out
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.snapshot_in import Incoming
@@ -251,7 +251,7 @@ def test_a_snapshot_of_our_own_that_is_late_leaves_no_marker_behind_the_leaders(
 def test_entries_that_are_applied_late_before_a_snapshot_are_not_noted_as_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshots, "COMPACT_EVERY_ENTRIES", 2)
+    monkeypatch.setattr(retention, "COMPACT_EVERY_ENTRIES", 2)
 
     async def act(between: Between, leader: Member, other: Member) -> None:
         other.consensus._busy = True  # as an entry does that takes turns

@@ -14,7 +14,7 @@ from whole_member import UnsyncedFiles, configured, content, put, serving
 
 from pyetcd.cluster.bootstrap import set_version
 from pyetcd.cluster.versions import Version
-from pyetcd.member import snapshots
+from pyetcd.member import retention
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -130,8 +130,8 @@ def test_the_cache_keeps_what_a_lagging_member_may_ask_for_and_no_more(tmp_path:
 
 
 def test_the_cache_is_bounded_by_bytes_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshots, "CACHE_BYTES_MAX", 20_000)
-    monkeypatch.setattr(snapshots, "CACHE_BYTES_KEPT", 15_000)
+    monkeypatch.setattr(retention, "CACHE_BYTES_MAX", 20_000)
+    monkeypatch.setattr(retention, "CACHE_BYTES_KEPT", 15_000)
 
     async def work() -> None:
         settings = {"snapshot_count": 1000, "snapshot_catchup_entries": 1000}

@@ -150,12 +150,12 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a lock belongs to a client that was told it has it not",
         (
-            "api/places.py",
+            "api/lock_places.py",
             "if taken.succeeded:\n            self._give_back(wish, taken.header.revision)",
             "pass",
         ),
         (
-            "api/places.py",
+            "api/lock_places.py",
             "if not stays and self._told.get(key) != created:",
             "if False:",
         ),
@@ -178,7 +178,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a leader whose disk hangs goes on leading",
         (
-            "member/disks.py",
+            "member/slow_disks.py",
             "elif self._node.is_leader and not self._node.transferee:",
             "elif False:",
         ),
@@ -269,7 +269,7 @@ IMAGINED = (
     _defect(
         "a snapshot on disk says that it holds one entry more",
         (
-            "member/snapshots.py",
+            "member/retention.py",
             "self._save(Snapshot(noted.index, ",
             "self._save(Snapshot(noted.index + 1, ",
         ),

@@ -24,9 +24,9 @@ from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd._native import HttpRequest, HttpResponse, Meta
-from pyetcd.api.around import Around
 from pyetcd.api.audit_fields import Fields, fields_of, range_fields
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
+from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.member.identity import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
@@ -208,7 +208,7 @@ class Audit:
         self._lines.write(json.dumps(line, separators=(",", ":")).encode())
 
 
-class _Heard(Around):
+class _Heard(StreamInterceptor):
     """A stream whose messages are told of."""
 
     __slots__ = ("_audit", "_call")

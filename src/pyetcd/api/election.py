@@ -8,12 +8,12 @@ import asyncio
 from collections.abc import Mapping
 
 from pyetcd._native import Meta
-from pyetcd.api import line
+from pyetcd.api import lock_queue
 from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox
-from pyetcd.api.inside import Inside
 from pyetcd.api.leadership import Leadership
+from pyetcd.api.local_client import LocalClient
+from pyetcd.api.lock_places import Places
 from pyetcd.api.one_request import OneRequest
-from pyetcd.api.places import Places
 from pyetcd.proto import errors, strict
 from pyetcd.proto.election_pb2 import (
     CampaignRequest,
@@ -37,8 +37,8 @@ BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which an observer waits for its c
 class Election:
     """v3electionpb.Election."""
 
-    def __init__(self, inside: Inside, places: Places, outbox: Outbox, leadership: Leadership) -> None:
-        self._inside = inside
+    def __init__(self, client: LocalClient, places: Places, outbox: Outbox, leadership: Leadership) -> None:
+        self._client = client
         self._places = places
         self._outbox = outbox
         self._leadership = leadership
@@ -52,73 +52,73 @@ class Election:
 
     async def campaign(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(CampaignRequest, payload)
-        inside = self._inside.on_behalf_of(meta)
+        client = self._client.on_behalf_of(meta)
         try:
-            lease = await line.session(inside, request.lease)
-            turn = await self._places.turn(inside, request.name, lease, request.value)
+            lease = await lock_queue.session(client, request.lease)
+            turn = await self._places.turn(client, request.name, lease, request.value)
         except EtcdError as error:
-            raise line.as_told(error) from None
+            raise lock_queue.as_told(error) from None
         won = LeaderKey(name=request.name, key=turn.key, rev=turn.created, lease=lease)
-        return [inside.header(turn.asked), CampaignResponse(leader=won).SerializeToString()]
+        return [client.header(turn.asked), CampaignResponse(leader=won).SerializeToString()]
 
     async def proclaim(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(ProclaimRequest, payload)
         if not request.HasField("leader"):
             raise EtcdError(UNKNOWN, MISSING_LEADER_KEY)
-        inside = self._inside.on_behalf_of(meta)
+        client = self._client.on_behalf_of(meta)
         try:
-            lease = await line.session(inside, request.leader.lease)
-            return inside.header(await self._proclaim(inside, request.leader, lease, request.value))
+            lease = await lock_queue.session(client, request.leader.lease)
+            return client.header(await self._proclaim(client, request.leader, lease, request.value))
         except EtcdError as error:
-            raise line.as_told(error) from None
+            raise lock_queue.as_told(error) from None
 
     async def leader(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(LeaderRequest, payload)
         try:
-            inside = self._inside.on_behalf_of(meta)
-            found = await inside.get(line.first_in(line.prefix_of(request.name)))
+            client = self._client.on_behalf_of(meta)
+            found = await client.get(lock_queue.first_in(lock_queue.prefix_of(request.name)))
         except EtcdError as error:
-            raise line.as_told(error) from None
+            raise lock_queue.as_told(error) from None
         if not found.kvs:
             raise EtcdError(UNKNOWN, NO_LEADER)
-        return _told(self._inside, found.header.revision, found.kvs[0])
+        return _told(self._client, found.header.revision, found.kvs[0])
 
     async def resign(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(ResignRequest, payload)
         if not request.HasField("leader"):
             raise EtcdError(UNKNOWN, MISSING_LEADER_KEY)
-        inside = self._inside.on_behalf_of(meta)
+        client = self._client.on_behalf_of(meta)
         try:
-            await line.session(inside, request.leader.lease)  # in vain, but real etcd grants one too
-            return inside.header(await self._resign(inside, request.leader))
+            await lock_queue.session(client, request.leader.lease)  # in vain, but real etcd grants one too
+            return client.header(await self._resign(client, request.leader))
         except EtcdError as error:
-            raise line.as_told(error) from None
+            raise lock_queue.as_told(error) from None
 
     def observe(self, call: int, meta: Meta) -> Observer:
-        observer = Observer(self._inside.on_behalf_of(meta), self._outbox, self._leadership, call)
+        observer = Observer(self._client.on_behalf_of(meta), self._outbox, self._leadership, call)
         self._leadership.admit(call, meta, observer.end)
         return observer
 
-    async def _proclaim(self, inside: Inside, leader: LeaderKey, lease: int, value: bytes) -> int:
+    async def _proclaim(self, client: LocalClient, leader: LeaderKey, lease: int, value: bytes) -> int:
         """The revision of it. Raises NOT_LEADER."""
         put = RequestOp(request_put=PutRequest(key=leader.key, value=value, lease=lease))
-        done = await inside.txn(line.only_if(line.created_at(leader.key, leader.rev), put))
+        done = await client.txn(lock_queue.only_if(lock_queue.created_at(leader.key, leader.rev), put))
         if not done.succeeded:
             raise EtcdError(UNKNOWN, NOT_LEADER)
         return done.header.revision
 
-    async def _resign(self, inside: Inside, leader: LeaderKey) -> int:
+    async def _resign(self, client: LocalClient, leader: LeaderKey) -> int:
         """The revision after it, whether it was the leader or not."""
         delete = RequestOp(request_delete_range=DeleteRangeRequest(key=leader.key))
-        done = await inside.txn(line.only_if(line.created_at(leader.key, leader.rev), delete))
+        done = await client.txn(lock_queue.only_if(lock_queue.created_at(leader.key, leader.rev), delete))
         return done.header.revision
 
 
 class Observer(OneRequest[LeaderRequest]):
     """One stream of leaders and what they proclaim."""
 
-    def __init__(self, inside: Inside, outbox: Outbox, leadership: Leadership, call: int) -> None:
-        self._inside = inside
+    def __init__(self, client: LocalClient, outbox: Outbox, leadership: Leadership, call: int) -> None:
+        self._client = client
         self._outbox = outbox
         self._leadership = leadership
         self._call = call
@@ -129,7 +129,7 @@ class Observer(OneRequest[LeaderRequest]):
         return strict.parse(LeaderRequest, payload)
 
     def begin(self, request: LeaderRequest) -> None:
-        self._task = asyncio.get_running_loop().create_task(self._run(line.prefix_of(request.name)))
+        self._task = asyncio.get_running_loop().create_task(self._run(lock_queue.prefix_of(request.name)))
 
     def end(self, error: Exception) -> None:
         """From our side."""
@@ -156,14 +156,14 @@ class Observer(OneRequest[LeaderRequest]):
 
     async def _tell_of_one(self, prefix: bytes) -> None:
         """Tell of the present leader, or the next there is, until it leads no more."""
-        found = await self._inside.get(line.first_in(prefix))
+        found = await self._client.get(lock_queue.first_in(prefix))
         if found.kvs:
             revision, leader = found.header.revision, found.kvs[0]
         else:
-            leader = await line.until_put(self._inside, prefix, found.header.revision)
+            leader = await lock_queue.until_put(self._client, prefix, found.header.revision)
             revision = leader.mod_revision
         await self._tell(revision, leader)
-        watch = self._inside.watch(leader.key, None, revision + 1)
+        watch = self._client.watch(leader.key, None, revision + 1)
         try:
             while True:
                 response = await watch.next()
@@ -177,11 +177,11 @@ class Observer(OneRequest[LeaderRequest]):
     async def _tell(self, revision: int, leader: KeyValue) -> None:
         """Send one message, and return when there is room for more."""
         self._writable.clear()
-        message = _told(self._inside, revision, leader)
+        message = _told(self._client, revision, leader)
         backlog = self._outbox.server.send_many([(self._call, message)])[0]
         if backlog < 0 or backlog > BACKLOG_BYTES:
             await self._writable.wait()
 
 
-def _told(inside: Inside, revision: int, leader: KeyValue) -> list[bytes]:
-    return [inside.header(revision), LeaderResponse(kv=leader).SerializeToString()]
+def _told(client: LocalClient, revision: int, leader: KeyValue) -> list[bytes]:
+    return [client.header(revision), LeaderResponse(kv=leader).SerializeToString()]

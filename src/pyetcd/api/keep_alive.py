@@ -199,7 +199,7 @@ class KeepAlive:
             self._hold_for_checkpoint(lease_id)
         else:
             self._is_held = True
-            self._member.elsewhere.renew(
+            self._member.leader_leases.renew(
                 lease_id,
                 lambda: self._again(lease_id, False, False),
                 lambda ttl: self._told(lease_id, ttl),

@@ -126,7 +126,7 @@ class Leases:
                 fail(error)
 
         if not leases.lessor.is_primary:
-            self._member.elsewhere.time_to_live(request.ID, request.keys, local, told, not_told)
+            self._member.leader_leases.time_to_live(request.ID, request.keys, local, told, not_told)
         elif self._member.is_certain:
             local()
         else:

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pyetcd._native import Meta
-from pyetcd.api import line
+from pyetcd.api import lock_queue
 from pyetcd.api.dispatch import AsyncUnary, Body
-from pyetcd.api.inside import Inside
-from pyetcd.api.places import Places
+from pyetcd.api.local_client import LocalClient
+from pyetcd.api.lock_places import Places
 from pyetcd.proto import strict
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse, UnlockRequest
@@ -23,8 +23,8 @@ SESSION_EXPIRED = "mutex: session is expired"
 class Lock:
     """v3lockpb.Lock."""
 
-    def __init__(self, inside: Inside, places: Places) -> None:
-        self._inside = inside
+    def __init__(self, client: LocalClient, places: Places) -> None:
+        self._client = client
         self._places = places
         self.coroutines: Mapping[str, AsyncUnary] = {
             "/v3lockpb.Lock/Lock": self.lock,
@@ -33,19 +33,19 @@ class Lock:
 
     async def lock(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(LockRequest, payload)
-        inside = self._inside.on_behalf_of(meta)
+        client = self._client.on_behalf_of(meta)
         try:
-            turn = await self._places.turn(inside, request.name, await line.session(inside, request.lease))
+            turn = await self._places.turn(client, request.name, await lock_queue.session(client, request.lease))
         except EtcdError as error:
-            raise line.as_told(error) from None
+            raise lock_queue.as_told(error) from None
         if turn.came is None:
             raise EtcdError(UNKNOWN, SESSION_EXPIRED)
-        return [inside.header(turn.came), LockResponse(key=turn.key).SerializeToString()]
+        return [client.header(turn.came), LockResponse(key=turn.key).SerializeToString()]
 
     async def unlock(self, call: int, payload: bytes, meta: Meta) -> Body:
         request = strict.parse(UnlockRequest, payload)
         try:
-            revision = await self._inside.on_behalf_of(meta).delete(request.key)
+            revision = await self._client.on_behalf_of(meta).delete(request.key)
         except EtcdError as error:
-            raise line.as_told(error) from None
-        return self._inside.header(revision)
+            raise lock_queue.as_told(error) from None
+        return self._client.header(revision)

@@ -3,7 +3,7 @@
 What a need means while authentication is on (`Need`), and who sees to it:
 
 * NOBODY: no name is asked for. A token that comes along must still be good where etcd looks at it.
-* NAMED: any user. ROOT: a user with the role root. `Doors` asks before the service is.
+* NAMED: any user. ROOT: a user with the role root. `PermissionInterceptor` asks before the service is.
 * KEYS: the permissions of the keys concerned, at any depth of a transaction; for writes as they are applied,
   for reads when they are served (`auth.requests`, `member.apply`).
 * LOG: a root, or for UserGet and RoleGet the user itself, as the entry is applied (`auth.entries`).
@@ -125,7 +125,7 @@ PEER_PATHS: Final[Mapping[str, Need]] = {
 }
 
 
-class Doors:
+class PermissionInterceptor:
     """Stands in front of what needs a name or a root, whatever is asked."""
 
     def __init__(self, identity: Identity) -> None:

@@ -16,8 +16,8 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from pyetcd._native import Meta
-from pyetcd.api.around import Around
 from pyetcd.api.dispatch import Admit, OpenStream, Outbox, Stream
+from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.member.identity import Identity
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
@@ -123,7 +123,7 @@ class RequestLimits:
         self._outbox.fail(call, error)
 
 
-class _Limited(Around):
+class _Limited(StreamInterceptor):
     """A stream whose messages are counted."""
 
     __slots__ = ("_call", "_has_begun", "_limits", "_meta")

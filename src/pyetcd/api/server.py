@@ -32,7 +32,6 @@ from pyetcd.api.gateway.exchanges import Parts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.gateway.paths import STREAMED
 from pyetcd.api.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
-from pyetcd.api.guard import Guard
 from pyetcd.api.health import Health
 from pyetcd.api.http import Access, HttpRoutes
 from pyetcd.api.http2_debug import Authorities
@@ -40,16 +39,17 @@ from pyetcd.api.http_health import HealthChecks
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_profiles import PREFIX, Profiles
 from pyetcd.api.http_vars import variables
-from pyetcd.api.inside import Inside
 from pyetcd.api.kv import KV
+from pyetcd.api.leader_interceptor import LeaderInterceptor
 from pyetcd.api.leadership import Leadership
 from pyetcd.api.lease import Leases
+from pyetcd.api.local_client import LocalClient
 from pyetcd.api.local_counts import LocalCounts
 from pyetcd.api.lock import Lock
+from pyetcd.api.lock_places import Places
 from pyetcd.api.maintenance import Maintenance
 from pyetcd.api.metrics_port import MetricsPort
-from pyetcd.api.permissions import Doors
-from pyetcd.api.places import Places
+from pyetcd.api.permissions import PermissionInterceptor
 from pyetcd.api.recent_requests import RecentRequests
 from pyetcd.api.refusals import Refusals
 from pyetcd.api.request_limits import RequestLimits
@@ -158,7 +158,7 @@ class ClientServer:
 
         may_watch = permit if audit is None else audit.watches(permit)
         watch = Watch(self.hub, self._leadership, outbox.finish, may_watch)
-        doors = Doors(identity)
+        doors = PermissionInterceptor(identity)
         passwords = Passwords(hashing, max(1, (os.cpu_count() or 1) // 2), member.bcrypt_cost)
         remembered = None
         if config.password_cache_ttl_seconds > 0:
@@ -170,7 +170,7 @@ class ClientServer:
         unary: Mapping[str, Unary] = doors.unary(
             {**kv.unary, **leases.unary, **maintenance.unary, **self._health.unary}
         )
-        inside = Inside(member, self.hub, outbox.local)
+        inside = LocalClient(member, self.hub, outbox.local)
         places = Places()
         lock, election = Lock(inside, places), Election(inside, places, outbox, self._leadership)
         coroutines: Mapping[str, AsyncUnary] = doors.coroutines(
@@ -182,7 +182,7 @@ class ClientServer:
                 **election.coroutines,
             }
         )
-        guard = Guard(self._leadership, outbox)
+        guard = LeaderInterceptor(self._leadership, outbox)
         guarded: Mapping[str, OpenStream] = {**kv.streams, **maintenance.streams, **self._health.streams}
         others: Mapping[str, OpenStream] = {**watch.streams, **leases.streams, **election.streams}
         admission = self._leadership.admission
@@ -232,7 +232,7 @@ class ClientServer:
             admission,
             member.end_of_turn,
             on_ended=member.ended,
-            holding=lambda: member.late_tokens.hold if auth.enabled else None,
+            holding=lambda: member.token_waits.defer if auth.enabled else None,
         )
         server = self._server
         gateway = None

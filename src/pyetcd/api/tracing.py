@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
 from pyetcd._native import Meta
-from pyetcd.api.around import Around
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.span_attributes import Inner, inner_of_message, inner_of_unary
+from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.member.config import TracingConfig
 from pyetcd.proto import errors
 
@@ -228,7 +228,7 @@ class StreamCalls:
         return self._clock()
 
 
-class _Traced(Around):
+class _Traced(StreamInterceptor):
     """A stream with a span. `inner`: what takes as long as the stream itself."""
 
     __slots__ = ("_all", "_path", "begun", "inner", "span")

@@ -27,10 +27,10 @@ from collections import deque
 from collections.abc import Callable, Collection
 from typing import Final, Protocol
 
-from pyetcd.member.disks import Disks
 from pyetcd.member.pacing import Pacing
 from pyetcd.member.phases import Phases
 from pyetcd.member.proposals import Proposals
+from pyetcd.member.slow_disks import SlowDisks
 from pyetcd.raft import (
     AnyConfChange,
     Entry,
@@ -109,7 +109,7 @@ class Consensus:
         self._phases = phases
         self._pacing = pacing
         self._loop = loop
-        self._disks = Disks(node)
+        self._disks = SlowDisks(node)
         self._proposals = Proposals(node)
         self._as_leader: list[tuple[int, bytes]] = []  # proposals, each for one term of ours as leader
         self._appending: deque[tuple[int, Ready]] = deque()  # by the sequence number that makes it durable

@@ -36,15 +36,14 @@ from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import compaction_retention_ns
 from pyetcd.member.consensus import WAITING_BYTES_MAX, Consensus
 from pyetcd.member.corruption import Corruption
-from pyetcd.member.elsewhere import Elsewhere
 from pyetcd.member.identity import Identity
 from pyetcd.member.jobs import Job, Jobs
-from pyetcd.member.late import LateTokens
 from pyetcd.member.leader import Leader, WeLead
+from pyetcd.member.leader_leases import LeaderLeases
 from pyetcd.member.leases import Leases
-from pyetcd.member.listening import Listening
 from pyetcd.member.opening import Opened
 from pyetcd.member.pacing import Pacing
+from pyetcd.member.pause_guard import PauseGuard
 from pyetcd.member.peers import Peers
 from pyetcd.member.phases import Phases
 from pyetcd.member.quota import dearest
@@ -53,10 +52,11 @@ from pyetcd.member.reads import Reads
 from pyetcd.member.reconfigure import Reconfiguration, connected_since
 from pyetcd.member.request_times import RequestTimes
 from pyetcd.member.requests import Done, RequestIds, Token, Waiter, Waiters
+from pyetcd.member.retention import Retention
 from pyetcd.member.slow_requests import SlowRequests
 from pyetcd.member.snapshot_in import Incoming, Installer
 from pyetcd.member.snapshot_out import PinnedDatabase, SnapshotSender
-from pyetcd.member.snapshots import Retention
+from pyetcd.member.token_waits import TokenWaits
 from pyetcd.member.transfer import Transfer
 from pyetcd.member.version_keeper import VersionKeeper
 from pyetcd.mvcc.answer import Answer, finish
@@ -124,7 +124,7 @@ class Member:
         self.bcrypt_cost = effective_cost(config.bcrypt_cost)
         self.auth = AuthStore(self.backend, tokens)
         self.identity = Identity(self.auth, config.client_tls.client_cert_auth)
-        self.late_tokens = LateTokens(
+        self.token_waits = TokenWaits(
             self.identity,
             lambda: self.applied_index,
             loop.time,
@@ -176,7 +176,7 @@ class Member:
         self._leads_since = -math.inf  # when this member became leader, the last time; loop time
         self._ticked_at = loop.time()
         self._has_applied = asyncio.Event()
-        self._listening = Listening(loop, config.heartbeat_interval_ms / 1000, self.end_of_turn)
+        self._listening = PauseGuard(loop, config.heartbeat_interval_ms / 1000, self.end_of_turn)
         self._was_suspended = False  # as leader, and no quorum has been heard from since
         self._asks_quorum = False
         self._refreshes_reads = False
@@ -282,7 +282,7 @@ class Member:
         self.peers.connect(self.transport, outgoing)
         self._first_peers = opened.peers, opened.remotes
         self.ask_leader = Leader(self.cluster, opened.node, config.request_timeout_seconds)
-        self.elsewhere = Elsewhere(self.leases, opened.node, self.ask_leader, self.calls, self._spawn)
+        self.leader_leases = LeaderLeases(self.leases, opened.node, self.ask_leader, self.calls, self._spawn)
         self.transfer = Transfer(self.cluster, self.consensus, self.transport, config.request_timeout_seconds)
         self.reconfiguration = Reconfiguration(
             config,
@@ -879,7 +879,7 @@ class Member:
         self.reads.tick(now)
         self.transfer.look()
         self.auth.tokens.sweep()
-        self.late_tokens.expire(now)
+        self.token_waits.expire(now)
         self.end_of_turn()
 
     def _end_late(self) -> None:
@@ -933,8 +933,8 @@ class Member:
             self._refresh_reads()
         self.reads.applied()
         self.leases.applied()
-        if self.late_tokens.waiting:
-            self.late_tokens.applied()
+        if self.token_waits.waiting:
+            self.token_waits.applied()
         self.retention.after_apply()
 
     def _adopt(self, fresh: Backend, restored: Restored, leases: Held, snapshot: Snapshot) -> None:
@@ -1024,7 +1024,7 @@ class Member:
         self.leases.cease()
         self.reconfiguration.stop()
         self._applier.cease()
-        self.late_tokens.stop()
+        self.token_waits.stop()
         self.jobs.close()
         self._waiters.fail_all(errors.STOPPED())
 

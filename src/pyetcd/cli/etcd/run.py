@@ -43,8 +43,8 @@ from pyetcd.member.loop_lag import LoopLag
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.member.opening import CannotOpen, open_member
+from pyetcd.member.peer_service import PeerService
 from pyetcd.member.process_metrics import ProcessMetrics
-from pyetcd.member.serving import Serving
 from pyetcd.metrics import Registry
 from pyetcd.peer import replies
 from pyetcd.peer.endpoints import Endpoints
@@ -201,7 +201,7 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
     opened.backend.hold()  # a start that is refused writes nothing
     try:
         member = Member(config, opened, loop, int(time.time() * 1000), peer_wire, failed, removed, tokens)
-        peer_port = PeerPort(peer_wire, member.transport, {}, {"/": Endpoints(Serving(member)).handle})
+        peer_port = PeerPort(peer_wire, member.transport, {}, {"/": Endpoints(PeerService(member)).handle})
         peer_port.listen(outside.entrances.peers)
         if initial is None and config.feature("InitialCorruptCheck") and not config.force_new_cluster:
             await _compare(member, peer_wire, peer_port)

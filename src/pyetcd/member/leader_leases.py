@@ -17,7 +17,7 @@ ASK_SECONDS = 2.0  # for one answer, before another URL is tried
 T = TypeVar("T")
 
 
-class Elsewhere:
+class LeaderLeases:
     """Every method from the loop. Each calls exactly one of what it is given: `answered` with what the leader
     says, `again` where this member has become the one to know, or `fail`."""
 

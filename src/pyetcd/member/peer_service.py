@@ -14,7 +14,7 @@ from pyetcd.proto import errors
 from pyetcd.version import SERVER_VERSION
 
 
-class Serving:
+class PeerService:
     """Every method from the loop."""
 
     def __init__(self, member: Member) -> None:

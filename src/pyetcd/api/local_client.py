@@ -38,7 +38,7 @@ DELETE_RANGE = InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER
 GRANT = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
 
 
-class Inside:
+class LocalClient:
     """Every method from the loop; each raises the EtcdError that a client would be told."""
 
     def __init__(
@@ -50,9 +50,9 @@ class Inside:
         self._hub = hub
         self._local = local
 
-    def on_behalf_of(self, meta: Meta) -> Inside:
+    def on_behalf_of(self, meta: Meta) -> LocalClient:
         """The same, with the permissions of this call's client."""
-        return Inside(self._member, self._hub, self._local, meta)
+        return LocalClient(self._member, self._hub, self._local, meta)
 
     def _check_read(self, key: bytes, end: bytes) -> None:
         auth = self._member.auth

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.api.dispatch import Stream
 
 
-class Around:
+class StreamInterceptor:
     """Fits `dispatch.Stream`."""
 
     __slots__ = ("stream",)

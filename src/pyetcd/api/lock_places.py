@@ -1,4 +1,4 @@
-"""Places in a line (see `line`): taken for a caller, waited at, and given back when the caller goes.
+"""Places in a line (see `lock_queue`): taken for a caller, waited at, and given back when the caller goes.
 
 A place is a key, named after its lease, so several calls may stand at one. A client whose patience or whose
 connection has ended asks again with the same lease, perhaps through another member, while the first member
@@ -20,8 +20,8 @@ import asyncio
 from functools import partial
 from typing import Final, NamedTuple
 
-from pyetcd.api import line
-from pyetcd.api.inside import Inside
+from pyetcd.api import lock_queue
+from pyetcd.api.local_client import LocalClient
 from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proto.kv_pb2 import KeyValue
@@ -59,10 +59,10 @@ class Places:
         self._told: dict[bytes, int] = {}  # whose callers know that it is their turn: key -> created
         self._giving_back: set[asyncio.Task[None]] = set()
 
-    async def turn(self, inside: Inside, name: bytes, lease: int, value: bytes | None = None) -> Turn:
+    async def turn(self, client: LocalClient, name: bytes, lease: int, value: bytes | None = None) -> Turn:
         """Stand in line until it is the caller's turn. `value`: the key's; None for the one that it has, or
         an empty one."""
-        wish = _Wish(inside, line.prefix_of(name), lease, value)
+        wish = _Wish(client, lock_queue.prefix_of(name), lease, value)
         asked, found = await self._take(wish)
         # A candidate looks whether somebody is before it even if it is the first, as etcd's does.
         came = asked if found.is_first and value is None else await self._wait(wish, found)
@@ -75,7 +75,7 @@ class Places:
     async def _take(self, wish: _Wish) -> tuple[int, _Found]:
         """The revision at which the place was asked for, and how it was found, or made."""
         while True:
-            taken = await wish.inside.txn(wish.take(), partial(self._taken_in_vain, wish))
+            taken = await wish.client.txn(wish.take(), partial(self._taken_in_vain, wish))
             asked = taken.header.revision
             is_first = wish.is_first_in(taken)
             if taken.succeeded:
@@ -85,7 +85,7 @@ class Places:
             if self._knows(wish.key, created) and wish.value in (None, present.value):
                 return asked, _Found(created, 0, is_first)
             in_vain = partial(self._written_in_vain, wish, created)
-            written = await wish.inside.txn(wish.write_again(created), in_vain)
+            written = await wish.client.txn(wish.write_again(created), in_vain)
             if written.succeeded:
                 return asked, _Found(created, written.header.revision, wish.is_first_in(written))
 
@@ -99,7 +99,7 @@ class Places:
         place.calls += 1
         stays = False
         try:
-            await line.until_first(wish.inside, wish.prefix, created)
+            await lock_queue.until_first(wish.client, wish.prefix, created)
             came = await self._came(wish, created)
             stays = True
         finally:
@@ -115,7 +115,7 @@ class Places:
         """Who waited for a lock asks whether its key is still there; a candidate does not, as in etcd."""
         if wish.value is not None:
             return created
-        now = await wish.inside.get(RangeRequest(key=wish.key))
+        now = await wish.client.get(RangeRequest(key=wish.key))
         return now.header.revision if now.kvs and now.kvs[0].create_revision == created else None
 
     def _knows(self, key: bytes, created: int) -> bool:
@@ -138,7 +138,7 @@ class Places:
             self._give_back(wish, written.header.revision)
 
     def _give_back(self, wish: _Wish, written: int) -> None:
-        task = asyncio.get_running_loop().create_task(_delete(wish.inside, wish.key, written))
+        task = asyncio.get_running_loop().create_task(_delete(wish.client, wish.key, written))
         self._giving_back.add(task)
         task.add_done_callback(self._giving_back.discard)
 
@@ -165,24 +165,24 @@ class _Place:
 class _Wish:
     """What a caller wants, and the transactions for it."""
 
-    def __init__(self, inside: Inside, prefix: bytes, lease: int, value: bytes | None) -> None:
-        self.inside = inside
+    def __init__(self, client: LocalClient, prefix: bytes, lease: int, value: bytes | None) -> None:
+        self.client = client
         self.prefix = prefix
         self.value = value
-        self.key = key = line.key_of(prefix, lease)
+        self.key = key = lock_queue.key_of(prefix, lease)
         self._put = RequestOp(request_put=PutRequest(key=key, value=value or b"", lease=lease))
         self._put_again = self._put
         if value is None:
             self._put_again = RequestOp(request_put=PutRequest(key=key, lease=lease, ignore_value=True))
-        self._first = RequestOp(request_range=line.first_in(prefix))
+        self._first = RequestOp(request_range=lock_queue.first_in(prefix))
 
     def take(self) -> TxnRequest:
         own = RequestOp(request_range=RangeRequest(key=self.key))
-        compare = [line.created_at(self.key, 0)]
+        compare = [lock_queue.created_at(self.key, 0)]
         return TxnRequest(compare=compare, success=[self._put, self._first], failure=[own, self._first])
 
     def write_again(self, created: int) -> TxnRequest:
-        compare = [line.created_at(self.key, created)]
+        compare = [lock_queue.created_at(self.key, created)]
         return TxnRequest(compare=compare, success=[self._put_again, self._first])
 
     def is_first_in(self, response: TxnResponse) -> bool:
@@ -193,14 +193,14 @@ def _key_in(response: ResponseOp) -> KeyValue:
     return response.response_range.kvs[0]
 
 
-async def _delete(inside: Inside, key: bytes, written: int) -> None:
+async def _delete(client: LocalClient, key: bytes, written: int) -> None:
     """Delete a key, unless it has been written since that revision."""
     unchanged = Compare(key=key, target=Compare.MOD, result=Compare.EQUAL, mod_revision=written)
     delete = RequestOp(request_delete_range=DeleteRangeRequest(key=key))
     judged = 0
     while judged < JUDGED_MAX:
         try:
-            await inside.txn(line.only_if(unchanged, delete))
+            await client.txn(lock_queue.only_if(unchanged, delete))
             return
         except errors.AUTH_OLD_REVISION:
             judged += 1  # a JWT keeps the revision that it was made at, and is never good again

@@ -8,7 +8,7 @@ those of etcd's client recipes (client/v3/concurrency), which stand in the same 
 
 from __future__ import annotations
 
-from pyetcd.api.inside import Inside
+from pyetcd.api.local_client import LocalClient
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import Compare, RangeRequest, RequestOp, TxnRequest
@@ -49,12 +49,12 @@ def only_if(compare: Compare, then: RequestOp, otherwise: RequestOp | None = Non
     return TxnRequest(compare=[compare], success=[then], failure=[otherwise] if otherwise else [])
 
 
-async def session(inside: Inside, lease: int) -> int:
+async def session(client: LocalClient, lease: int) -> int:
     """The lease to stand in line with: the one that was brought, or one that nobody keeps alive."""
-    return lease or await inside.grant(SESSION_TTL_SECONDS)
+    return lease or await client.grant(SESSION_TTL_SECONDS)
 
 
-async def until_first(inside: Inside, prefix: bytes, created: int) -> None:
+async def until_first(client: LocalClient, prefix: bytes, created: int) -> None:
     """Return once every key of the line that was created before revision `created` is gone."""
     before = RangeRequest(
         key=prefix,
@@ -65,15 +65,15 @@ async def until_first(inside: Inside, prefix: bytes, created: int) -> None:
         max_create_revision=created - 1,
     )
     while True:
-        found = await inside.get(before)
+        found = await client.get(before)
         if not found.kvs:
             return
-        await until_deleted(inside, found.kvs[0].key, found.header.revision)
+        await until_deleted(client, found.kvs[0].key, found.header.revision)
 
 
-async def until_deleted(inside: Inside, key: bytes, revision: int) -> None:
+async def until_deleted(client: LocalClient, key: bytes, revision: int) -> None:
     """Return once the key is deleted, at `revision` or later."""
-    watch = inside.watch(key, None, revision)
+    watch = client.watch(key, None, revision)
     try:
         while all(event.type != Event.DELETE for event in (await watch.next()).events):
             continue
@@ -81,9 +81,9 @@ async def until_deleted(inside: Inside, key: bytes, revision: int) -> None:
         watch.close()
 
 
-async def until_put(inside: Inside, prefix: bytes, revision: int) -> KeyValue:
+async def until_put(client: LocalClient, prefix: bytes, revision: int) -> KeyValue:
     """The first key that is put under the prefix, at `revision` or later."""
-    watch = inside.watch(prefix, end_of(prefix), revision)
+    watch = client.watch(prefix, end_of(prefix), revision)
     try:
         while True:
             for event in (await watch.next()).events:

@@ -19,7 +19,7 @@ HEALTH: Final = "/grpc.health.v1.Health/Watch"
 HEALTH_ENDS: Final = "Stream has ended."
 
 
-class Guard:
+class LeaderInterceptor:
     """Stands in front of streams."""
 
     def __init__(self, leadership: Leadership, outbox: Outbox) -> None:

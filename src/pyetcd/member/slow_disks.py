@@ -25,7 +25,7 @@ PATIENCE_TIMEOUTS: Final = 5  # election timeouts; a request waits longer, and t
 _log = logs.get("member")
 
 
-class Disks:
+class SlowDisks:
     """What a member knows of the disks that its log and its database are on."""
 
     def __init__(self, node: Node) -> None:

@@ -18,7 +18,7 @@ LISTEN_SECONDS: Final = 0.1
 TURN_SECONDS: Final = 0.001
 
 
-class Listening:
+class PauseGuard:
     """`tick_seconds`: how often `ticked` should be called. `go_on`: send out what was proposed meanwhile."""
 
     def __init__(

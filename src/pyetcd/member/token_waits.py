@@ -22,7 +22,7 @@ Held = tuple[int, float, Run, Fail]
 """The index that a call waits for, until when, and what is called then."""
 
 
-class LateTokens:
+class TokenWaits:
     """`applied_index`: how far entries are applied. `soon`: call it from the loop; `flush`: send out what was
     proposed."""
 
@@ -43,7 +43,7 @@ class LateTokens:
         self._flush = flush
         self.waiting: list[Held] = []
 
-    def hold(self, meta: Meta, run: Run, fail: Fail) -> bool:
+    def defer(self, meta: Meta, run: Run, fail: Fail) -> bool:
         """Whether a call has to wait; then `run` is called once it need not, or `fail`."""
         index = self._identity.awaited_index(meta)
         if index <= self._applied_index() or len(self.waiting) >= WAITING_MAX:

@@ -1,0 +1,36 @@
+"""Names from earlier releases. Each still works, and raises a DeprecationWarning that gives the new name."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Mapping
+from importlib import import_module
+from importlib.abc import Loader
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Final
+
+MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
+    "pyetcd.api.around": ("pyetcd.api.stream_interceptor", {"Around": "StreamInterceptor"}),
+    "pyetcd.api.guard": ("pyetcd.api.leader_interceptor", {"Guard": "LeaderInterceptor"}),
+    "pyetcd.api.inside": ("pyetcd.api.local_client", {"Inside": "LocalClient"}),
+    "pyetcd.api.line": ("pyetcd.api.lock_queue", {}),
+    "pyetcd.member.elsewhere": ("pyetcd.member.leader_leases", {"Elsewhere": "LeaderLeases"}),
+    "pyetcd.member.late": ("pyetcd.member.token_waits", {"LateTokens": "TokenWaits"}),
+    "pyetcd.member.serving": ("pyetcd.member.peer_service", {"Serving": "PeerService"}),
+    "pyetcd.member.snapshots": ("pyetcd.member.retention", {}),
+}
+"""For each former module: the module that replaces it, and the names that changed in it."""
+
+
+class _AliasLoader(Loader):
+    def exec_module(self, module: ModuleType) -> None:
+        successor, renamed = MODULES[module.__name__]
+        warnings.warn(f"{module.__name__} is now {successor}", DeprecationWarning, stacklevel=2)
+        names = vars(import_module(successor))
+        vars(module).update({name: value for name, value in names.items() if not name.startswith("__")})
+        vars(module).update({former: names[name] for former, name in renamed.items()})
+
+
+def find_spec(name: str) -> ModuleSpec | None:
+    return ModuleSpec(name, _AliasLoader()) if name in MODULES else None
