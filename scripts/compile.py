@@ -34,7 +34,8 @@ HOT = (
     "storage/{backend,checksums,schema,write_buffer}.py",
     "storage/wal/{frames,log}.py",
     "peer/{entries,frames,headers,msgappv2,peer,stream_in,stream_out}.py",
-    "member/{apply,apply_times,consensus,identity,member,pacing,peers,phases,position,proposals,quota,reads,request_times,requests}.py",
+    "member/{apply,apply_times,consensus,identity,member,pacing,peers,phases,position,proposals}.py",
+    "member/{quota,reads,request_times,requests,state,turn,writes}.py",
     "api/{dispatch,kv,leadership}.py",
     "proto/{deep,plain_put,splice,strict}.py",
 )

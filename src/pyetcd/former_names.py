@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from importlib import import_module
 from importlib.abc import Loader
 from importlib.machinery import ModuleSpec
+from operator import attrgetter
 from types import ModuleType
 from typing import Final
 
@@ -21,6 +22,36 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.snapshots": ("pyetcd.member.retention", {}),
 }
 """For each former module: the module that replaces it, and the names that changed in it."""
+
+MEMBER: Final[Mapping[str, str]] = {
+    "after_compaction": "upkeep.after_compaction",
+    "begin_turn": "transport.begin_turn",
+    "defragment": "upkeep.defragment",
+    "defragmentation": "upkeep.defragmentation",
+    "elsewhere": "leader_leases",
+    "end_of_turn": "turn.run",
+    "hash": "upkeep.hash",
+    "hash_kv": "upkeep.hash_kv",
+    "hash_revision_seconds": "upkeep.hash_revision_seconds",
+    "hash_seconds": "upkeep.hash_seconds",
+    "is_nearly_full": "quota.is_nearly_full",
+    "late_heartbeats": "ticker.late_heartbeats",
+    "late_tokens": "token_waits",
+    "on_wake": "turn.run",
+    "open_database": "upkeep.open_database",
+    "propose": "writes.propose",
+    "request": "writes.request",
+    "snapshot_seconds": "upkeep.snapshot_seconds",
+}
+"""Attributes of `member.member.Member` that have moved into its parts."""
+
+
+def moved_attribute(owner: object, name: str, moved: Mapping[str, str]) -> object:
+    """Serve `owner.__getattr__` from a table of former names."""
+    if name not in moved:
+        raise AttributeError(f"{type(owner).__name__!r} object has no attribute {name!r}")
+    warnings.warn(f"{name} is now {moved[name]}", DeprecationWarning, stacklevel=3)
+    return attrgetter(moved[name])(owner)
 
 
 class _AliasLoader(Loader):

@@ -16,9 +16,11 @@ from pyetcd._native import Meta
 from pyetcd.api.keep_alive import BACKLOG_BYTES, OVERRUN, WAITING_MAX, Answers, KeepAlive
 from pyetcd.api.leadership import Leadership
 from pyetcd.api.watch import MALFORMED
+from pyetcd.lease.lessor import Lessor
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.features import FeatureGates
-from pyetcd.member.leases import CHECKPOINT, REVOKE, Leases
+from pyetcd.member.leases import CHECKPOINT, REVOKE, Leases, min_ttl_seconds
+from pyetcd.member.renewals import Renewals
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
@@ -97,16 +99,24 @@ class Line:
         self.backlog = 0
         self.revision = 3
         config = replace(ServerConfig(), features=FeatureGates().with_text(features))
+        lessor = Lessor(
+            Backend(),
+            self.loop.time,
+            lambda keys: None,
+            min_ttl=min_ttl_seconds(config),
+            checkpoints=config.feature("LeaseCheckpoint"),
+            persists_checkpoints=lambda: True,
+            background=lambda job: list(job),
+        )
         self.leases = Leases(
             config,
+            lessor,
             Backend(),
             self,
             self.loop,
-            delete_keys=lambda keys: None,
             propose=self.propose,
-            flush=lambda: None,
+            flush_soon=lambda: None,
             background=lambda job: list(job),
-            cluster_has_checkpoints=lambda: True,
         )
         member = SimpleNamespace(
             leases=self.leases,
@@ -119,6 +129,7 @@ class Line:
             is_learner=False,
             auth=SimpleNamespace(enabled=False),
         )
+        member.renewals = Renewals(self.leases, member, config.feature("FastLeaseKeepAlive"))
         outbox = SimpleNamespace(finish=self.finish)
         self.leadership = Leadership(member)
         self.stream = KeepAlive(

@@ -125,7 +125,7 @@ async def running(files: PowerFiles, config: ServerConfig, chance: random.Random
     executor = ThreadPoolExecutor(2)
     opened = open_member(config, files, executor, appender, chance, segment_bytes=SEGMENT_BYTES)
     member = Member(config, opened, loop, int(loop.time() * 1000), NOWHERE, failures.append, lambda: None)
-    appender.on_news = member.on_wake
+    appender.on_news = member.turn.run
     member.start()
     try:
         await until(lambda: member.reads_are_current)
@@ -152,7 +152,7 @@ class Clients:
         for _ in range(requests):
             await until(lambda: not self.member.backend.full)
             self.send(*self.next())
-            self.member.end_of_turn()
+            self.member.turn.run()
             while self.under_way > self.chance.randrange(12):
                 await asyncio.sleep(0)
         await until(lambda: self.under_way == 0)
@@ -219,7 +219,7 @@ class Clients:
             self.answered(request, effect, answer.revision)
 
         self.under_way += 1
-        self.member.propose(KINDS[type(request)], request.SerializeToString(), request, done, None)
+        self.member.writes.propose(KINDS[type(request)], request.SerializeToString(), request, done, None)
 
     def answered(self, request: Message, effect: Callable[[State, int], None], revision: int) -> None:
         past, last = self.past, self.past.told[-1]

@@ -57,7 +57,7 @@ async def until(happened: Callable[[], bool]) -> None:
 
 async def ask(member: Member, request: Message) -> Answer:
     """Send a request through the log."""
-    return await member.request(KINDS[type(request)], request.SerializeToString(), request)
+    return await member.writes.request(KINDS[type(request)], request.SerializeToString(), request)
 
 
 @asynccontextmanager
@@ -76,7 +76,7 @@ async def running(directory: Path, features: str = "") -> AsyncIterator[Member]:
 
         def woken() -> None:
             wake.clear()
-            member.on_wake()
+            member.turn.run()
 
         loop.add_reader(wake.fileno(), woken)
         member.start()

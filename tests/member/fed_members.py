@@ -116,7 +116,7 @@ class FedMember:
             commit=upto,
         )
         self.member.peers.process(message)
-        self.member.end_of_turn()
+        self.member.turn.run()
         while turns is None and self.member.applied_index < upto:
             await asyncio.sleep(0)
         for _ in range(turns or 0):
@@ -146,7 +146,7 @@ class FedMember:
         await sink.write(database)
         await sink.finish()
         member.peers.process(message)
-        member.end_of_turn()
+        member.turn.run()
         while member.applied_index < snapshot.index:
             await asyncio.sleep(0)
 

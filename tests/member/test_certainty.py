@@ -50,7 +50,7 @@ async def applying(directory: Path) -> AsyncIterator[tuple[Member, Gate]]:
         then = RequestOp(request_put=PutRequest(key=b"slow", value=b"done"))
         request = TxnRequest(compare=[condition], success=[then])
         gate = Gate(member)
-        written = asyncio.create_task(member.request(TXN, request.SerializeToString(), request))
+        written = asyncio.create_task(member.writes.request(TXN, request.SerializeToString(), request))
         while not len(member.jobs):
             await asyncio.sleep(0)
         yield member, gate
@@ -77,7 +77,7 @@ def test_a_read_whose_index_is_being_applied_waits_for_its_end(tmp_path: Path) -
             member.reads.set_current(False)  # as with other voters; raft answers by itself
             seen: list[bytes] = []
             member.when_current(lambda: seen.append(value(member, b"slow")), lambda error: seen.append(b"!"))
-            member.end_of_turn()
+            member.turn.run()
             await turns()
             assert member.applied_index == member.committed_index - 1
             assert seen == []
@@ -94,13 +94,13 @@ def test_a_voter_that_is_left_alone_is_current_once_all_that_was_committed_is_ap
     async def scenario() -> None:
         async with applying(tmp_path) as (member, gate):
             member.reads.set_current(False)  # it had others
-            member._refresh_reads()  # they have left
+            member._immediate_reads.decide()  # they have left
             assert not member.reads_are_current
             gate.is_shut = False
             while member.applied_index < member.committed_index:
                 await asyncio.sleep(0)
             assert member.reads_are_current
-            member._refresh_reads()
+            member._immediate_reads.decide()
             assert member.reads_are_current
 
     asyncio.run(scenario())

@@ -171,7 +171,7 @@ class Member:
             readable, _, _ = select.select([self.wake.fileno()], [], [], 0.01)
             if readable:
                 self.wake.clear()
-                self.consensus.durable()
+                self.consensus.flush()
             else:
                 self.consensus.tick()
         raise AssertionError("did not happen in time")
@@ -268,7 +268,7 @@ def test_a_snapshot_marker_is_told_of_when_it_is_durable_and_after_a_failure_nev
         member.consensus.save_snapshot(index, term, b"\x08\x01", lambda: told.append("second"))
         member.consensus.flush()
         assert [failure.errno for failure in member.failures if isinstance(failure, OSError)] == [28]
-    member.consensus.durable()
+    member.consensus.flush()
     member.consensus.save_snapshot(index, term, b"\x08\x01", lambda: told.append("third"))
     assert told == ["first"]
     member.close()
@@ -322,7 +322,7 @@ def test_a_failed_write_ends_it_and_what_was_not_durable_is_never_applied(tmp_pa
         member.consensus.flush()
         member.until(lambda: bool(member.failures))
     member.consensus.flush()
-    member.consensus.durable()
+    member.consensus.flush()
     assert member.applied == []
     assert [failure.errno for failure in member.failures if isinstance(failure, OSError)] == [28]
     member.close()
@@ -351,10 +351,10 @@ def test_what_followers_forward_goes_out_with_the_next_batch_and_holds_nothing_u
             consensus.flush()
             assert node.last_index == before + 2
             done = consensus._appending[-1][0]
-            consensus.durable()
+            consensus.flush()
             assert node.last_index == before + 5
             done = consensus._appending[-1][0]
-            consensus.durable()
+            consensus.flush()
     assert member.applied[:5] == [b"theirs 0", b"own 0", b"b0", b"c0", b"next 0"]
     assert len(member.applied) == 25
     assert not member.dropped

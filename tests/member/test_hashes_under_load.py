@@ -47,13 +47,13 @@ def test_a_hash_is_told_with_the_revision_it_holds_for(tmp_path: Path) -> None:
 
             writing = asyncio.ensure_future(write())
             while not writing.done():
-                told.append(await member.hash())
-                of_keys.append(await member.hash_kv(max(member.store.revision - 5, 1)))
+                told.append(await member.upkeep.hash())
+                of_keys.append(await member.upkeep.hash_kv(max(member.store.revision - 5, 1)))
             await writing
-            told.append(await member.hash())
+            told.append(await member.upkeep.hash())
             assert told[-1][1] == member.store.revision
             assert len({revision for _, revision in told}) > 3
             assert told == [(hash_at(member, revision), revision) for _, revision in told]
-            assert of_keys == [await member.hash_kv(each.revision) for each in of_keys]
+            assert of_keys == [await member.upkeep.hash_kv(each.revision) for each in of_keys]
 
     asyncio.run(work())

@@ -106,7 +106,7 @@ async def read(member: Member, request: RangeRequest | TxnRequest) -> Answer:
 
 
 async def write(member: Member, request: Message) -> Answer:
-    return await member.request(KINDS[type(request)], request.SerializeToString(), request)  # type: ignore
+    return await member.writes.request(KINDS[type(request)], request.SerializeToString(), request)  # type: ignore
 
 
 def test_while_a_read_waits_for_the_disk_others_are_answered(filled: Path) -> None:
@@ -209,11 +209,11 @@ def test_entries_are_applied_as_if_all_pages_were_there(
         shutil.copytree(filled, tmp_path / "cold")
         shutil.copytree(filled, tmp_path / "warm")
         async with cold(tmp_path / "cold") as (member, disk, map):
-            member.backend.hold()  # what a commit rewrites is another matter
+            member.backend.pause_commits()  # what a commit rewrites is another matter
             answer = await given(disk, asyncio.ensure_future(write(member, request_)))
             map.cold = frozenset()
             left = content(member)
-            member.backend.release()
+            member.backend.resume_commits()
         async with serving(configured(tmp_path / "warm"), ColdFiles()) as member:
             wanted = await write(member, request_)
             assert b"".join(answer.body) == b"".join(wanted.body)
@@ -223,7 +223,7 @@ def test_entries_are_applied_as_if_all_pages_were_there(
 
 
 async def compacted(member: Member) -> object:
-    member.backend.hold()  # as above
+    member.backend.pause_commits()  # as above
     member.store.compact(KEYS - 10)
     await member.store.compacted()
     return member.store.hashes.of(KEYS - 10)
@@ -243,7 +243,7 @@ async def watched(member: Member) -> object:
 
 
 async def hashed_whole(member: Member) -> object:
-    return await member.hash()
+    return await member.upkeep.hash()
 
 
 async def told_what_was_before(member: Member) -> object:
@@ -277,7 +277,7 @@ async def committed(member: Member) -> object:
 
 
 async def defragmented(member: Member) -> object:
-    await member.defragment()
+    await member.upkeep.defragment()
     return content(member)
 
 

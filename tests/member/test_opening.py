@@ -213,7 +213,7 @@ async def stop_amid_a_long_transaction(member: Member) -> None:
     then = RequestOp(request_put=PutRequest(key=b"done", value=b"v"))
     request = TxnRequest(compare=[every], success=[then])
     kind = InternalRaftRequest.TXN_FIELD_NUMBER
-    asking = asyncio.ensure_future(member.request(kind, request.SerializeToString(), request))
+    asking = asyncio.ensure_future(member.writes.request(kind, request.SerializeToString(), request))
     async with asyncio.timeout(20):
         while member.applied_index == member.committed_index and not asking.done():
             await asyncio.sleep(0)

@@ -9,7 +9,8 @@ import virtual_time
 from whole_member import UnsyncedFiles, configured, put, serving
 
 from pyetcd.member.features import FeatureGates
-from pyetcd.member.member import MAX_APPLY_GAP, MAX_PRIORITY_GAP, Member
+from pyetcd.member.member import Member
+from pyetcd.member.writes import MAX_APPLY_GAP, MAX_PRIORITY_GAP
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseRevokeRequest, PutRequest
@@ -23,7 +24,7 @@ def is_taken(member: Member, kind: int, gap: int) -> bool:
     applied = member._position.index
     member._position.index = member.committed_index - gap
     try:
-        member.propose(kind, request.SerializeToString(), request, lambda *_: None, None)
+        member.writes.propose(kind, request.SerializeToString(), request, lambda *_: None, None)
     except errors.TOO_MANY_REQUESTS:
         return False
     finally:

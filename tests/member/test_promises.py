@@ -85,7 +85,7 @@ async def trouble(voters: Voters, chance: random.Random) -> None:
                 voters.network.heal()
             case 4 if voters.leader is member:
                 member.consensus.node.transfer_leader(other.id)
-                member.end_of_turn()
+                member.turn.run()
         await asyncio.sleep(chance.random() * STEP_SECONDS)
     voters.repair()
     while clients:

@@ -73,7 +73,7 @@ def test_a_damaged_database_is_refused_and_the_next_one_taken(tmp_path: Path, ki
         assert "snap" in str(between.refused[0]), between.refused
         assert other.store.revision == revision
         await until(lambda: files_of(other) == before)
-        assert (await other.hash_kv(0)).revision == revision
+        assert (await other.upkeep.hash_kv(0)).revision == revision
         await installed(between, leader, other)
 
     with_two(tmp_path, act)

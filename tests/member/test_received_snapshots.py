@@ -104,7 +104,7 @@ async def same(leader: Member, other: Member) -> None:
     """Everything that members agree on."""
     await level(leader, other)
     assert content(other) == content(leader)
-    assert await other.hash_kv(0) == await leader.hash_kv(0)
+    assert await other.upkeep.hash_kv(0) == await leader.upkeep.hash_kv(0)
     leases = [
         {
             id: (lease.ttl, lease.remaining_ttl, sorted(lease.keys))
@@ -257,7 +257,7 @@ def test_a_compaction_under_way_does_not_touch_the_new_database(tmp_path: Path) 
         await ask(leader, CompactionRequest(revision=leader.store.revision))
         await level(leader, other)
         told: list[bool] = []
-        other.after_compaction(lambda: told.append(True))
+        other.upkeep.after_compaction(lambda: told.append(True))
         await fall_behind(between, leader, other)
         await ask(leader, CompactionRequest(revision=leader.store.revision))
         await leader.store.compacted()
@@ -267,7 +267,7 @@ def test_a_compaction_under_way_does_not_touch_the_new_database(tmp_path: Path) 
         await until(lambda: told == [True])
         finished = leader.backend.get(schema.META, schema.FINISHED_COMPACT)
         assert other.backend.get(schema.META, schema.FINISHED_COMPACT) == finished
-        assert (await other.hash())[0] == (await leader.hash())[0]
+        assert (await other.upkeep.hash())[0] == (await leader.upkeep.hash())[0]
 
     slow = {"compaction_batch_limit": 1, "compaction_sleep_interval_seconds": 0.004}
     with_two(tmp_path, act, **slow)

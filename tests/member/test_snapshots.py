@@ -155,7 +155,7 @@ def test_a_cluster_version_that_goes_down_asks_for_a_snapshot_at_once(tmp_path: 
             await until(lambda: member.cluster.version is not None)
             lower = set_version(Version(3, 6))
             kind = InternalRaftRequest.CLUSTER_VERSION_SET_FIELD_NUMBER
-            await member.request(kind, lower.SerializeToString(), lower)
+            await member.writes.request(kind, lower.SerializeToString(), lower)
             await until(lambda: member.retention.snapshot_index > 0)
 
     asyncio.run(work())
@@ -203,7 +203,7 @@ def test_a_put_that_waits_for_the_name_of_a_new_segment_is_told_at_once(tmp_path
                 await put(member, b"a", b"1")
             slow = config(tmp_path, heartbeat_interval_ms=60_000, election_timeout_ms=600_000)
             async with serving(slow, files, executor) as member:
-                await until(member._wal._next_is_ready)  # or the segment just grows
+                await until(member._opened.wal._next_is_ready)  # or the segment just grows
                 files.gate.clear()
                 await put(member, b"fills a segment", bytes(5000))
                 waiting = asyncio.ensure_future(put(member, b"is in the next", b""))

@@ -91,7 +91,7 @@ class Clients:
 
     def turn(self) -> None:
         """Let the member hear what has been said."""
-        self.server._turn()
+        self.server._on_wake()
 
     async def answer(self, call: int, response: type[Answer]) -> Answer:
         return response.FromString(await self._waiting[call])

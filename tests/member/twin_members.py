@@ -170,7 +170,7 @@ async def end_of(member: Member) -> State:
         "key": digest(member.backend.scan(schema.KEY, b"")),
         "hashes": digest([finish(store.hash_kv(revision)) for revision in revisions]),
         "leases": digest(leases_of(member)),
-        "the database": digest((await member.hash())[0]),
+        "the database": digest((await member.upkeep.hash())[0]),
     }
 
 
@@ -213,7 +213,7 @@ async def apply(log: Log, way: Way, chance: random.Random, directory: Path) -> R
             async with fed(path, log, **way.settings) as member:
                 witness = Witness(member.member, record)
                 if way.is_primary:
-                    member.member._background(member.member.leases.lessor.promote(0.0))
+                    member.member.background.start_job(member.member.leases.lessor.promote(0.0))
                 if way.lacks_memory:
                     member.member.backend.paging = Forgetful(chance)
                 if await live(member, witness, way, chance, donor):
@@ -237,7 +237,7 @@ async def live(
         if chance.random() < way.restart:
             return False
         if chance.random() < way.defragmentation:
-            defragmenting.append(asyncio.create_task(member.member.defragment()))
+            defragmenting.append(asyncio.create_task(member.member.upkeep.defragment()))
         if chance.random() < way.snapshot:
             await donor.feed(min(at + chance.randint(1, 30), member.log.last), is_asked=False)
             await member.install(*await donor.snapshot())

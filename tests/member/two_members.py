@@ -62,7 +62,7 @@ KINDS = {
 
 async def ask(member: Member, request: Request) -> Answer:
     """Send a request through the log."""
-    return await member.request(KINDS[type(request)], request.SerializeToString(), request)
+    return await member.writes.request(KINDS[type(request)], request.SerializeToString(), request)
 
 
 async def until(holds: Callable[[], bool]) -> None:
@@ -90,7 +90,7 @@ class Between:
             return
         with suppress(Refused, InvalidMessage, ProposalDropped):
             member.peers.process(message)
-            member.end_of_turn()
+            member.turn.run()
 
     def carry(self, message: Message, database: Database) -> None:
         task = asyncio.get_running_loop().create_task(self._carry(message, database))
@@ -107,7 +107,7 @@ class Between:
         finally:
             database.close()
             sender.peers.report_snapshot(message.to, arrived)
-            sender.end_of_turn()
+            sender.turn.run()
 
     async def _over(self, message: Message, database: Database) -> bool:
         receiver = self.members.get(message.to)
@@ -125,7 +125,7 @@ class Between:
             raise
         self.snapshots += 1
         receiver.peers.process(message)
-        receiver.end_of_turn()
+        receiver.turn.run()
         return True
 
 
@@ -153,7 +153,7 @@ class Line:
     def active_since(self, id: int) -> float | None:
         return 0.0
 
-    def hold(self) -> None: ...
+    def begin_turn(self) -> None: ...
 
     def flush(self) -> None: ...
 
@@ -203,7 +203,7 @@ async def running(
             lambda: None,
         )
     if appender is not None:
-        appender.on_done = member.on_wake
+        appender.on_done = member.turn.run
     between.members[member.id] = member
     member.start()
     try:

@@ -135,7 +135,7 @@ async def serving(
     failures = failed if failures is None else failures
     member = Member(config, parts, loop, 1_700_000_000_000, NOWHERE, failures.append, lambda: None)
     if appender is not None:
-        appender.on_done = member.on_wake
+        appender.on_done = member.turn.run
     member.start()
     try:
         await asyncio.wait_for(member.current(), CURRENT_SECONDS)
@@ -150,14 +150,16 @@ async def serving(
 async def put(member: Member, key: bytes, value: bytes) -> int:
     """Returns the revision."""
     request = PutRequest(key=key, value=value)
-    answer = await member.request(InternalRaftRequest.PUT_FIELD_NUMBER, request.SerializeToString(), request)
+    answer = await member.writes.request(
+        InternalRaftRequest.PUT_FIELD_NUMBER, request.SerializeToString(), request
+    )
     return answer.revision
 
 
 async def delete(member: Member, key: bytes) -> int:
     """Returns the revision."""
     request = DeleteRangeRequest(key=key)
-    answer = await member.request(
+    answer = await member.writes.request(
         InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER, request.SerializeToString(), request
     )
     return answer.revision

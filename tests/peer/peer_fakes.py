@@ -447,7 +447,7 @@ class Member:
         self.transport = Transport(id, cluster_id, [self.url.text], self.wire, self.raft, loop)
         self.port = PeerPort(self.wire, self.transport, {}, {})
         self.server.listen_at(self.url.host)
-        self.wire.after_turn = self.transport.flush
+        self.wire.run_turn = lambda handle_events: (handle_events(), self.transport.flush())
         self.wire.start()
 
     def knows(self, *others: Member) -> None:

@@ -81,7 +81,7 @@ class RaftMember:
         texts = [url.text for url in urls]
         self.transport = Transport(id, cluster_id, texts, self.wire, self, loop)
         self.port = PeerPort(self.wire, self.transport, {"/version": _version}, {})
-        self.wire.after_turn = self.turn
+        self.wire.run_turn = lambda handle_events: (handle_events(), self.turn())
 
     def start(self) -> None:
         self.port.listen(Sockets().bind(self._urls, grpc=False))

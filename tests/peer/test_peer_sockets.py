@@ -48,7 +48,7 @@ class Member:
         self.port = PeerPort(self.wire, self.transport, {"/hello": _hello}, {})
         served = Tls(pem("server.pem"), pem("server.key"), pem("ca.pem")) if secure else None
         self.port.listen(Sockets().bind([url], served, grpc=False))
-        self.wire.after_turn = self.transport.flush
+        self.wire.run_turn = lambda handle_events: (handle_events(), self.transport.flush())
         self.wire.start()
 
     async def close(self) -> None:

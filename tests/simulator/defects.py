@@ -54,16 +54,17 @@ ONCE_THERE = (  # faults that pyetcd has had
         "a transaction that exceeds this member's quota is not applied",
         (
             "member/apply.py",
-            "return Unfinished(self._without_room(result.steps))",
-            "result.steps.close()\n            self._on_no_space()\n            raise errors.NO_SPACE()",
+            "return Unfinished(self._without_room(outcome.steps))",
+            "outcome.steps.close()\n"
+            "            self._quota.on_exceeded()\n            raise errors.NO_SPACE()",
         ),
         schedule="quota_of_one_member",
     ),
     _defect(
         "keys that are being deleted count for what a user may do",
         (
-            "member/apply.py",
-            "return self._store.existing(lease.keys if lease is not None else ())",
+            "member/state.py",
+            "return self.store.existing(lease.keys if lease is not None else ())",
             "return Existing(lease.keys if lease is not None else (), None)",
         ),
         schedule="keys_that_are_being_deleted",
@@ -225,9 +226,9 @@ IMAGINED = (
     _defect(
         "reads are answered by a leader that may have been replaced",
         (
-            "member/member.py",
-            "may_be = node.is_leader and self._position.term == node.term and self._is_sole_voter()",
-            "may_be = node.is_leader and self._position.term == node.term",
+            "member/reads.py",
+            "may_be = node.is_leader and state.position.term == node.term and is_sole_voter(node)",
+            "may_be = node.is_leader and state.position.term == node.term",
         ),
         schedule="paused_leader",
     ),
@@ -251,7 +252,7 @@ IMAGINED = (
     _defect(
         "a renewal is granted by a leader that was suspended",
         (
-            "member/member.py",
+            "member/ticker.py",
             "return not self._was_suspended and not self._is_late(self._loop.time() - self._ticked_at)",
             "return True",
         ),

@@ -78,9 +78,7 @@ _log = logs.get("api")
 class Auth:
     """etcdserverpb.Auth."""
 
-    def __init__(
-        self, member: Member, passwords: Passwords, remembered: Remembered | None = None
-    ) -> None:
+    def __init__(self, member: Member, passwords: Passwords, remembered: Remembered | None = None) -> None:
         """`remembered`: None for none."""
         self._remembered = remembered
         self._member = member
@@ -99,7 +97,7 @@ class Auth:
     def _logged(self, request_type: type[Message], kind: int) -> AsyncUnary:
         async def handle(call: int, payload: bytes, meta: Meta) -> Body:
             request, payload = strict.parse_logged(request_type, payload)
-            return self._member.encode(await self._member.request(kind, payload, request, meta=meta))
+            return self._member.encode(await self._member.writes.request(kind, payload, request, meta=meta))
 
         return handle
 
@@ -124,7 +122,7 @@ class Auth:
         while True:
             password = await self._check_password(request)
             entry = InternalAuthenticateRequest(name=request.name, simple_token=self._store.tokens.prefix())
-            answer = await self._member.request(AUTHENTICATE, entry.SerializeToString(), entry)
+            answer = await self._member.writes.request(AUTHENTICATE, entry.SerializeToString(), entry)
             if password == self._password_of(request.name):
                 return self._member.encode(answer)
             _log.info("the password has been changed since it was checked; retrying")
@@ -161,5 +159,5 @@ class Auth:
         return base64.b64encode(await self._passwords.hash(password)).decode()
 
     async def _propose(self, kind: int, request: Message, meta: Meta) -> Body:
-        answer = await self._member.request(kind, request.SerializeToString(), request, meta=meta)
+        answer = await self._member.writes.request(kind, request.SerializeToString(), request, meta=meta)
         return self._member.encode(answer)

@@ -59,7 +59,7 @@ AsyncUnary = Callable[[int, bytes, Meta], Coroutine[None, None, Body]]
 Admit = Callable[[str, bytes, Meta], None]
 """Refuses a unary call, by its method, payload and meta, with an EtcdError."""
 
-Hold = Callable[[Meta, Callable[[], None], Callable[[Exception], None]], bool]
+Defer = Callable[[Meta, Callable[[], None], Callable[[Exception], None]], bool]
 """Whether a call must wait before anything is done about it; then the first is called when it need not any
 more, or the second with why it fails."""
 
@@ -96,7 +96,7 @@ HttpHandler = Callable[[int, HttpRequest, Meta], None]
 
 class Outbox:
     """Answers of this turn. Flushed at its end by who runs it, soon by itself when filled outside of one;
-    `hold` says that a turn has begun."""
+    `begin_turn` says that a turn has begun."""
 
     def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self._server = server
@@ -110,7 +110,7 @@ class Outbox:
         self._ends: list[tuple[int, int, str]] = []
         self._scheduled = False  # or held: a flush will come
 
-    def hold(self) -> None:
+    def begin_turn(self) -> None:
         self._scheduled = True
 
     def reply(self, call: int, body: Body) -> None:
@@ -162,7 +162,7 @@ class Outbox:
 
 
 class Dispatcher:
-    """Owns the method table; `turn` is called when the wake descriptor is readable."""
+    """Calls the handler of each event's method."""
 
     def __init__(
         self,
@@ -174,14 +174,12 @@ class Dispatcher:
         streams: Mapping[str, OpenStream],
         http: HttpHandler,
         admission: Callable[[], Admit | None],
-        end_of_turn: Callable[[], None],
         on_ended: Callable[[Collection[int]], None],
-        holding: Callable[[], Hold | None] = lambda: None,
+        deferring: Callable[[], Defer | None] = lambda: None,
     ) -> None:
-        """`admission`: asked once a turn what its unary calls must pass, None: nothing. `on_ended`: told of
-        unary calls whose clients have gone, before `end_of_turn`. `holding`: what may make calls wait before
-        that, None: nothing."""
-        self._holding = holding
+        """Once a turn, `admission` returns the check for unary calls and `deferring` the check that may make
+        a call wait; None means no check. `on_ended` receives the unary calls whose clients have left."""
+        self._deferring = deferring
         self._server = server
         self._outbox = outbox
         self._unary: list[Unary | None] = [unary.get(name) for name in methods]
@@ -191,25 +189,25 @@ class Dispatcher:
         self._places = {name: place for place, name in enumerate(methods)}
         self._http = http
         self._admission = admission
-        self._end_of_turn = end_of_turn
         self._on_ended = on_ended
         self._streams = outbox.streams
         self._tasks: dict[int, asyncio.Task[None]] = {}
-        self._held: set[int] = set()  # unary calls that wait for their token to be known
+        self._deferred: set[int] = set()  # unary calls that wait for their token to be known
         self._ended: list[int] = []  # unary calls whose clients have gone, in this turn
+        self.has_more = False  # the last batch was full, so more events may be waiting
         self.malformed = [0] * len(methods)  # unary requests that are no message, by method
 
-    def turn(self) -> bool:
-        """Handle one batch; `Outbox.flush` is to follow. True when more events may be waiting."""
+    def handle_events(self) -> None:
+        """Handle one batch of the wire's events. This is step 2 of `Turn.run`."""
         events = self._server.drain(MAX_EVENTS_PER_TURN)
         unary = self._unary
         replies = self._outbox.replies
         admit = self._admission()
-        hold = self._holding()
+        defer = self._deferring()
         for kind, call, method, payload, meta in events:
             try:
                 if kind == UNARY:
-                    if hold is not None and self._holds(hold, call, method, payload, meta):  # type: ignore[arg-type]
+                    if defer is not None and self._defers(defer, call, method, payload, meta):  # type: ignore[arg-type]
                         continue
                     if admit is not None:
                         admit(self._names[method], payload, meta)  # type: ignore[arg-type]
@@ -226,16 +224,14 @@ class Dispatcher:
                 self._failed(kind, call, method, error)
         if self._ended:
             self._tell_ended()
-        self._end_of_turn()
-        return len(events) == MAX_EVENTS_PER_TURN
+        self.has_more = len(events) == MAX_EVENTS_PER_TURN
 
     def _tell_ended(self) -> None:
         ended, self._ended = self._ended, []
         self._on_ended(set(ended))
 
     def local(self, kind: int, call: int, name: str, payload: bytes | None, meta: Meta | None) -> None:
-        """Handle one event of a local call, as `turn` those of the wire. An unknown method is Unimplemented.
-        """
+        """Handle one event of a local call, like one from the wire."""
         method = self._places.get(name, -1)
         try:
             if method < 0:
@@ -244,8 +240,8 @@ class Dispatcher:
             if kind == UNARY:
                 assert payload is not None
                 assert meta is not None
-                hold = self._holding()
-                if hold is None or not self._holds(hold, call, method, payload, meta):
+                defer = self._deferring()
+                if defer is None or not self._defers(defer, call, method, payload, meta):
                     self._answer(call, method, payload, meta)
             else:
                 self._other(kind, call, method, payload, meta)
@@ -267,26 +263,26 @@ class Dispatcher:
         if body is not None:
             self._outbox.reply(call, body)
 
-    def _holds(self, hold: Hold, call: int, method: int, payload: bytes, meta: Meta) -> bool:
+    def _defers(self, defer: Defer, call: int, method: int, payload: bytes, meta: Meta) -> bool:
         def run() -> None:
-            if call not in self._held:
+            if call not in self._deferred:
                 return  # its client has gone
-            self._held.remove(call)
+            self._deferred.remove(call)
             try:
                 self._answer(call, method, payload, meta)
             except Exception as error:
                 self._failed(UNARY, call, method, error)
 
         def fail(error: Exception) -> None:
-            self._held.discard(call)
+            self._deferred.discard(call)
             self._outbox.fail(call, error)
 
-        if not hold(meta, run, fail):
+        if not defer(meta, run, fail):
             return False
-        self._held.add(call)
+        self._deferred.add(call)
         return True
 
-    def _holds_stream(self, hold: Hold, call: int, method: int, meta: Meta, opener: OpenStream) -> bool:
+    def _defers_stream(self, defer: Defer, call: int, method: int, meta: Meta, opener: OpenStream) -> bool:
         held = HeldStream()
 
         def run() -> None:
@@ -307,7 +303,7 @@ class Dispatcher:
             if not held.is_cancelled and self._streams.get(call) is held:
                 self._outbox.fail(call, error)
 
-        if not hold(meta, run, fail):
+        if not defer(meta, run, fail):
             return False
         self._streams[call] = held
         return True
@@ -347,8 +343,8 @@ class Dispatcher:
             opener = self._open[method]
             assert opener is not None, "the wire opens only methods announced as streams"
             assert meta is not None
-            hold = self._holding()
-            if hold is None or not self._holds_stream(hold, call, method, meta, opener):
+            defer = self._deferring()
+            if defer is None or not self._defers_stream(defer, call, method, meta, opener):
                 self._streams[call] = opener(call, meta)
         elif kind == WRITABLE:
             stream = self._streams.get(call)
@@ -379,8 +375,8 @@ class Dispatcher:
         task = self._tasks.pop(call, None)
         if task is not None:
             task.cancel()
-        elif call in self._held:
-            self._held.remove(call)
+        elif call in self._deferred:
+            self._deferred.remove(call)
         else:
             self._ended.append(call)
 

@@ -1,16 +1,10 @@
-"""Keep-alive streams: a client names a lease, it is renewed, and the client is told its time to live.
+"""Serves keep-alive streams: the client names a lease, and the answer gives the lease's new time to live.
 
-This is the hottest thing about leases, so a renewal is a plain call of the lessor: no task, no entry in the
-log; the answers of a turn leave together.
+`member/renewals.py` decides each renewal. This module keeps the stream in order, as etcd does:
 
-Rules that hold here, as in etcd:
-
-* Leases are renewed in the order in which they are asked for. A renewal that has to wait (for the end of a
-  lease that has run out, for the log, for a leader) holds up those behind it.
-* A lease there is not has a TTL of 0. That is said only when all that is committed is applied: it may just
-  have been granted. Without the feature FastLeaseKeepAlive every renewal waits for that.
-* When the client closes its side, all it asked for is answered before the stream ends.
-* A client that does not read its answers gets nothing renewed, and is cut off in the end.
+* Leases are renewed in the order of the requests. A renewal that has to wait holds up those behind it.
+* When the client closes its side, the stream answers all its requests and then ends.
+* A stream whose client does not read renews nothing, and is cut off when too many requests wait.
 """
 
 from __future__ import annotations
@@ -27,7 +21,6 @@ from pyetcd.api.leadership import Leadership
 from pyetcd.api.local_calls import Wire
 from pyetcd.api.watch import MALFORMED
 from pyetcd.lease.deadlines import Loop
-from pyetcd.lease.lessor import NotRenewed
 from pyetcd.member.member import Member
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNKNOWN, EtcdError
@@ -36,7 +29,6 @@ from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 BACKLOG_BYTES = 1 << 20  # unsent answers beyond which a stream renews nothing more until they are read
 WAITING_MAX = 16_384  # renewals asked for on one stream while it is held up
 OVERRUN = "etcdserver: too many requests on a keep-alive stream whose answers are not read"
-FAST = "FastLeaseKeepAlive"
 
 _log = logs.get("api")
 
@@ -74,15 +66,14 @@ class KeepAlive:
     __slots__ = (
         "_answers",
         "_end",
-        "_is_fast",
         "_is_going",
         "_is_held",
         "_is_open",
         "_leadership",
-        "_leases",
         "_member",
         "_meta",
         "_outbox",
+        "_renewals",
         "_waiting",
         "call",
         "is_full",
@@ -101,8 +92,7 @@ class KeepAlive:
         self._meta = meta
         self.is_full = False  # the client does not read
         self._member = member
-        self._leases = member.leases
-        self._is_fast = member.config.feature(FAST)
+        self._renewals = member.renewals
         self._outbox = outbox
         self._answers = answers
         self._leadership = leadership
@@ -169,89 +159,42 @@ class KeepAlive:
             self.end(self._end)
 
     def _renew(self, lease_id: int) -> None:
-        if not self._member.is_certain:
-            self._hold(lambda go: self._member.when_current(go, self._fail), lease_id)
-        elif self._is_fast or self._leases.is_applied:
-            self._try(lease_id)
-        else:
-            self._hold(lambda go: self._leases.when_applied(go, self._fail), lease_id, applied=True)
+        self._is_held = True
+        self._renewals.renew(lease_id, self)
 
-    def _try(self, lease_id: int, *, applied: bool = False, keep_checkpoint: bool = False) -> None:
-        """Renew and answer, or hold the stream up until one can tell. `applied`: has been waited for."""
-        leases = self._leases
-        if self._member.auth.enabled:
+    # As a `renewals.Requester`
+
+    def may_renew(self, lease_id: int) -> bool:
+        """Renewing a lease needs write permission for all its keys."""
+        member = self._member
+        if self._is_open and member.auth.enabled:
             try:
-                self._check(lease_id)
+                caller = member.identity.caller(self._meta)
+                if caller is None:
+                    raise errors.USER_EMPTY
+                member.checks.write_lease(caller, lease_id)
             except EtcdError as error:
-                self._fail(error)
-                return
-        ttl = leases.lessor.renew(lease_id, keep_checkpoint=keep_checkpoint)
-        if not isinstance(ttl, NotRenewed):
-            self._answer(lease_id, ttl)
-        elif ttl is NotRenewed.UNKNOWN:
-            if applied or leases.is_applied:
-                self._answer(lease_id, 0)
-            else:
-                self._hold(lambda go: leases.when_applied(go, self._fail), lease_id, applied=True)
-        elif ttl is NotRenewed.EXPIRED:
-            self._hold(lambda go: leases.when_ended(lease_id, go), lease_id)
-        elif ttl is NotRenewed.CHECKPOINTED:
-            self._hold_for_checkpoint(lease_id)
-        else:
-            self._is_held = True
-            self._member.leader_leases.renew(
-                lease_id,
-                lambda: self._again(lease_id, False, False),
-                lambda ttl: self._told(lease_id, ttl),
-                lambda error: self._not_told(lease_id, error),
-            )
+                self.end(error)
+        return self._is_open
 
-    def _check(self, lease_id: int) -> None:
-        """Renewing a lease is writing all its keys. Raises what refuses it."""
-        caller = self._member.identity.caller(self._meta)
-        if caller is None:
-            raise errors.USER_EMPTY
-        self._member.checks.write_lease(caller, lease_id)
-
-    def _told(self, lease_id: int, ttl: int) -> None:
-        """The leader has answered."""
-        if self._is_open:
-            self._is_held = False
-            self._answer(lease_id, ttl)
-            self._go_on()
-
-    def _not_told(self, lease_id: int, error: Exception) -> None:
-        if isinstance(error, errors.LEASE_NOT_FOUND):
-            self._told(lease_id, 0)
-        else:
-            self._fail(error)
-
-    def _answer(self, lease_id: int, ttl: int) -> None:
-        header = self._member.header(self._member.store.revision)
-        body = LeaseKeepAliveResponse(ID=lease_id, TTL=ttl).SerializeToString()
-        self._answers.add(self, header + body)
-
-    def _hold(
-        self, wait: Callable[[Callable[[], None]], object], lease_id: int, *, applied: bool = False
-    ) -> None:
-        """Let everything wait until `wait` calls what it is given; then try this lease again, and go on."""
-        self._is_held = True
-        wait(lambda: self._again(lease_id, applied, False))
-
-    def _hold_for_checkpoint(self, lease_id: int) -> None:
-        self._is_held = True
-        checkpointer = self._leases.checkpointer
-        checkpointer.take_back(lease_id, lambda error: self._again(lease_id, False, error is not None))
-
-    def _again(self, lease_id: int, applied: bool, keep_checkpoint: bool) -> None:
+    def renewed(self, lease_id: int, ttl_seconds: int) -> None:
         if not self._is_open:
             return
+        header = self._member.header(self._member.store.revision)
+        body = LeaseKeepAliveResponse(ID=lease_id, TTL=ttl_seconds).SerializeToString()
+        self._answers.add(self, header + body)
         self._is_held = False
-        self._try(lease_id, applied=applied, keep_checkpoint=keep_checkpoint)
-        self._go_on()
+        if self._waiting or self._end is not None:
+            self._go_on()
 
-    def _fail(self, error: Exception) -> None:
-        if isinstance(error, EtcdError):
-            self.end(error)
-        else:
-            self.end(EtcdError(UNKNOWN, str(error)))
+    def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
+        def refused(error: Exception) -> None:
+            if isinstance(error, errors.LEASE_NOT_FOUND):
+                self.renewed(lease_id, 0)
+            else:
+                self.failed(error)
+
+        self._member.leader_leases.renew(lease_id, retry, lambda ttl: self.renewed(lease_id, ttl), refused)
+
+    def failed(self, error: Exception) -> None:
+        self.end(error if isinstance(error, EtcdError) else EtcdError(UNKNOWN, str(error)))

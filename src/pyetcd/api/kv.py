@@ -1,16 +1,14 @@
-"""The KV service: decode, check, hand to the member, encode.
+"""The KV service decodes and checks requests, hands them to the member, and encodes the answers.
 
-Put, DeleteRange and Txn go through the raft log; Range and read-only Txn are answered from the store,
-linearizable ones once this
-member knows that it has applied all that was acknowledged before. Small requests are answered within the
-turn they came in;
-those that touch many keys run as jobs.
+Writes go through the raft log. Range and read-only Txn are answered from the store; a linearizable one first
+waits until this member has applied every acknowledged write. A small read is answered in the turn in which it
+arrives. A read of many keys runs as a job.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from collections.abc import Mapping
+from typing import Final
 
 from google.protobuf.message import DecodeError
 
@@ -24,7 +22,6 @@ from pyetcd.member.requests import Done
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import deep, errors, strict
-from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import plain_put
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
@@ -34,19 +31,86 @@ DELETE_RANGE: Final = InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER
 TXN: Final = InternalRaftRequest.TXN_FIELD_NUMBER
 COMPACTION: Final = InternalRaftRequest.COMPACTION_FIELD_NUMBER
 
-ROOM: Final = strict.SHORTEST - 1  # bytes beside keys and value too few for what only Go's parser refuses
+# With no more than this beside key and value, Go's parser and ours agree.
+OVERHEAD_BYTES_MAX: Final = strict.SHORTEST - 1
 
-Work: TypeAlias = Answer | Generator[None, None, Answer]
 
+class Read:
+    """One Range or read-only Txn under way. It may wait, then reads, and ends in `_succeed` or `_fail`."""
 
-class Read(NamedTuple):
-    """A read under way: when it came and when its reading began, by the loop's clock; 0.0: not yet."""
+    def __init__(
+        self, member: Member, outbox: Outbox, call: int, request: RangeRequest | TxnRequest, meta: Meta
+    ) -> None:
+        self._member = member
+        self._outbox = outbox
+        self._call = call
+        self._request = request
+        self._meta = meta
+        self._asked = member.times.clock()
+        self._begun = 0.0  # when the wait ended
+        self._has_waited = False
+        self._caller: Caller | None = None  # None: anonymous, or authentication is off
 
-    call: int
-    request: RangeRequest | TxnRequest
-    asked: float
-    begun: float
-    caller: Caller | None  # None: authentication was off, or nobody said who it is
+    def start(self, serializable: bool) -> None:
+        if serializable or self._member.reads_are_current:
+            self._begun = self._asked
+            self._read()
+        else:
+            self._member.when_current(self._after_wait, self._fail)
+
+    def _after_wait(self) -> None:
+        self._has_waited = True
+        self._begun = self._member.times.clock()
+        self._read()
+
+    def _read(self) -> None:
+        member, request = self._member, self._request
+        try:
+            if member.auth.enabled:
+                self._check_permission()
+            store = member.store
+            work = store.range(request) if isinstance(request, RangeRequest) else store.txn_read(request)
+        except Exception as error:
+            self._fail(error)
+            return
+        if isinstance(work, Answer):
+            self._succeed(work)
+        else:
+            member.jobs.start(work, self._after_job, self._fail)
+
+    def _check_permission(self) -> None:
+        member, request = self._member, self._request
+        self._caller = member.identity.caller(self._meta)
+        if isinstance(request, RangeRequest):
+            member.auth.check_read(self._caller or NOBODY, request.key, request.range_end)
+        else:
+            member.checks.txn(self._caller or NOBODY, request)
+        if self._is_outdated():  # a member that is ahead of this one has signed the token
+            raise errors.AUTH_OLD_REVISION
+
+    def _is_outdated(self) -> bool:
+        return self._caller is not None and self._caller.revision not in (0, self._member.auth.revision)
+
+    def _after_job(self, answer: Answer) -> None:
+        if self._is_outdated():  # permissions have changed while the job ran
+            self._fail(errors.AUTH_OLD_REVISION())
+        else:
+            self._succeed(answer)
+
+    def _succeed(self, answer: Answer) -> None:
+        times = self._member.times
+        ended = times.clock()
+        if ended - self._asked >= times.told_seconds or not isinstance(self._request, RangeRequest):
+            times.read(self._request, self._asked, self._begun, answer, None)
+        elif self._has_waited:  # quick ranges are counted in bulk, which is cheaper
+            times.waited(self._asked, self._begun, ended)
+        else:
+            times.ranged(ended - self._asked)
+        self._outbox.reply(self._call, self._member.encode(answer))
+
+    def _fail(self, error: Exception) -> None:
+        self._member.times.read(self._request, self._asked, self._begun, None, error)
+        self._outbox.fail(self._call, error)
 
 
 class KV:
@@ -55,12 +119,8 @@ class KV:
     def __init__(self, member: Member, outbox: Outbox) -> None:
         self._member = member
         self._store = member.store
-        self._auth = member.auth
+        self._writes = member.writes
         self._outbox = outbox
-        self._times = member.times
-        self._clock = member.times.clock
-        self._ranged = member.times.ranged
-        self._told_seconds = member.times.told_seconds
         self._done: Done[int] = self._finish
         self.unary: Mapping[str, Unary] = {
             "/etcdserverpb.KV/Range": self.range,
@@ -78,99 +138,11 @@ class KV:
             request = RangeRequest.FromString(payload)
         except DecodeError:
             request = strict.again(RangeRequest, payload)
-        if len(payload) > len(request.key) + len(request.range_end) + ROOM:
+        if len(payload) > len(request.key) + len(request.range_end) + OVERHEAD_BYTES_MAX:
             strict.check(request, payload)
         checks.check_range(request)
-        member = self._member
-        asked = self._clock()
-        if not request.serializable and not member.reads_are_current:
-            self._later(call, request, asked, meta)
-            return None
-        caller = None
-        try:
-            if self._auth.enabled:
-                caller = self._permitted(request, meta)
-            work = self._store.range(request)
-        except EtcdError as error:
-            self._times.read(request, asked, asked, None, error)
-            raise
-        took = self._clock() - asked
-        if isinstance(work, Answer) and took < self._told_seconds:
-            self._ranged(took)
-            return member.encode(work)
-        return self._now(Read(call, request, asked, asked, caller), work)
-
-    def _permitted(self, request: RangeRequest | TxnRequest, meta: Meta) -> Caller | None:
-        """Who may read this. Raises what refuses it."""
-        caller = self._member.identity.caller(meta)
-        if isinstance(request, RangeRequest):
-            self._auth.check_read(caller or NOBODY, request.key, request.range_end)
-        else:
-            self._member.checks.txn(caller or NOBODY, request)
-        if self._is_outdated(caller):  # signed by a member that is ahead of this one
-            raise errors.AUTH_OLD_REVISION
-        return caller
-
-    def _is_outdated(self, caller: Caller | None) -> bool:
-        return caller is not None and caller.revision not in (0, self._auth.revision)
-
-    def _now(self, read: Read, work: Work) -> Body | None:
-        """The answer if it is there, else start the job that will give it."""
-        if isinstance(work, Answer):
-            self._read_done(read, work, None)
-            return self._member.encode(work)
-        self._member.jobs.start(
-            work,
-            lambda answer: self._read_slowly(read, answer),
-            lambda error: self._read_done(read, None, error, answers=True),
-        )
+        Read(self._member, self._outbox, call, request, meta).start(request.serializable)
         return None
-
-    def _read_slowly(self, read: Read, answer: Answer) -> None:
-        """What was permitted when the reading began may not be any more."""
-        if self._is_outdated(read.caller):
-            self._read_done(read, None, errors.AUTH_OLD_REVISION(), answers=True)
-        else:
-            self._read_done(read, answer, None, answers=True)
-
-    def _later(self, call: int, request: RangeRequest | TxnRequest, asked: float, meta: Meta) -> None:
-        """Read once this member is known to be current."""
-        self._member.when_current(
-            lambda: self._current(call, request, asked, meta),
-            lambda error: self._read_done(Read(call, request, asked, 0.0, None), None, error, answers=True),
-        )
-
-    def _current(self, call: int, request: RangeRequest | TxnRequest, asked: float, meta: Meta) -> None:
-        begun = self._clock()
-        caller = None
-        try:
-            if self._auth.enabled:
-                caller = self._permitted(request, meta)
-            work = (
-                self._store.range(request)
-                if isinstance(request, RangeRequest)
-                else self._store.txn_read(request)
-            )
-        except Exception as error:
-            self._read_done(Read(call, request, asked, begun, caller), None, error, answers=True)
-            return
-        ended = self._clock()
-        soon = ended - asked < self._told_seconds
-        if soon and isinstance(work, Answer) and isinstance(request, RangeRequest):
-            self._times.waited(asked, begun, ended)
-            self._outbox.reply(call, self._member.encode(work))
-            return
-        body = self._now(Read(call, request, asked, begun, caller), work)
-        if body is not None:
-            self._outbox.reply(call, body)
-
-    def _read_done(
-        self, read: Read, answer: Answer | None, error: Exception | None, *, answers: bool = False
-    ) -> None:
-        """A read has ended; with `answers` the client is still to be told."""
-        self._times.read(read.request, read.asked, read.begun, answer, error)
-        if answers:
-            self._finish(read.call, answer, error)
 
     def range_stream(self, call: int, meta: Meta) -> RangeStream:
         return RangeStream(self._member, self._outbox, call, meta)
@@ -180,23 +152,23 @@ class KV:
     def put(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         plain = plain_put(payload, 0, len(payload))
         if plain is not None and plain.key:
-            self._member.propose(PUT, payload, plain, self._done, call, put_cost(plain), meta)
+            self._writes.propose(PUT, payload, plain, self._done, call, put_cost(plain), meta)
             return None
         try:
             request = PutRequest.FromString(payload)
         except DecodeError:
             request, payload = strict.parse_logged(PutRequest, payload)
         cost = put_cost(request)
-        if len(payload) > cost - KEY_COST + ROOM:
+        if len(payload) > cost - KEY_COST + OVERHEAD_BYTES_MAX:
             payload = strict.loggable(request, payload)
         checks.check_put(request)
-        self._member.propose(PUT, payload, request, self._done, call, cost, meta)
+        self._writes.propose(PUT, payload, request, self._done, call, cost, meta)
         return None
 
     def delete_range(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request, payload = strict.parse_logged(DeleteRangeRequest, payload)
         checks.check_delete_range(request)
-        self._member.propose(DELETE_RANGE, payload, request, self._done, call, meta=meta)
+        self._writes.propose(DELETE_RANGE, payload, request, self._done, call, meta=meta)
         return None
 
     def txn(self, call: int, payload: bytes, meta: Meta) -> Body | None:
@@ -207,40 +179,28 @@ class KV:
             payload = strict.canonical(TxnRequest, payload)
             request = deep.txn_request(payload)
         checks.check_txn(request, self._member.config.max_txn_ops)
-        member = self._member
-        if not checks.is_read_only(request):
-            cost = txn_cost(request) if member.is_nearly_full() else 0
-            member.propose(TXN, payload, request, self._done, call, cost, meta)
-            return None
-        asked = self._clock()
-        if not checks.is_serializable(request) and not member.reads_are_current:
-            self._later(call, request, asked, meta)
-            return None
-        caller = None
-        try:
-            if self._auth.enabled:
-                caller = self._permitted(request, meta)
-            work = self._store.txn_read(request)
-        except EtcdError as error:
-            self._times.read(request, asked, asked, None, error)
-            raise
-        return self._now(Read(call, request, asked, asked, caller), work)
+        if checks.is_read_only(request):
+            Read(self._member, self._outbox, call, request, meta).start(checks.is_serializable(request))
+        else:
+            cost = txn_cost(request) if self._member.quota.is_nearly_full() else 0
+            self._writes.propose(TXN, payload, request, self._done, call, cost, meta)
+        return None
 
     def compact(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request, payload = strict.parse_logged(CompactionRequest, payload)
         done = self._compacted if request.physical else self._done
-        self._member.propose(COMPACTION, payload, request, done, call, meta=meta)
+        self._writes.propose(COMPACTION, payload, request, done, call, meta=meta)
         return None
 
     def _compacted(self, call: int, answer: Answer | None, error: Exception | None) -> None:
         """A physical compaction answers once the space is free on disk, also that of an earlier one."""
         if answer is not None:
             body = answer.body
-            self._member.after_compaction(
+            self._member.upkeep.after_compaction(
                 lambda: self._finish(call, Answer(self._store.revision, body), None)
             )
         elif isinstance(error, errors.COMPACTED):
-            self._member.after_compaction(lambda: self._finish(call, None, error))
+            self._member.upkeep.after_compaction(lambda: self._finish(call, None, error))
         else:
             self._finish(call, None, error)
 
@@ -250,6 +210,3 @@ class KV:
         else:
             assert error is not None, "a request ends with an answer or an error"
             self._outbox.fail(call, error)
-
-
-__all__: Sequence[str] = ["KV"]

@@ -16,6 +16,7 @@ from pyetcd.api.leadership import SNAPSHOT, Leadership, requires_leader
 from pyetcd.proto.errors import CANCELED_CODE, EtcdError
 
 HEALTH: Final = "/grpc.health.v1.Health/Watch"
+GUARDED: Final = ("/etcdserverpb.KV/RangeStream", SNAPSHOT, HEALTH)  # the others call `Leadership.admit`
 HEALTH_ENDS: Final = "Stream has ended."
 
 
@@ -28,7 +29,10 @@ class LeaderInterceptor:
         self._wanting: dict[int, Stream] = {}  # those that want a leader; ended ones until the next comes
 
     def guarded(self, streams: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
-        return {name: self._guarded(name, opener) for name, opener in streams.items()}
+        return {
+            name: self._guarded(name, opener) if name in GUARDED else opener
+            for name, opener in streams.items()
+        }
 
     def _guarded(self, name: str, opener: OpenStream) -> OpenStream:
         def open_stream(call: int, meta: Meta) -> Stream:

@@ -63,13 +63,13 @@ class Leases:
         if request.ID == NO_LEASE:
             request.ID = self._member.new_lease_id()
             payload = request.SerializeToString()
-        self._member.propose(GRANT, payload, request, self._done, call, LEASE_COST, meta)
+        self._member.writes.propose(GRANT, payload, request, self._done, call, LEASE_COST, meta)
         return None
 
     def revoke(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request, payload = strict.parse_logged(LeaseRevokeRequest, payload)
         self._member.identity.require(meta)
-        self._member.propose(REVOKE, payload, request, self._done, call, meta=meta)
+        self._member.writes.propose(REVOKE, payload, request, self._done, call, meta=meta)
         return None
 
     def _finish(self, call: int, answer: Answer | None, error: Exception | None) -> None:

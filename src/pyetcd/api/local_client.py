@@ -41,9 +41,7 @@ GRANT = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
 class LocalClient:
     """Every method from the loop; each raises the EtcdError that a client would be told."""
 
-    def __init__(
-        self, member: Member, hub: WatchHub, local: LocalCalls, meta: Meta | None = None
-    ) -> None:
+    def __init__(self, member: Member, hub: WatchHub, local: LocalCalls, meta: Meta | None = None) -> None:
         """`meta`: of the call on whose behalf."""
         self._meta = meta
         self._member = member
@@ -71,24 +69,24 @@ class LocalClient:
         caller has gone, or has been told that it took too long."""
         member = self._member
         checks.check_txn(request, member.config.max_txn_ops)
-        cost = txn_cost(request) if member.is_nearly_full() else 0
+        cost = txn_cost(request) if member.quota.is_nearly_full() else 0
         late = None if unheard is None else lambda answer: unheard(_txn_response(answer))
         payload = request.SerializeToString()
-        return _txn_response(await member.request(TXN, payload, request, cost, self._meta, late))
+        return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
 
     async def delete(self, key: bytes) -> int:
         """Delete a key, if it is there; returns the revision after that."""
         request = DeleteRangeRequest(key=key)
         checks.check_delete_range(request)
         payload = request.SerializeToString()
-        return (await self._member.request(DELETE_RANGE, payload, request, meta=self._meta)).revision
+        return (await self._member.writes.request(DELETE_RANGE, payload, request, meta=self._meta)).revision
 
     async def grant(self, ttl: int) -> int:
         """A new lease of so many seconds."""
         request = LeaseGrantRequest(ID=self._member.new_lease_id(), TTL=ttl)
         if self._meta is not None:
             self._member.identity.require(self._meta)
-        await self._member.request(GRANT, request.SerializeToString(), request, meta=self._meta)
+        await self._member.writes.request(GRANT, request.SerializeToString(), request, meta=self._meta)
         return request.ID
 
     async def get(self, request: RangeRequest) -> RangeResponse:

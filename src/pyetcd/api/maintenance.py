@@ -96,7 +96,7 @@ class Maintenance:
             self._member.identity.require(meta)
         else:
             self._member.identity.require_admin(meta)
-        answer = await self._member.request(ALARM, payload, request, meta=meta)
+        answer = await self._member.writes.request(ALARM, payload, request, meta=meta)
         return self._member.encode(answer)
 
     async def move_leader(self, call: int, payload: bytes, meta: Meta) -> Body:
@@ -112,7 +112,7 @@ class Maintenance:
         if self._member.config.feature("StopGRPCServiceOnDefrag"):
             self._health.set_serving(False, "defrag is active")
         try:
-            await self._member.defragment()
+            await self._member.upkeep.defragment()
         except (OSError, DatabaseError, BackendFailed) as error:
             _log.warn("failed to defragment", {"error": error})
             raise EtcdError(UNKNOWN, str(error)) from None
@@ -140,13 +140,13 @@ class Maintenance:
     async def hash(self, call: int, payload: bytes, meta: Meta) -> Body:
         """CRC-32C over every bucket."""
         strict.parse(HashRequest, payload)
-        digest, revision = await self._member.hash()
+        digest, revision = await self._member.upkeep.hash()
         return [self._member.header(revision), HashResponse(hash=digest).SerializeToString()]
 
     async def hash_kv(self, call: int, payload: bytes, meta: Meta) -> Body:
         """CRC-32C over the revisions up to the one asked for."""
         request = strict.parse(HashKVRequest, payload)
-        found = await self._member.hash_kv(request.revision)
+        found = await self._member.upkeep.hash_kv(request.revision)
         response = HashKVResponse(
             hash=found.hash, compact_revision=found.compact_revision, hash_revision=found.revision
         )

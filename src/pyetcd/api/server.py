@@ -1,30 +1,23 @@
-"""The client ports: which services there are, on which addresses, and how one turn of the loop serves
-them."""
+"""Builds the client port from a list of services and a list of interceptors, and starts its turns."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 
 from pyetcd import logs
 from pyetcd._native import Limits, Meta, Server, Wake
-from pyetcd.api.audit import Audit, Lines
-from pyetcd.api.auth import LOGGED, Auth
+from pyetcd.api.audit import Lines
+from pyetcd.api.auth import Auth
+from pyetcd.api.call_observers import CallObservers
 from pyetcd.api.certificates import describe
 from pyetcd.api.cluster import Cluster
 from pyetcd.api.dispatch import (
-    AsyncUnary,
-    Body,
     Dispatcher,
-    Event,
-    OnSlow,
-    OnStreamEnd,
-    OpenStream,
     Outbox,
-    Unary,
 )
 from pyetcd.api.election import Election
 from pyetcd.api.entrances import Entrances, log_serving
@@ -50,11 +43,10 @@ from pyetcd.api.lock_places import Places
 from pyetcd.api.maintenance import Maintenance
 from pyetcd.api.metrics_port import MetricsPort
 from pyetcd.api.permissions import PermissionInterceptor
-from pyetcd.api.recent_requests import RecentRequests
 from pyetcd.api.refusals import Refusals
 from pyetcd.api.request_limits import RequestLimits
-from pyetcd.api.request_stats import EVERY_CALL_SECONDS, RequestStats
-from pyetcd.api.tracing import StreamCalls, Tracing, UnaryCalls
+from pyetcd.api.rpcs import METHODS, STREAMS, UNARY, check_handlers
+from pyetcd.api.tracing import Tracing
 from pyetcd.api.watch import Watch
 from pyetcd.api.wire_metrics import bind_wire
 from pyetcd.auth.caller import NOBODY
@@ -103,40 +95,21 @@ class ClientServer:
         self._member = member
         self._wake = wake
         self._loop = loop
-        # The services need the wire for their answers, the wire needs the methods: these are known by name.
-        methods = [(name, False) for name in UNARY] + [(name, True) for name in STREAMS]
-        names = [name for name, _ in methods]
-        stats = RequestStats(names, config.warning_unary_request_duration_seconds)
-        slow_seconds = stats.slow_seconds
-        note: OnSlow = stats.note
-        if tracing is not None:
-            slow_seconds, note = EVERY_CALL_SECONDS, _both(stats.note, UnaryCalls(tracing, names).note)
-        recent = None
-        if config.logging.level == "debug":  # then all calls are named, for `request stats`
-            recent = RecentRequests(names)
-            note = _both(note, recent.note)
-        audit = None
-        if audit_lines is not None:
-            audit = Audit(names, audit_lines, loop.time)
-            member.identity.on_named = audit.names.note
-            slow_seconds, note = EVERY_CALL_SECONDS, _both(note, audit.note)
-        extensive = config.metrics == "extensive"
+        self._observers = observers = CallObservers(member, tracing, audit_lines, loop.time)
         self._server = Server(
             wake,
-            methods,
+            [(path, False) for path in UNARY] + [(path, True) for path in STREAMS],
             _limits(config, connections),
-            slow_seconds=slow_seconds,
-            duration_bounds=HANDLING_BOUNDS if extensive else (),
+            slow_seconds=observers.slow_seconds,
+            duration_bounds=HANDLING_BOUNDS if config.metrics == "extensive" else (),
             caller_header=CALLER_HEADER,
             streamed_paths=STREAMED if config.enable_grpc_gateway else (),
         )
-        outbox = Outbox(self._server, loop)
-        outbox.on_slow = note
-        counts = LocalCounts(len(names))
-        outbox.local.counts, outbox.local.on_slow = counts, note
-        outbox.local.slow_seconds = slow_seconds
-        kv, cluster, self._health = KV(member, outbox), Cluster(member, unix), Health(outbox)
-        maintenance = Maintenance(member, outbox, self._health)
+        self._outbox = outbox = Outbox(self._server, loop)
+        outbox.on_slow = outbox.local.on_slow = observers.unary_ended
+        outbox.on_stream_end = observers.stream_ended
+        outbox.local.slow_seconds = observers.slow_seconds
+        self._health = Health(outbox)
         self._leadership = Leadership(member)
         self._leadership_seconds = config.election_ticks * config.heartbeat_interval_ms / 1000
         self.hub = WatchHub(
@@ -150,65 +123,86 @@ class ClientServer:
             progress_seconds=config.effective_watch_progress_notify_interval_seconds,
         )
         member.store.watch(self.hub.on_change, self.hub.on_bulk, self.hub.restored)
-        auth, identity = member.auth, member.identity
+        member.turn.watches, member.turn.answers = self.hub, outbox
+        self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
+        self._metrics_port: MetricsPort | None = None
+        self._http: HttpRoutes = self._plain_http(registry, metrics)
+        self._count_calls(registry, metrics)
+        self._refusals = Refusals(registry, self._server.refusals, loop)
+        self._entrances: Sequence[Entrance] = ()
+        self._serving = False
+        self._leadership_timer: asyncio.TimerHandle | None = None
 
-        def permit(meta: Meta, key: bytes, range_end: bytes) -> None:
-            if auth.enabled:
-                auth.check_read(identity.caller(meta) or NOBODY, key, range_end)
-
-        may_watch = permit if audit is None else audit.watches(permit)
-        watch = Watch(self.hub, self._leadership, outbox.finish, may_watch)
-        doors = PermissionInterceptor(identity)
+    def _services(self, unix: Callable[[], float], hashing: Executor) -> list[object]:
+        """Make the gRPC services. Each maps paths to handlers in `unary`, `coroutines` or `streams`."""
+        member, outbox, leadership, loop = self._member, self._outbox, self._leadership, self._loop
+        audit = self._observers.audit
+        may_watch = self._check_watch if audit is None else audit.watches(self._check_watch)
         passwords = Passwords(hashing, max(1, (os.cpu_count() or 1) // 2), member.bcrypt_cost)
         remembered = None
-        if config.password_cache_ttl_seconds > 0:
-            unguessable = random.SystemRandom()
-            remembered = Remembered(
-                config.password_cache_ttl_seconds, loop.time, loop.call_later, unguessable
-            )
-        leases = Leases(member, outbox, self._leadership, loop)
-        unary: Mapping[str, Unary] = doors.unary(
-            {**kv.unary, **leases.unary, **maintenance.unary, **self._health.unary}
+        if (seconds := member.config.password_cache_ttl_seconds) > 0:
+            remembered = Remembered(seconds, loop.time, loop.call_later, random.SystemRandom())
+        client, places = LocalClient(member, self.hub, outbox.local), Places()
+        return [
+            KV(member, outbox),
+            Watch(self.hub, leadership, outbox.finish, may_watch),
+            Leases(member, outbox, leadership, loop),
+            Cluster(member, unix),
+            Maintenance(member, outbox, self._health),
+            Auth(member, passwords, remembered),
+            Lock(client, places),
+            Election(client, places, outbox, leadership),
+            self._health,
+        ]
+
+    def _check_watch(self, meta: Meta, key: bytes, range_end: bytes) -> None:
+        member = self._member
+        if member.auth.enabled:
+            member.auth.check_read(member.identity.caller(meta) or NOBODY, key, range_end)
+
+    def _intercepted(self, services: Sequence[object], authorities: Authorities | None) -> Dispatcher:
+        """Wrap the services' handlers in the interceptors, and return their dispatcher."""
+        member, outbox = self._member, self._outbox
+        unary, coroutines, streams = (
+            {path: handler for service in services for path, handler in getattr(service, kind, {}).items()}
+            for kind in ("unary", "coroutines", "streams")
         )
-        inside = LocalClient(member, self.hub, outbox.local)
-        places = Places()
-        lock, election = Lock(inside, places), Election(inside, places, outbox, self._leadership)
-        coroutines: Mapping[str, AsyncUnary] = doors.coroutines(
-            {
-                **maintenance.coroutines,
-                **cluster.coroutines,
-                **Auth(member, passwords, remembered).coroutines,
-                **lock.coroutines,
-                **election.coroutines,
-            }
-        )
-        guard = LeaderInterceptor(self._leadership, outbox)
-        guarded: Mapping[str, OpenStream] = {**kv.streams, **maintenance.streams, **self._health.streams}
-        others: Mapping[str, OpenStream] = {**watch.streams, **leases.streams, **election.streams}
+        check_handlers([*unary, *coroutines], streams)
+        audit, spans = self._observers.audit, self._observers.spans
+        permissions = PermissionInterceptor(member.identity)
+        rates = member.config.max_requests_per_user, member.config.max_requests_per_connection
+        limits = RequestLimits(*rates, member.identity, outbox, self._loop.time) if any(rates) else None
+        for intercept in (  # innermost first
+            limits and limits.streams,
+            audit and audit.inside,
+            LeaderInterceptor(self._leadership, outbox).guarded,
+            permissions.streams,
+            audit and audit.outside,
+            spans and spans.traced,
+            authorities and authorities.streams,
+        ):
+            if intercept:
+                streams = intercept(streams)
         admission = self._leadership.admission
-        if config.max_requests_per_user or config.max_requests_per_connection:
-            limits = RequestLimits(
-                config.max_requests_per_user,
-                config.max_requests_per_connection,
-                identity,
-                outbox,
-                loop.time,
-            )
-            admission = limits.admission(admission)
-            guarded, others = limits.streams(guarded), limits.streams(others)
-        if audit is not None:
-            guarded, others = audit.inside(guarded), audit.inside(others)
-        streams: Mapping[str, OpenStream] = doors.streams({**guard.guarded(guarded), **others})
-        if audit is not None:
-            streams, outbox.on_stream_end = audit.outside(streams), audit.ended
-        if tracing is not None:
-            spans = StreamCalls(tracing, loop.time)
-            streams = spans.traced(streams)
-            outbox.on_stream_end = spans.ended if audit is None else _both_ends(audit.ended, spans.ended)
-        if authorities is not None:
-            admission, streams = authorities.admission(admission), authorities.streams(streams)
-        assert {*unary, *coroutines} == set(UNARY), "every announced method has a handler"
-        assert set(streams) == set(STREAMS), "every announced stream has a handler"
+        for interceptor in (limits, authorities):  # of unary calls, innermost first
+            if interceptor is not None:
+                admission = interceptor.admission(admission)
+        return Dispatcher(
+            self._server,
+            outbox,
+            METHODS,
+            permissions.unary(unary),
+            permissions.coroutines(coroutines),
+            streams,
+            lambda call, request, meta: self._http.handle(call, request, meta),
+            admission,
+            on_ended=member.writes.ended,
+            deferring=lambda: member.token_waits.defer if member.auth.enabled else None,
+        )
+
+    def _plain_http(self, registry: Registry, metrics: MemberMetrics) -> HttpRoutes:
+        member, server, outbox, loop = self._member, self._server, self._outbox, self._loop
+        config = member.config
         checks = HealthChecks(
             member,
             registry,
@@ -216,25 +210,9 @@ class ClientServer:
             metrics.counter("etcd_server_health_failures"),
         )
         scrapes = Scrapes(registry)
-        self._metrics_port: MetricsPort | None = None
         if config.listen_metrics_urls:
             self._metrics_port = MetricsPort(member, checks, scrapes, loop)
         access = Access(frozenset(config.cors), frozenset(config.host_whitelist))
-        self._outbox = outbox
-        self._dispatcher = Dispatcher(
-            self._server,
-            outbox,
-            names,
-            unary,
-            coroutines,
-            streams,
-            lambda call, request, meta: self._http.handle(call, request, meta),
-            admission,
-            member.end_of_turn,
-            on_ended=member.ended,
-            holding=lambda: member.token_waits.defer if auth.enabled else None,
-        )
-        server = self._server
         gateway = None
         if config.enable_grpc_gateway:
             limit = config.max_receive_bytes
@@ -244,7 +222,7 @@ class ClientServer:
             _log.info("pprof is enabled", {"path": PREFIX[:-1]})
         if config.enable_pprof or config.logging.level == "debug":
             profiles = Profiles()
-        self._http = HttpRoutes(
+        return HttpRoutes(
             server,
             member,
             checks,
@@ -253,22 +231,22 @@ class ClientServer:
             gateway=gateway,
             variables=variables(member),
             profiles=profiles,
-            recent=recent,
-            ignores_names=lambda: auth.enabled and config.client_tls.client_cert_auth,
+            recent=self._observers.recent,
+            ignores_names=lambda: member.auth.enabled and config.client_tls.client_cert_auth,
         )
+
+    def _count_calls(self, registry: Registry, metrics: MemberMetrics) -> None:
+        server = self._server
+        counts = self._outbox.local.counts = LocalCounts(len(METHODS))
         GrpcMetrics(
             registry,
-            names,
+            METHODS,
             lambda: counts.with_rows(server.call_counts()),
             lambda: counts.with_callers(server.caller_counts()),
             self._dispatcher.malformed,
-            extensive=extensive,
+            extensive=self._member.config.metrics == "extensive",
         )
         bind_wire(metrics, lambda: counts.with_bytes(server.message_bytes()), self.hub)
-        self._refusals = Refusals(registry, server.refusals, loop)
-        self._entrances: Sequence[Entrance] = ()
-        self._serving = False
-        self._leadership_timer: asyncio.TimerHandle | None = None
 
     def listen(self, entrances: Entrances) -> None:
         """Accept; what clients ask waits until `serve`, metrics are told at once."""
@@ -277,14 +255,14 @@ class ClientServer:
             entrance.open(self._server)
         if self._metrics_port is not None:
             self._metrics_port.listen(entrances.metrics)
-        self._loop.add_reader(self._wake.fileno(), self._turn)
+        self._loop.add_reader(self._wake.fileno(), self._on_wake)
 
     def serve(self) -> None:
         """Answer from now on."""
         self._serving = True
         self._health.set_serving(True)
         self._check_leadership()
-        self._turn()
+        self._on_wake()
         if not self._member.config.client_tls.is_empty:
             config = self._member.config
             told = {"tls-info": describe(config.client_tls), "cipher-suites": list(config.cipher_suites)}
@@ -295,27 +273,12 @@ class ClientServer:
         self._leadership.check()
         self._leadership_timer = self._loop.call_later(self._leadership_seconds, self._check_leadership)
 
-    def _turn(self) -> None:
+    def _on_wake(self) -> None:
+        """Run a turn, because the wire has client events or the log thread has finished an fsync."""
         self._wake.clear()
-        self.begin_turn()
-        if not self._serving:
-            self._member.end_of_turn()
-        elif self._dispatcher.turn():
-            self._loop.call_soon(self._turn)
-        self._flush()
-
-    def begin_turn(self) -> None:
-        """What is answered from now on, and sent to other members, leaves at the end of this turn."""
-        self._outbox.hold()
-        self._member.begin_turn()
-
-    def end_of_turn(self) -> None:
-        self._member.end_of_turn()
-        self._flush()
-
-    def _flush(self) -> None:
-        self.hub.flush()
-        self._outbox.flush()
+        self._member.turn.run(self._dispatcher.handle_events if self._serving else None)
+        if self._serving and self._dispatcher.has_more:
+            self._loop.call_soon(self._on_wake)
 
     async def say_goodbye(self) -> None:
         """Send clients elsewhere, and answer what they have asked by then, for a bounded time."""
@@ -337,67 +300,9 @@ class ClientServer:
         if self._metrics_port is not None:
             await self._metrics_port.close()
         self._outbox.flush()
+        self._member.turn.watches = self._member.turn.answers = None
         self._loop.remove_reader(self._wake.fileno())
         await self._loop.run_in_executor(None, self._server.shutdown, STOP_GRACE_SECONDS)
-
-
-UNARY = (
-    "/etcdserverpb.KV/Range",
-    "/etcdserverpb.KV/Put",
-    "/etcdserverpb.KV/DeleteRange",
-    "/etcdserverpb.KV/Txn",
-    "/etcdserverpb.KV/Compact",
-    "/etcdserverpb.Lease/LeaseGrant",
-    "/etcdserverpb.Lease/LeaseRevoke",
-    "/etcdserverpb.Lease/LeaseTimeToLive",
-    "/etcdserverpb.Lease/LeaseLeases",
-    "/etcdserverpb.Maintenance/Status",
-    "/etcdserverpb.Maintenance/Alarm",
-    "/etcdserverpb.Maintenance/Defragment",
-    "/etcdserverpb.Maintenance/Downgrade",
-    "/etcdserverpb.Maintenance/Hash",
-    "/etcdserverpb.Maintenance/HashKV",
-    "/etcdserverpb.Maintenance/MoveLeader",
-    "/etcdserverpb.Cluster/MemberAdd",
-    "/etcdserverpb.Cluster/MemberRemove",
-    "/etcdserverpb.Cluster/MemberUpdate",
-    "/etcdserverpb.Cluster/MemberList",
-    "/etcdserverpb.Cluster/MemberPromote",
-    "/etcdserverpb.Auth/Authenticate",
-    *(f"/etcdserverpb.Auth/{name}" for name in (*LOGGED, "UserAdd", "UserChangePassword")),
-    "/v3lockpb.Lock/Lock",
-    "/v3lockpb.Lock/Unlock",
-    "/v3electionpb.Election/Campaign",
-    "/v3electionpb.Election/Proclaim",
-    "/v3electionpb.Election/Leader",
-    "/v3electionpb.Election/Resign",
-    "/grpc.health.v1.Health/Check",
-    "/grpc.health.v1.Health/List",
-)
-STREAMS = (
-    "/etcdserverpb.KV/RangeStream",
-    "/etcdserverpb.Watch/Watch",
-    "/etcdserverpb.Lease/LeaseKeepAlive",
-    "/etcdserverpb.Maintenance/Snapshot",
-    "/v3electionpb.Election/Observe",
-    "/grpc.health.v1.Health/Watch",
-)
-
-
-def _both(first: OnSlow, second: OnSlow) -> OnSlow:
-    def note(event: Event, body: Body | None, seconds: float, code: int, message: str) -> None:
-        first(event, body, seconds, code, message)
-        second(event, body, seconds, code, message)
-
-    return note
-
-
-def _both_ends(first: OnStreamEnd, second: OnStreamEnd) -> OnStreamEnd:
-    def ended(call: int, code: int, message: str) -> None:
-        first(call, code, message)
-        second(call, code, message)
-
-    return ended
 
 
 def _limits(config: ServerConfig, connections: int) -> Limits:

@@ -55,7 +55,7 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
 
     async def _answer(self) -> None:
         try:
-            database = await self._member.open_database()
+            database = await self._member.upkeep.open_database()
             try:
                 await self._send(database)
             finally:

@@ -72,6 +72,11 @@ class Snapshots(Protocol):
         ...
 
 
+def is_sole_voter(node: Node) -> bool:
+    voters = node.config.voters
+    return voters.is_singleton() and node.id in voters
+
+
 class Consensus:
     """One member's log and consensus. Every method from the loop."""
 
@@ -167,7 +172,7 @@ class Consensus:
         if self._ended:
             return
         try:
-            self._acknowledge()
+            self.after_fsync()
             self._pacing.committed(self.node.committed_index)
             if self._as_leader:
                 self._propose_as_leader()
@@ -232,21 +237,17 @@ class Consensus:
             return
         node = self.node
         try:
-            self._acknowledge()
+            self.after_fsync()
             self._disks.tick(self._oldest_append(), self._is_full())
             if not node.is_leader and self._appending:
                 pass
-            elif node.lead or not self._is_sole_voter():
+            elif node.lead or not is_sole_voter(self.node):
                 node.tick()
         except (OSError, InvariantBroken) as error:
             self._fail(error)
         self._proposals.tick()
         self.flush()
         self._write_held()
-
-    def durable(self) -> None:
-        """The log thread has news."""
-        self.flush()
 
     def resume(self) -> None:
         """The entry, or the snapshot, that kept `apply` busy is done."""
@@ -271,11 +272,7 @@ class Consensus:
     def _is_alone(self) -> bool:
         """Whether nobody else could be elected first, so that no timeout is waited for. What is committed is
         applied before, since raft refuses a campaign while a change of members is not."""
-        return self._is_sole_voter() and self.applied_index >= self.node.committed_index
-
-    def _is_sole_voter(self) -> bool:
-        voters = self.node.config.voters
-        return voters.is_singleton() and self.node.id in voters
+        return is_sole_voter(self.node) and self.applied_index >= self.node.committed_index
 
     # What it does about it
 
@@ -293,8 +290,9 @@ class Consensus:
         if dropped:
             self._on_dropped(dropped)
 
-    def _acknowledge(self) -> bool:
-        """Tell raft what has become durable. False when nothing has. OSError when a write has failed."""
+    def after_fsync(self) -> bool:
+        """Tell raft which appends the log thread has made durable, so that it can commit them and send the
+        messages that waited for them. Return whether there were any. Raise OSError if a write failed."""
         appending, markers = self._appending, self._markers
         if not appending and not markers:
             return False
@@ -327,7 +325,7 @@ class Consensus:
                 self._take(ready)
             # A Ready with nothing to write, such as a pre-vote for oneself, is durable as soon as the log is:
             # the log thread has nothing to do for it and will not call.
-            if not self._acknowledge():
+            if not self.after_fsync():
                 break
         if self._committed and not self._busy:
             self._apply_committed()

@@ -77,11 +77,11 @@ class Instruments:
                 "etcd_server_slow_apply_total": lambda: times.slow,
                 "etcd_server_slow_read_indexes_total": lambda: member.reads.slow,
                 "etcd_server_read_indexes_failed_total": lambda: member.reads.failed,
-                "etcd_server_heartbeat_send_failures_total": lambda: member.late_heartbeats,
+                "etcd_server_heartbeat_send_failures_total": lambda: member.ticker.late_heartbeats,
                 "etcd_server_learner_promote_successes": lambda: member.reconfiguration.promotions,
                 "etcd_server_snapshot_apply_in_progress_total": lambda: member.installer.in_progress,
                 "etcd_disk_wal_write_bytes_total": lambda: member.log_bytes_written,
-                "etcd_disk_defrag_inflight": lambda: int(member.defragmentation.under_way),
+                "etcd_disk_defrag_inflight": lambda: int(member.upkeep.defragmentation.under_way),
             }
         )
 
@@ -175,10 +175,10 @@ class Instruments:
         histogram("etcd_disk_wal_write_duration_seconds").observe_many(self._log.write_seconds())
         _take(member.incoming.sync_seconds, histogram("etcd_snap_db_fsync_duration_seconds"))
         _take(member.incoming.save_seconds, histogram("etcd_snap_db_save_total_duration_seconds"))
-        _take(member.snapshot_seconds, histogram("etcd_disk_backend_snapshot_duration_seconds"))
-        _take(member.defragmentation.seconds, histogram("etcd_disk_backend_defrag_duration_seconds"))
-        _take(member.hash_seconds, histogram("etcd_mvcc_hash_duration_seconds"))
-        _take(member.hash_revision_seconds, histogram("etcd_mvcc_hash_rev_duration_seconds"))
+        _take(member.upkeep.snapshot_seconds, histogram("etcd_disk_backend_snapshot_duration_seconds"))
+        _take(member.upkeep.defragmentation.seconds, histogram("etcd_disk_backend_defrag_duration_seconds"))
+        _take(member.upkeep.hash_seconds, histogram("etcd_mvcc_hash_duration_seconds"))
+        _take(member.upkeep.hash_revision_seconds, histogram("etcd_mvcc_hash_rev_duration_seconds"))
         compactions = member.store.compactions
         milliseconds = "etcd_debugging_mvcc_{}_duration_milliseconds"
         _take(compactions.pauses, histogram(milliseconds.format("db_compaction_pause")), 1000)

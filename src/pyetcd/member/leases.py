@@ -11,7 +11,7 @@ etcd's waitAppliedIndex.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Protocol
 
 from google.protobuf.message import Message
@@ -20,8 +20,7 @@ from pyetcd.lease.checkpointer import Checkpointer
 from pyetcd.lease.checkpointer import Done as Told
 from pyetcd.lease.deadlines import Loop
 from pyetcd.lease.lease import Lease
-from pyetcd.lease.lessor import Backend as Bucket
-from pyetcd.lease.lessor import DeleteKeys, Lessor
+from pyetcd.lease.lessor import Lessor
 from pyetcd.lease.revoker import Revoker
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.requests import Done, Token
@@ -38,7 +37,7 @@ Run = Callable[[], object]
 Fail = Callable[[Exception], object]
 
 
-class Backend(Bucket, Protocol):
+class Backend(Protocol):
     @property
     def commits(self) -> int: ...
 
@@ -100,37 +99,24 @@ class Leases:
     def __init__(
         self,
         config: ServerConfig,
+        lessor: Lessor,
         backend: Backend,
         log: Log,
         loop: Loop,
         *,
-        delete_keys: DeleteKeys,
         propose: Propose,
-        flush: Run,
+        flush_soon: Run,
         background: Callable[[Job[None]], object],
-        cluster_has_checkpoints: Callable[[], bool],
     ) -> None:
-        """`flush`: send out what was proposed. `cluster_has_checkpoints`: its version says that every member
-        keeps them.
-        """
+        """`flush_soon` schedules a turn, which sends out the proposals."""
         self._config = config
         self._log = log
         self._loop = loop
         self._propose = propose
         self._term = 0  # in which this member is, or was last, primary
-        self._flush = flush
-        self._flushing = False
+        self._flush_soon = flush_soon
         self._background = background
-        persist = config.feature("LeaseCheckpointPersist")
-        self.lessor = Lessor(
-            backend,
-            loop.time,
-            delete_keys,
-            min_ttl=min_ttl_seconds(config),
-            checkpoints=config.feature("LeaseCheckpoint"),
-            persists_checkpoints=lambda: persist or cluster_has_checkpoints(),
-            background=background,
-        )
+        self.lessor = lessor
         self.revoker = Revoker(
             self.lessor, loop, self._revoke, lambda: backend.commits, config.request_timeout_seconds
         )
@@ -170,11 +156,6 @@ class Leases:
     def stop(self) -> None:
         self.revoker.stop()
         self.checkpointer.stop()
-
-    def keys_of(self, lease_id: int) -> Collection[bytes]:
-        """What is attached to a lease; nothing where there is none."""
-        lease = self.lessor.lookup(lease_id)
-        return lease.keys if lease is not None else ()
 
     # What requests wait for
 
@@ -218,15 +199,6 @@ class Leases:
         payload = request.SerializeToString()
         self._propose(self._term, CHECKPOINT, payload, request, _tell, told)
         self._flush_soon()
-
-    def _flush_soon(self) -> None:
-        if not self._flushing:
-            self._flushing = True
-            self._loop.call_soon(self._flush_now)
-
-    def _flush_now(self) -> None:
-        self._flushing = False
-        self._flush()
 
 
 def _tell(told: Told, answer: Answer | None, error: Exception | None) -> None:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from pyetcd.cluster.members import Member as ClusterMember
-from pyetcd.lease.lessor import NotRenewed
+from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import PeerHash, Versions
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
@@ -39,27 +39,16 @@ class PeerService:
 
     async def catch_up(self) -> None:
         try:
-            await self._wait(self._leases.when_applied)
+            await wait_for(self._leases.when_applied)
         except errors.TIMEOUT_WAIT_APPLIED_INDEX:
             raise TimeoutError from None
 
     async def renew(self, lease_id: int) -> int:
-        """As a keep-alive stream does on the leader."""
-        lessor, keep_checkpoint = self._leases.lessor, False
-        if not self._member.is_certain:
-            await self._member.current()
-        while True:
-            ttl = lessor.renew(lease_id, keep_checkpoint=keep_checkpoint)
-            if not isinstance(ttl, NotRenewed):
-                return ttl
-            if ttl is NotRenewed.NOT_PRIMARY:
-                raise NotPrimary
-            if ttl is NotRenewed.UNKNOWN:
-                raise errors.LEASE_NOT_FOUND
-            if ttl is NotRenewed.EXPIRED:
-                await self._wait(lambda run, fail: self._leases.when_ended(lease_id, run))
-            else:
-                keep_checkpoint = await self._take_back(lease_id)
+        renewal = _Renewal()
+        self._member.renewals.renew(lease_id, renewal, caught_up=True)
+        if not renewal.ttl.done():
+            self._member.turn.soon()
+        return await renewal.ttl
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         lessor = self._leases.lessor
@@ -77,32 +66,32 @@ class PeerService:
 
     async def hash_kv(self, revision: int) -> PeerHash:
         member = self._member
-        found = await member.hash_kv(revision)
+        found = await member.upkeep.hash_kv(revision)
         return PeerHash(member.id, member.store.revision, found.hash, found.compact_revision, found.revision)
 
     async def downgrade_enabled(self) -> bool:
         await self._member.current()
         return self._member.cluster.downgrade.enabled
 
-    async def _take_back(self, lease_id: int) -> bool:
-        """Take the checkpoint of a lease back; whether that failed."""
-        failed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        self._leases.checkpointer.take_back(lease_id, lambda error: _settle(failed, error is not None))
-        return await failed
 
-    async def _wait(
-        self, wait: Callable[[Callable[[], object], Callable[[Exception], object]], object]
-    ) -> None:
-        done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+class _Renewal:
+    """A renewal that a follower has forwarded; fulfils `renewals.Requester`."""
 
-        def fail(error: Exception) -> None:
-            if not done.done():
-                done.set_exception(error)
+    def __init__(self) -> None:
+        self.ttl: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
-        wait(lambda: _settle(done, True), fail)
-        await done
+    def may_renew(self, lease_id: int) -> bool:
+        return not self.ttl.cancelled()  # the follower has checked the client's permission
 
+    def renewed(self, lease_id: int, ttl_seconds: int) -> None:
+        if ttl_seconds:
+            self.ttl.set_result(ttl_seconds)
+        else:
+            self.failed(errors.LEASE_NOT_FOUND())
 
-def _settle(future: asyncio.Future[bool], value: bool) -> None:
-    if not future.done():
-        future.set_result(value)
+    def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
+        self.failed(NotPrimary())
+
+    def failed(self, error: Exception) -> None:
+        if not self.ttl.cancelled():
+            self.ttl.set_exception(error)

@@ -5,8 +5,11 @@ Costs are etcd's estimates (storage/quota.go's constants), so that a member refu
 
 from __future__ import annotations
 
-from pyetcd.proto.plain_put import PlainPut
+from collections.abc import Callable
+
+from pyetcd.proto.plain_put import PlainPut, Request
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, PutRequest, RequestOp, TxnRequest
+from pyetcd.storage.backend import Backend
 
 DEFAULT_BYTES = 2 << 30
 LEASE_COST = 64
@@ -35,6 +38,15 @@ def txn_cost(request: TxnRequest) -> int:
     return max(sum(map(_operation_cost, request.success)), sum(map(_operation_cost, request.failure)))
 
 
+def cost_of(request: Request) -> int:
+    """Return the cost of any request; 0 if it stores nothing."""
+    if isinstance(request, (PlainPut, PutRequest)):
+        return put_cost(request)
+    if isinstance(request, TxnRequest):
+        return txn_cost(request)
+    return lease_cost(request) if isinstance(request, LeaseGrantRequest) else 0
+
+
 def dearest(max_request_bytes: int) -> int:
     """No request costs more: its bytes, and `KEY_COST` for each put, which takes seven bytes at least."""
     return max_request_bytes * (1 + KEY_COST // 7)
@@ -45,3 +57,33 @@ def limit_bytes(configured: int) -> int | None:
     if configured < 0:
         return None
     return configured or DEFAULT_BYTES
+
+
+class Quota:
+    """The room left in this member's database. `Writes` sets `on_exceeded`, which raises the alarm."""
+
+    def __init__(self, backend: Backend, limit: int | None, max_request_bytes: int) -> None:
+        self.limit_bytes = limit
+        self.on_exceeded: Callable[[], None] = lambda: None
+        self._backend = backend
+        self._dearest = dearest(max_request_bytes)
+        self._room = 0
+        self._room_as_of = -1
+
+    def is_nearly_full(self) -> bool:
+        """Whether any one request could exceed the quota. If not, nobody needs to compute a cost."""
+        return not self.has_room(self._dearest)
+
+    def fits(self, request: Request) -> bool:
+        if not self.is_nearly_full():
+            return True
+        cost = cost_of(request)
+        return not cost or self.has_room(cost)
+
+    def has_room(self, cost: int) -> bool:
+        if self.limit_bytes is None:
+            return True
+        if self._room_as_of != self._backend.commits:  # only a commit changes the size
+            self._room_as_of = self._backend.commits
+            self._room = self.limit_bytes - self._backend.size_bytes
+        return cost < self._room

@@ -23,9 +23,11 @@ from collections.abc import Callable
 
 from pyetcd import logs
 from pyetcd.logs.gotext import duration
+from pyetcd.member.consensus import is_sole_voter
 from pyetcd.member.slow_requests import SLOW_SECONDS, SlowRequests
+from pyetcd.member.state import ReplicatedState
 from pyetcd.proto import errors
-from pyetcd.raft import ReadState
+from pyetcd.raft import Node, ReadState
 
 RETRY_SECONDS = 0.5
 
@@ -197,6 +199,33 @@ class Reads:
     def _end_round(self) -> None:
         self._questions.clear()
         self._index = None
+
+
+class ImmediateReads:
+    """Decides whether linearizable reads may be answered at once, without asking a quorum.
+
+    They may on a sole voter that leads and has committed in its term, because it applies every write before
+    it acknowledges it. A voter that has just left may have acknowledged more. So the entries that were
+    committed by then must be applied first.
+    """
+
+    def __init__(self, reads: Reads, node: Node, state: ReplicatedState) -> None:
+        self._reads = reads
+        self._node = node
+        self._state = state
+        self._current_once_applied = False
+
+    def decide(self) -> None:
+        """Decide anew, after a change of leader, term or members."""
+        node, state = self._node, self._state
+        may_be = node.is_leader and state.position.term == node.term and is_sole_voter(node)
+        is_applied = self._reads.are_current or state.applied_index >= node.committed_index
+        self._current_once_applied = may_be and not is_applied
+        self._reads.set_current(may_be and is_applied)
+
+    def applied(self) -> None:
+        if self._current_once_applied:
+            self.decide()
 
 
 def _split(readers: list[Reader], now: float) -> tuple[list[Reader], list[Reader]]:

@@ -59,10 +59,23 @@ class RequestIds:
         return self._varint(self.next())
 
 
-class Waiter(Generic[Token]):
-    """One request on its way through the log."""
+class Command:
+    """The parsed request of a log entry, with the entry's `data`."""
 
-    __slots__ = ("caller", "data", "done", "kind", "lasts", "meta", "request", "since", "token")
+    __slots__ = ("caller", "data", "is_awaited", "kind", "request")
+
+    def __init__(self, kind: int, request: Request, data: bytes) -> None:
+        self.kind = kind  # field number within InternalRaftRequest
+        self.request = request
+        self.data = data
+        self.is_awaited = False  # if not, `caller` has not been read from the entry
+        self.caller: Caller | None = None  # None: anonymous, or authentication was off
+
+
+class Waiter(Command, Generic[Token]):
+    """A request that this member has proposed, and the callback that waits for its answer."""
+
+    __slots__ = ("done", "lasts", "meta", "since", "token")
 
     def __init__(
         self,
@@ -75,13 +88,12 @@ class Waiter(Generic[Token]):
         caller: Caller | None,
         meta: Meta | None,
     ) -> None:
-        self.kind = kind  # field number within InternalRaftRequest
-        self.request = request
-        self.data = data
+        super().__init__(kind, request, data)
+        self.is_awaited = True
         self.done = done
         self.token = token
         self.since = since  # loop time, seconds
-        self.caller = caller  # None: nobody said who it is, or authentication was off
+        self.caller = caller
         self.meta = meta  # of the call that asks for it
         self.lasts = False
 

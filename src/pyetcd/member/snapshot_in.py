@@ -20,11 +20,12 @@ from pyetcd import logs
 from pyetcd.cluster.datadir import DataDir, place_received
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import check_not_newer
-from pyetcd.lease.lessor import Held, Lessor
+from pyetcd.lease.lessor import Lessor
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.opening import check_contents
-from pyetcd.mvcc.restore import Restored, restore
+from pyetcd.member.state import Database
+from pyetcd.mvcc.restore import restore
 from pyetcd.peer.seams import Refused, SnapshotSink
 from pyetcd.raft import Message, Snapshot
 from pyetcd.raft.codec import encode_conf_state
@@ -119,7 +120,7 @@ class _Sink:
 class Installer:
     """Fulfils `consensus.Snapshots`. Every method from the loop.
 
-    `adopt(fresh, restored, leases, snapshot)`: in one turn, have everything read the new database, and go on.
+    `adopt(database, snapshot)`: in one turn, have everything read the new database, and go on.
     What that turn needs is read before, in slices.
     """
 
@@ -134,7 +135,7 @@ class Installer:
         jobs: Jobs,
         executor: Executor,
         spawn: Callable[[Coroutine[None, None, None]], None],
-        adopt: Callable[[Backend, Restored, Held, Snapshot], None],
+        adopt: Callable[[Database, Snapshot], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._config = config
@@ -190,11 +191,11 @@ class Installer:
                     fresh.discard()
                     raise
                 replaced = [self._backend.database]
-                self._adopt(fresh, restored, leases, snapshot)
+                self._adopt(Database(fresh, restored, leases), snapshot)
                 # The last reference frees the file and its map: a third of a second for a gigabyte.
                 await in_thread(self._executor, replaced.clear)
         except Exception as error:  # half of it may have happened: the next start decides by the log
-            self._backend.hold()  # whatever is still written, into whichever database, is never committed
+            self._backend.pause_commits()  # nothing more may reach either database
             self._on_failure(error)
             return
         finally:

@@ -45,7 +45,7 @@ class Encoder(Protocol):
 
 class Outbox:
     """What all streams have to say in this turn. Flushed at its end, and soon by itself when filled outside
-    of one; `hold` says that a turn has begun, whose end will come."""
+    of one; `begin_turn` says that a turn has begun, whose end will come."""
 
     def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self._server = server
@@ -55,7 +55,7 @@ class Outbox:
         self._scheduled = False  # or held: a flush will come
         self.batches = Batches()
 
-    def hold(self) -> None:
+    def begin_turn(self) -> None:
         self._scheduled = True
 
     def queue(self, stream: OutgoingStream, call: int, body: Body, size: int) -> None:

@@ -7,7 +7,7 @@ that hold here:
   503 before that is set. A call that is over has no owner any more: an owner hears its last event once.
 * What a handler raises is logged and costs nobody else anything.
 * Every failure to reach another member has a text in Go's words. A dial never raises: it fails with an event.
-* Around the handling of a turn's events `before_turn` and `after_turn` are called, also where there are none.
+* Events are handled inside `run_turn`, which a member sets to its `Turn.run`.
 """
 
 from __future__ import annotations
@@ -105,8 +105,7 @@ class PeerWire:
         self._failures = 0
         self._closed = False
         self.on_request: OnRequest = self._not_ready
-        self.before_turn: Callable[[], None] = _nothing
-        self.after_turn: Callable[[], None] = _nothing
+        self.run_turn: Callable[[Callable[[], None]], None] = lambda handle_events: handle_events()
 
     def start(self) -> None:
         """Handle events from now on."""
@@ -204,7 +203,9 @@ class PeerWire:
         if self._closed:
             return
         self._wake.clear()
-        self.before_turn()
+        self.run_turn(self._handle_events)
+
+    def _handle_events(self) -> None:
         events = self.server.drain(EVENTS_PER_TURN)
         for kind, call, _, payload, meta in events:
             try:
@@ -219,7 +220,6 @@ class PeerWire:
                 _log.error("failed to handle peer traffic", {"error": repr(error)}, exc=error)
                 if kind == HTTP:  # it is not known whether it has been answered; a second answer is dropped
                     self.server.http_reply(call, 500, (), b"")
-        self.after_turn()
         if len(events) == EVENTS_PER_TURN:
             self._loop.call_soon(self._turn)
 
@@ -275,7 +275,3 @@ def target_of(url: Url) -> str:
     if url.port:
         return url.host
     return f"{url.host.removesuffix(':')}:{443 if url.is_secure else 80}"
-
-
-def _nothing() -> None:
-    """Nobody wants to know of the end of turns yet."""

@@ -130,45 +130,63 @@ class _Outside(NamedTuple):
     audit: AuditWriter | None
 
 
-async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outside) -> int:
-    host, undo, files, executor = outside.host, outside.undo, outside.files, outside.executor
-    certificates = outside.certificates
-    loop = asyncio.get_running_loop()
-    ended: asyncio.Future[int] = loop.create_future()
-    failures: list[BaseException] = []
+class _Ending:
+    """Collects the reasons for the member to end. The first one decides the exit `code`."""
 
-    def end(code: int) -> None:
-        if not ended.done():
-            ended.set_result(code)
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._loop = asyncio.get_running_loop()
+        self.code: asyncio.Future[int] = self._loop.create_future()
+        self.has_failed = False
 
-    def failed(error: BaseException) -> None:
-        if failures:
-            return  # one failure brings others with it; the first says why
-        failures.append(error)
+    def end(self, code: int) -> None:
+        if not self.code.done():
+            self.code.set_result(code)
+
+    def failed(self, error: BaseException) -> None:
+        if self.has_failed:
+            return  # one failure causes others; the first is the reason
+        self.has_failed = True
         foreseen = isinstance(error, BackendFailed | DatabaseError | DataDirError | OSError)
         _log.fatal("the member cannot go on", told(error), exc=None if foreseen else error)
-        host.failed(error)
-        end(FAILED)
+        self._host.failed(error)
+        self.end(FAILED)
 
-    def unhandled(loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
+    def unhandled(self, loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
         error = context.get("exception")
         if isinstance(error, DatabaseError):
-            failed(error)  # what reads in the background has nobody to tell
+            self.failed(error)  # a read in the background has no client to report to
             return
         exc = error if isinstance(error, BaseException) else None
         _log.error("a callback failed", {"error": context["message"]}, exc=exc)
 
-    def removed() -> None:
-        if not ended.done():
-            loop.call_later(REMOVED_SECONDS, gone)
+    def removed(self) -> None:
+        if not self.code.done():
+            self._loop.call_later(REMOVED_SECONDS, self._gone)
 
-    def gone() -> None:
-        if not ended.done():
+    def _gone(self) -> None:
+        if not self.code.done():
             _log.warn("server error", {"error": REMOVED})
             _log.warn("data-dir used by this member must be removed")
-            end(0)
+            self.end(0)
 
-    loop.set_exception_handler(unhandled)
+
+class _Parts(NamedTuple):
+    """A member with its ports and threads, ready to start."""
+
+    member: Member
+    server: ClientServer
+    peer_port: PeerPort
+    peer_wire: PeerWire
+    appender: Appender
+    lag: LoopLag
+    process: ProcessMetrics
+
+
+async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside, ending: _Ending) -> _Parts:
+    """Open the data directory and build the member. A refused start leaves the directory as it was."""
+    undo, files, executor, certificates = outside.undo, outside.files, outside.executor, outside.certificates
+    loop = asyncio.get_running_loop()
     server_name = initial.server_name if initial is not None else ""
     peer_wire = PeerWire(
         loop,
@@ -198,9 +216,10 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
         )
     except OSError as error:
         raise CannotOpen(str(error)) from error
-    opened.backend.hold()  # a start that is refused writes nothing
+    opened.backend.pause_commits()
     try:
-        member = Member(config, opened, loop, int(time.time() * 1000), peer_wire, failed, removed, tokens)
+        unix_ms = int(time.time() * 1000)
+        member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, ending.removed, tokens)
         peer_port = PeerPort(peer_wire, member.transport, {}, {"/": Endpoints(PeerService(member)).handle})
         peer_port.listen(outside.entrances.peers)
         if initial is None and config.feature("InitialCorruptCheck") and not config.force_new_cluster:
@@ -225,15 +244,26 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
             Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None,
         )
         server.listen(outside.entrances)
-        peer_wire.before_turn, peer_wire.after_turn = server.begin_turn, server.end_of_turn
+        peer_wire.run_turn = member.turn.run
     except (BadLease, DecodeError, ValueError) as error:
         await opened.discard()
         raise CannotOpen(f"{opened.backend.path}: what it holds cannot be read: {error}") from None
     except Exception:
         await opened.discard()
         raise
-    opened.backend.release()
-    host.started(loop, end)
+    opened.backend.resume_commits()
+    return _Parts(member, server, peer_port, peer_wire, appender, lag, process)
+
+
+async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outside) -> int:
+    host, undo, executor, certificates = outside.host, outside.undo, outside.executor, outside.certificates
+    loop = asyncio.get_running_loop()
+    ending = _Ending(host)
+    loop.set_exception_handler(ending.unhandled)
+    member, server, peer_port, peer_wire, appender, lag, process = await _open(
+        config, initial, outside, ending
+    )
+    host.started(loop, ending.end)
     undo.enter_context(logs.aside())
     published = asyncio.Event()
     paging = Paging(member.backend, loop, undo.enter_context(ThreadPoolExecutor(PAGE_THREADS, "etcd-pages")))
@@ -244,17 +274,17 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
     lag.start()
     publishing = loop.create_task(member.publish())
     publishing.add_done_callback(lambda task: published.set())
-    ended.add_done_callback(lambda future: published.set())
+    ending.code.add_done_callback(lambda future: published.set())
     await published.wait()
-    if not ended.done():
+    if not ending.code.done():
         host.loaded()
         server.serve()
         _log.info("ready to serve client requests")
         host.ready()
-    code = await ended
+    code = await ending.code
     _log.info("closing etcd server", {"name": config.name, "data-dir": config.data_dir})
     publishing.cancel()
-    if not failures:
+    if not ending.has_failed:
         await asyncio.gather(server.say_goodbye(), member.transfer.before_stop())
     member.cease()
     await certificates.stop()
@@ -269,9 +299,9 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
         appender.close()
         await member.stop()
     except Exception as error:
-        failed(error)
+        ending.failed(error)
     _log.info("closed etcd server", {"name": config.name, "data-dir": config.data_dir})
-    return FAILED if failures else code
+    return FAILED if ending.has_failed else code
 
 
 async def _compare(member: Member, wire: PeerWire, port: PeerPort) -> None:

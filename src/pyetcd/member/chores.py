@@ -1,0 +1,69 @@
+"""Lists the loops that run for as long as a member does, and the settings that switch them on."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterator
+
+from pyetcd.member.automatic import Disarming, promote_learners
+from pyetcd.member.compactor import Periodic, Revision
+from pyetcd.member.config import ServerConfig
+from pyetcd.member.config_check import compaction_retention_ns
+from pyetcd.member.corruption import Corruption
+from pyetcd.member.reconfigure import Reconfiguration
+from pyetcd.member.retention import Retention
+from pyetcd.member.state import (
+    ReplicatedState,
+)
+from pyetcd.member.upkeep import Upkeep
+from pyetcd.member.version_keeper import VersionKeeper
+from pyetcd.member.writes import Writes
+from pyetcd.mvcc.store import Store
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.rpc_pb2 import CompactionRequest
+from pyetcd.raft import Node
+
+
+def chores(
+    config: ServerConfig,
+    state: ReplicatedState,
+    node: Node,
+    writes: Writes,
+    upkeep: Upkeep,
+    versions: VersionKeeper,
+    retention: Retention,
+    reconfiguration: Reconfiguration,
+    corruption: Corruption,
+    clock: Callable[[], float],
+) -> Iterator[Coroutine[None, None, None]]:
+    yield versions.follow()
+    yield versions.settle()
+    yield versions.end_downgrades()
+    yield retention.purge_for_ever()
+    quota = config.quota_limit_bytes
+    if config.auto_disarm and quota is not None:
+        yield Disarming(
+            node.id, quota, state.alarms, state.backend, upkeep.defragment, writes.send_alarm, clock
+        ).for_ever()
+    if config.auto_promote_learners:
+        yield promote_learners(reconfiguration.ready_learners, reconfiguration.promote_here)
+    yield corruption.check_late()
+    if config.corrupt_check_time_seconds:
+        yield corruption.check_for_ever(config.corrupt_check_time_seconds)
+    if config.feature("CompactHashCheck"):
+        yield corruption.check_compactions_for_ever(config.compact_hash_check_time_seconds)
+    if compaction_retention_ns(config):
+        yield _compactor(config, state.store, node, writes).run()
+
+
+def _compactor(config: ServerConfig, store: Store, node: Node, writes: Writes) -> Periodic | Revision:
+    async def compact(revision: int) -> None:
+        request = CompactionRequest(revision=revision)
+        await writes.request(
+            InternalRaftRequest.COMPACTION_FIELD_NUMBER, request.SerializeToString(), request
+        )
+
+    kept = compaction_retention_ns(config)
+    arguments = (lambda: store.revision, compact, lambda: node.is_leader)
+    if config.auto_compaction_mode == "revision":
+        return Revision(*arguments, kept)
+    return Periodic(*arguments, kept / 1e9)

@@ -1,0 +1,81 @@
+"""One turn of the event loop: the order in which a member takes news in and sends results out.
+
+Four things start a turn, and all four call `Turn.run`:
+
+* Client events: `ClientServer._on_wake` passes `Dispatcher.handle_events`.
+* A finished fsync. The log thread shares its wake descriptor with the client port, so that one turn serves
+  both. Such a turn may have no events; its work is in `Consensus.after_fsync`.
+* Peer events: `PeerWire` passes its handler.
+* Ticks: `Member._tick`.
+
+Code that queues a proposal or a read outside a turn calls `Turn.soon`. Turns do not nest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Protocol
+
+from pyetcd.member.consensus import Consensus
+from pyetcd.member.reads import Reads
+from pyetcd.member.request_times import RequestTimes
+from pyetcd.mvcc.watch_hub import WatchHub
+
+
+class Outbox(Protocol):
+    """Collects outgoing messages from `begin_turn` on, and hands them to the wire in `flush`."""
+
+    def begin_turn(self) -> None: ...
+    def flush(self) -> None: ...
+
+
+class Turn:
+    """Runs the turns of one member. The client port sets `watches` and `answers`, if there is one."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        reads: Reads,
+        consensus: Consensus,
+        peers: Outbox,
+        times: RequestTimes,
+    ) -> None:
+        self._loop = loop
+        self._reads = reads
+        self._consensus = consensus
+        self._peers = peers
+        self._times = times
+        self._is_due = False
+        self.watches: WatchHub | None = None
+        self.answers: Outbox | None = None
+
+    def run(self, handle_events: Callable[[], None] | None = None) -> None:
+        # 1. Answers and peer messages gather from here on.
+        if self.answers is not None:
+            self.answers.begin_turn()
+        self._peers.begin_turn()
+        # 2. Handlers queue proposals and reads, or answer at once.
+        if handle_events is not None:
+            handle_events()
+        # 3. The queued linearizable reads share one question to the leader.
+        self._reads.flush()
+        # 4. Durable, committed entries are applied and answered. Queued proposals go to the log as one batch.
+        self._consensus.flush()
+        # 5. Everything leaves: peer messages, then watch events, then answers.
+        self._peers.flush()
+        self._times.settle()
+        if self.watches is not None:
+            self.watches.flush()
+        if self.answers is not None:
+            self.answers.flush()
+
+    def soon(self) -> None:
+        """Schedule a turn without events, unless one is scheduled already."""
+        if not self._is_due:
+            self._is_due = True
+            self._loop.call_soon(self._run_due)
+
+    def _run_due(self) -> None:
+        self._is_due = False
+        self.run()

@@ -1,0 +1,104 @@
+"""Work on this member's whole database: hashes, copies, defragmentation, and waiting for compactions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from pyetcd.member.background import Background
+from pyetcd.member.config import ServerConfig
+from pyetcd.member.jobs import Jobs
+from pyetcd.member.opening import Opened
+from pyetcd.member.snapshot_out import PinnedDatabase
+from pyetcd.mvcc.hash import KeyValueHash, hash_database
+from pyetcd.mvcc.store import Store
+from pyetcd.proto import errors
+from pyetcd.storage.defrag import Defragmentation
+
+
+class Upkeep:
+    """The `…_seconds` lists collect durations until the metrics take them."""
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        opened: Opened,
+        store: Store,
+        jobs: Jobs,
+        background: Background,
+        loop: asyncio.AbstractEventLoop,
+    ) -> None:
+        self.defragmentation = Defragmentation(
+            opened.files, opened.backend, opened.executor, sync=not config.unsafe_no_fsync
+        )
+        self.hash_seconds: list[float] = []
+        self.hash_revision_seconds: list[float] = []
+        self.snapshot_seconds: list[float] = []
+        self._backend = opened.backend
+        self._executor = opened.executor
+        self._store = store
+        self._jobs = jobs
+        self._background = background
+        self._loop = loop
+
+    def after_compaction(self, run: Callable[[], None]) -> None:
+        """Call `run` when accepted compactions have removed what they remove, durably."""
+        self._background.spawn(self._finish_compaction(run))
+
+    async def _finish_compaction(self, run: Callable[[], None]) -> None:
+        await self._store.compacted()
+        await self._backend.commit()
+        run()
+
+    async def open_database(self) -> PinnedDatabase:
+        """The database as it is now, committed, to be read in pieces. It is to be closed."""
+        begun = self._loop.time()
+        await self._backend.commit()
+
+        def closed() -> None:
+            self.snapshot_seconds.append(self._loop.time() - begun)
+
+        return PinnedDatabase(self._backend.pin(), self._executor, closed)
+
+    async def defragment(self) -> None:
+        """Give the space of the database's free pages back. It goes on when who asked for it has gone."""
+        done: asyncio.Future[None] = self._loop.create_future()
+
+        async def run() -> None:
+            try:
+                await self.defragmentation.run()
+            except asyncio.CancelledError:
+                if not done.done():
+                    done.set_exception(errors.STOPPED())
+                raise
+            except Exception as error:
+                if not done.done():
+                    done.set_exception(error)
+            else:
+                if not done.done():
+                    done.set_result(None)
+
+        self._background.spawn(run())
+        await done
+
+    async def hash(self) -> tuple[int, int]:
+        """Hash over all buckets, and the revision it holds for."""
+        begun = self._loop.time()
+        await self._backend.commit()
+        pinned = self._backend.pin()
+
+        def has_after(bucket: bytes, start: bytes, rows: int) -> bool:
+            paging = self._backend.paging
+            return paging is None or paging.of(pinned).has_after(bucket, start, rows)
+
+        try:
+            return await self._jobs.run(hash_database(pinned, has_after))
+        finally:
+            pinned.close()
+            self.hash_seconds.append(self._loop.time() - begun)
+
+    async def hash_kv(self, revision: int) -> KeyValueHash:
+        begun = self._loop.time()
+        result = await self._jobs.run(self._store.hash_kv(revision))
+        self.hash_revision_seconds.append(self._loop.time() - begun)
+        return result

@@ -1,0 +1,31 @@
+"""Programs that use the names of earlier releases keep working, and get a warning."""
+
+import importlib
+import sys
+
+import pytest
+
+from pyetcd.api import permissions
+from pyetcd.former_names import MODULES
+
+
+@pytest.mark.parametrize("former", MODULES)
+def test_a_renamed_module_imports_by_its_former_name(former: str) -> None:
+    successor, renamed = MODULES[former]
+    with pytest.warns(DeprecationWarning, match=successor):
+        old = importlib.import_module(former)
+    del sys.modules[former]
+    new = importlib.import_module(successor)
+    kept = {name: name for name in vars(new) if not name.startswith("_")}
+    for before, now in {**kept, **renamed}.items():
+        assert getattr(old, before) is getattr(new, now)
+
+
+def test_a_module_that_never_existed_is_not_found() -> None:
+    with pytest.raises(ModuleNotFoundError):
+        importlib.import_module("pyetcd.member.nothing")
+
+
+def test_a_renamed_class_is_found_in_its_module() -> None:
+    with pytest.warns(DeprecationWarning, match="PermissionInterceptor"):
+        assert permissions.Doors is permissions.PermissionInterceptor
