@@ -32,7 +32,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "loop": set(),
     "former_names": set(),
 }
-LEAVES = {"version", "logs"}  # known to everyone but to each other
+LEAVES = {"version", "logs", "former_names"}  # known to everyone but to each other
 
 
 def room_of(path: Path) -> str:

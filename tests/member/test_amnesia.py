@@ -178,7 +178,7 @@ def test_a_log_that_has_only_begun_of_a_member_that_has_served_is_refused(tmp_pa
 
 def test_a_directory_in_which_a_loss_is_noted_is_opened_by_force_alone(tmp_path: Path) -> None:
     config, files = configured(tmp_path), UnsyncedFiles()
-    opened(config, files).discard()
+    asyncio.run(opened(config, files).discard())
     (tmp_path / "member" / "forgotten").write_text("because\n")
     with pytest.raises(Forgotten, match=r"forgotten: because$"):
         opened(config, files)

@@ -283,7 +283,7 @@ def test_a_large_deletion_under_way_is_let_go_of(tmp_path: Path) -> None:
         assert other.store._deletions.pending
         await fall_behind(between, leader, other)
         await installed(between, leader, other)
-        assert not other.backend._holds
+        assert not other.backend.is_held
         await other.backend.commit()
         await write(leader, 20)
         await same(leader, other)
