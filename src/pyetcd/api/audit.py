@@ -1,15 +1,15 @@
-"""`--audit-log-path`: a line of JSON for each call of a client, over gRPC and the JSON gateway alike.
+"""Writes the audit log (`--audit-log-path`): one JSON line for each client call, over gRPC or JSON.
 
-A line says when a call began (`ts`), who made it, from where, which RPC, of which keys (`audit_fields`), and
-how it ended. `user` is the one whose token came with it and was good when it came, `certificate` the name in
-the client's certificate; who was refused for want of either has neither. Calls that are refused are noted
-like others. What comes to no RPC (an unknown method, a message larger than is taken, JSON that is none) is
-not.
+A line records when the call began (`ts`), the caller and its address, the RPC, the keys (`audit_fields`) and
+the outcome. `user` is the owner of the call's token, if the token was valid on arrival. `certificate` is the
+name in the client's certificate. A caller refused for lack of credentials has neither field. Refused calls
+are logged like any other. Requests that never reach an RPC (an unknown method, an oversized message, invalid
+JSON) are not logged.
 
-* A unary call is noted at its end, as the wire tells of it (`Outbox.on_slow`, asked to name every call).
-* A stream is noted at its end, or when it is refused at the door, with the keys of its first message and the
-  number of messages.
-* A watch is noted when it is asked for, permitted or not, since streams of watches stay for days.
+* A unary call is logged when it ends. The wire is set to report every call through `Outbox.on_slow`.
+* A stream is logged when it ends or is refused on opening, with the keys of its first message and the number
+  of messages.
+* A watch is logged when it is requested, permitted or not, because watch streams stay open for days.
 
 A member without an audit log pays nothing for it: no hook is set.
 """
@@ -35,7 +35,7 @@ WATCH: Final = "/etcdserverpb.Watch/Watch"
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 HEALTH: Final = "/grpc.health.v1.Health/"
 NAMES_MAX: Final = 10_000
-LEASES_MAX: Final = 64  # named of a stream of renewals
+LEASES_MAX: Final = 64  # lease IDs listed for one keep-alive stream
 
 Permit = Callable[[Meta, bytes, bytes], None]
 
@@ -45,7 +45,7 @@ class Lines(Protocol):
 
 
 class Names:
-    """Whose tokens those are that were good lately. A token never changes its owner."""
+    """Caches the owners of recently valid tokens. A token never changes its owner."""
 
     def __init__(self) -> None:
         self._names: dict[str, str] = {}
@@ -77,14 +77,14 @@ class _Open:
 
 
 class Audit:
-    """Makes the lines. `methods`: the wire's, in its order; `clock`: monotonic seconds."""
+    """Builds the lines. `methods` is the wire's method list; `clock` returns monotonic seconds."""
 
     def __init__(self, methods: list[str], lines: Lines, clock: Callable[[], float]) -> None:
         self._methods = methods
         self._lines = lines
         self._clock = clock
         self._open: dict[int, _Open] = {}
-        self._gateway: set[int] = set()  # what is known (Meta, by id) of open streams that came as JSON
+        self._gateway: set[int] = set()  # id() of the Meta of each open gateway stream
         self.names = Names()
 
     def note(
@@ -95,7 +95,7 @@ class Audit:
         code: int,
         message: str,
     ) -> None:
-        """A unary call has ended. Fits `Outbox.on_slow`."""
+        """Log a finished unary call. Has the signature of `Outbox.on_slow`."""
         _, call, method, payload, meta = event
         path = self._methods[method]
         if path.startswith(HEALTH):
@@ -105,7 +105,7 @@ class Audit:
         self._say(path, call < 0, meta, seconds, fields_of(path, payload), code, message)
 
     def outside(self, streams: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
-        """The same streams, noted from their opening on. Goes around whatever else may refuse them."""
+        """Wrap streams to record their opening. Install it outside all interceptors that may refuse them."""
         return {path: self._opener(path, opener) for path, opener in streams.items()}
 
     def _opener(self, path: str, opener: OpenStream) -> OpenStream:
@@ -128,7 +128,7 @@ class Audit:
         return opened
 
     def inside(self, streams: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
-        """The same streams, whose messages are looked at. Goes next to the services."""
+        """Wrap streams to inspect their messages. Install it directly around the services."""
         return {
             path: opener if path == WATCH or path.startswith(HEALTH) else self._listening(opener)
             for path, opener in streams.items()
@@ -149,7 +149,7 @@ class Audit:
             stream.fields = fields_of(stream.path, payload)
 
     def ended(self, call: int, code: int, message: str) -> None:
-        """A stream has ended. Fits `Outbox.on_stream_end`."""
+        """Log a finished stream. Has the signature of `Outbox.on_stream_end`."""
         stream = self._open.pop(call, None)
         if stream is None:
             return
@@ -163,7 +163,7 @@ class Audit:
         self._say(stream.path, call < 0, stream.meta, seconds, fields, code, message)
 
     def watches(self, permit: Permit) -> Permit:
-        """What says whether a range may be watched, and notes the answer."""
+        """Wrap the watch permission check so that it logs each decision."""
 
         def noted(meta: Meta, key: bytes, range_end: bytes) -> None:
             code, message = OK, ""
@@ -209,7 +209,7 @@ class Audit:
 
 
 class _Heard(StreamInterceptor):
-    """A stream whose messages are told of."""
+    """Reports each message of a stream to the audit log."""
 
     __slots__ = ("_audit", "_call")
 
@@ -224,7 +224,7 @@ class _Heard(StreamInterceptor):
 
 
 def _lease_of(payload: bytes) -> int:
-    """0 for what is no message; its service says so."""
+    """Return the lease ID, or 0 for a malformed message, which the service will refuse."""
     try:
         return LeaseKeepAliveRequest.FromString(payload).ID
     except DecodeError:

@@ -1,8 +1,8 @@
-"""What of a request may stand in the audit log: names, keys, ranges and numbers, never values, passwords or
-tokens. What is not named here is left out.
+"""Selects the request fields for the audit log: names, keys, ranges and numbers, but never values, passwords
+or tokens. Fields that are not listed here are left out.
 
-A key is text where it is UTF-8, else it stands in base64 under `…_base64`. Long keys are cut, and many
-operations of a transaction are counted instead of listed, so that a line has a bound.
+A key appears as text if it is valid UTF-8, and otherwise in base64 under `…_base64`. To bound the length of a
+line, long keys are truncated and a transaction's operations beyond `OPERATIONS_MAX` are only counted.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 from pyetcd.proto.rpc_pb2 import RequestOp, TxnRequest
 
 KEY_BYTES_MAX: Final = 1024
-OPERATIONS_MAX: Final = 64  # of a transaction, at all depths
+OPERATIONS_MAX: Final = 64  # per transaction, nested ones included
 TEXTS_MAX: Final = 16
 MALFORMED: Final[dict[str, object]] = {"malformed": True}
 
@@ -65,7 +65,7 @@ _SHOWN: Final[dict[str, tuple[type[Message], tuple[str, ...]]]] = {
     "/v3electionpb.Election/Leader": (election_pb2.LeaderRequest, ("name",)),
     "/v3electionpb.Election/Observe": (election_pb2.LeaderRequest, ("name",)),
 }
-# Messages within messages, and what of them is shown.
+# The fields shown for nested messages.
 _WITHIN: Final[dict[str, tuple[str, ...]]] = {
     "Permission": ("permType", *_RANGE),
     "LeaderKey": ("name", "key", "lease"),
@@ -79,7 +79,7 @@ _TXN: Final = "/etcdserverpb.KV/Txn"
 
 
 def fields_of(path: str, payload: bytes) -> Fields:
-    """What is shown of a request of this method."""
+    """Return the fields to log for a request to the method `path`."""
     try:
         if path == _TXN:
             return _txn(TxnRequest.FromString(payload))
@@ -151,7 +151,7 @@ def _txn(txn: TxnRequest) -> Fields:
 
 
 def _operations(txn: TxnRequest) -> Iterator[Fields]:
-    """All that it may do, at any depth: both branches, and what it compares."""
+    """Yield the comparisons and the operations of both branches, at any depth."""
     for compare in txn.compare:
         yield {"operation": "compare", **range_fields(compare.key, compare.range_end)}
     for branch in (txn.success, txn.failure):

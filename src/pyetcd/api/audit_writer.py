@@ -1,7 +1,7 @@
-"""The audit log's file: lines gather on the loop and are written by a thread, one batch after the other.
+"""Writes the audit log file. Lines are buffered on the loop, and a thread writes one batch at a time.
 
-What waits is bounded. Lines that do not fit, or that the disk does not take, are lost for the file, never for
-the operator: their number stands in a line of its own as soon as one can be written, and in the member's log.
+The buffer is bounded. Lines that do not fit, or that cannot be written, are dropped, but never silently: the
+member logs a warning, and the audit log gets a line with their number as soon as one can be written.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _log = logs.get("audit")
 
 
 class AuditWriter:
-    """`wall`: the time now, as it stands in lines."""
+    """The buffered writer. `wall` returns the current time in the format of the lines."""
 
     def __init__(
         self,
@@ -40,11 +40,11 @@ class AuditWriter:
         self._lines: list[bytes] = []
         self._bytes = 0
         self._writing: asyncio.Future[int] | None = None
-        self._lost = 0  # not told in the file yet
+        self._lost = 0  # dropped lines not yet reported in the file
         self.lost_total = 0
 
     def write(self, line: bytes) -> None:
-        """One line, without its end."""
+        """Queue one line, given without its newline."""
         if self._bytes + len(line) > self._waiting_bytes_max:
             self._lose(1)
             return
@@ -72,7 +72,7 @@ class AuditWriter:
         self._writing.add_done_callback(lambda done: self._written(done, size))
 
     def _write(self, lines: list[bytes]) -> int:
-        """In the thread; returns how many lines the file did not take."""
+        """Write `lines` and return how many could not be written. Runs in the thread."""
         lost = 0
         chunk: list[bytes] = []
         size = 0
@@ -97,8 +97,8 @@ class AuditWriter:
             self._start()
 
     async def close(self) -> None:
-        """Everything that was taken is in the file."""
+        """Write all queued lines, then close the file."""
         while self._writing is not None:
             await asyncio.wait((self._writing,))
-            await asyncio.sleep(0)  # for its callback
+            await asyncio.sleep(0)  # let its done callback run
         self._file.close()

@@ -1,9 +1,8 @@
-"""The Auth service: everything goes through the log, as in etcd, questions too; so an answer is as of its
-entry, and each member of a mixed cluster judges it alike.
+"""The Auth service. As in etcd, every request goes through the log, including the read-only ones. A response
+thus reflects the state at its entry, and all members of a mixed cluster reach the same result.
 
-What is not there in clear text is a password: it is hashed, or compared with its hash, before anything is
-proposed (`auth.passwords`). An answer about a password holds for one auth revision: if users have changed
-meanwhile, it is compared anew.
+Passwords never enter the log in clear text. They are hashed, or checked against their hash, before anything
+is proposed (`auth.passwords`). If a password changes during a login, it is checked again.
 """
 
 from __future__ import annotations
@@ -79,7 +78,7 @@ class Auth:
     """etcdserverpb.Auth."""
 
     def __init__(self, member: Member, passwords: Passwords, remembered: Remembered | None = None) -> None:
-        """`remembered`: None for none."""
+        """`remembered` caches correct passwords; None disables the cache."""
         self._remembered = remembered
         self._member = member
         self._store = member.auth
@@ -128,12 +127,12 @@ class Auth:
             _log.info("the password has been changed since it was checked; retrying")
 
     def _password_of(self, name: str) -> bytes | None:
-        """The hash of a user's password; None where there is neither."""
+        """Return the user's password hash, or None if the user does not exist or has no password."""
         user = self._store.user(name)
         return None if user is None or user.options.no_password else user.password
 
     async def _check_password(self, request: AuthenticateRequest) -> bytes | None:
-        """The hash that it is right for."""
+        """Verify the password and return the stored hash that it matches."""
         store = self._store
         if not store.enabled:
             raise errors.AUTH_NOT_ENABLED
@@ -155,7 +154,7 @@ class Auth:
 
     async def _hashed(self, password: str, meta: Meta) -> str:
         check_length(password.encode())
-        self._member.identity.require_admin(meta)  # a hash is dear: not for anybody
+        self._member.identity.require_admin(meta)  # hashing is expensive, so check first
         return base64.b64encode(await self._passwords.hash(password)).decode()
 
     async def _propose(self, kind: int, request: Message, meta: Meta) -> Body:

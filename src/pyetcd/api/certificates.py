@@ -1,12 +1,12 @@
-"""Certificates of both sides, from their files to the wire, and again whenever the files change.
+"""Loads client and peer certificates into the wire, and reloads them when their files change.
 
 Rules that hold here:
 
-* What etcd checks before it listens is checked with its words (client/pkg/transport).
-* The files are looked at every quarter of a second, by a thread, and compared by content: whatever replaces
-  them, a rename, a link or an editor, is seen. New connections meet what is new; those that stand go on.
-* Files that do not fit (a new certificate whose key is still to come) are named in a warning, and what was
-  there before stays. A revocation list that cannot be read lets nobody with a certificate in, as in etcd.
+* The checks that etcd makes before it listens are made here with the same error texts (client/pkg/transport).
+* A thread compares the files' contents every quarter of a second, so it notices a rename, a new link or an
+  edit alike. New connections use the new certificates. Existing connections stay open.
+* If the files do not match (a new certificate whose key has yet to arrive), a warning is logged and the old
+  ones stay in use. As in etcd, an unreadable revocation list rejects every client that has a certificate.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class _Watched:
 
 
 class Certificates:
-    """Make it, ask it for what listeners and dials need, `start` it, `stop` it."""
+    """Provides TLS settings for listening and dialling, and watches the files between `start` and `stop`."""
 
     def __init__(self, files: Files, config: ServerConfig) -> None:
         self._files = files
@@ -64,12 +64,12 @@ class Certificates:
         if missing:
             _log.warn("cipher suites are not offered by the TLS library", {"cipher-suites": missing})
         self._lowest, self._highest = version_numbers(config.tls_min_version, config.tls_max_version)
-        # To the wire no suites mean all, which is more than was asked for.
+        # The wire takes an empty list to mean all suites, which is more than the operator asked for.
         self._has_suites = bool(self._suites) or not missing
 
     def serve(self, side: TlsConfig, *, check_address: bool) -> Tls:
-        """For listeners of one side. `check_address`: the hosts that a client's certificate names must be
-        where it comes from. BadCertificate."""
+        """Return the TLS settings for one side's listeners, or raise BadCertificate. With `check_address`, a
+        client must connect from a host that its certificate names."""
         held = _contents(self._files, _paths(side))
         tls = self._serving(side, check_address=check_address)
         self._watch(side, held, lambda: tls.replace(self._serving(side, check_address=check_address)))
@@ -78,8 +78,11 @@ class Certificates:
     def dial(
         self, side: TlsConfig, server_name: str, changed: Callable[[ClientTls], None]
     ) -> ClientTls | None:
-        """With which certificates other members are dialled; None where there are none. `server_name`: whose
-        theirs must be, empty for that of their URLs. `changed` is given what replaces it. BadCertificate."""
+        """Return the TLS settings for dialling other members, or None if none are configured.
+
+        Their certificates must carry `server_name`, or the host of their URL if that is empty. `changed` is
+        called with the new settings after a reload. Raises BadCertificate.
+        """
         if side.is_empty and not side.client_cert_file and not side.trusted_ca_file:
             return None
         held = _contents(self._files, _paths(side))
@@ -88,17 +91,17 @@ class Certificates:
         return tls
 
     def watch(self, side: TlsConfig, reload: Callable[[], None]) -> None:
-        """Call `reload` whenever the files are not what they are now; it raises BadCertificate or OSError."""
+        """Call `reload` whenever the files change. It may raise BadCertificate or OSError."""
         if paths := _paths(side):
             self._watch(side, _contents(self._files, paths), reload)
 
     def start(self, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
-        """Look after the files from now on."""
+        """Start watching the files."""
         if self._watched:
             self._task = loop.create_task(self._look(loop, executor))
 
     async def stop(self) -> None:
-        """Look no more."""
+        """Stop watching the files."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -163,7 +166,7 @@ class Certificates:
             raise BadCertificate(_trouble(side, error)) from None
 
     def _check(self, side: TlsConfig) -> None:
-        """What etcd looks at before it listens, in its order."""
+        """Make the checks that etcd makes before it listens, in the same order."""
         if not self._has_suites:
             raise BadCertificate(
                 "none of the cipher suites is offered by the TLS library: "
@@ -233,7 +236,7 @@ def _paths(side: TlsConfig) -> list[str]:
 
 
 def _contents(files: Files, paths: Sequence[str]) -> list[bytes | None]:
-    """None for a file that cannot be read."""
+    """Return the contents of each file, or None for one that cannot be read."""
     held: list[bytes | None] = []
     for path in paths:
         try:
@@ -244,13 +247,13 @@ def _contents(files: Files, paths: Sequence[str]) -> list[bytes | None]:
 
 
 def _unread(path: str, error: OSError) -> str:
-    """Go's words for a file that cannot be read."""
+    """Return Go's error text for an unreadable file."""
     action = "read" if isinstance(error, IsADirectoryError) else "open"
     return f"{action} {path}: {(error.strerror or str(error)).lower()}"
 
 
 def _trouble(side: TlsConfig, error: ValueError) -> str:
-    """Why the wire takes none of it; it does not know the files' names."""
+    """Return the wire's error text, adding the CA's file name, which the wire does not know."""
     why = str(error)
     return f"{why} in {side.trusted_ca_file}" if why == _NO_AUTHORITY else why
 

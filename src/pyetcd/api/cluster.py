@@ -1,4 +1,4 @@
-"""The Cluster service: who the members are, and how that changes."""
+"""The Cluster service: lists, adds, updates, promotes and removes members."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from pyetcd.proto.rpc_pb2 import (
 
 
 class Cluster:
-    """etcdserverpb.Cluster. Its headers carry no revision, as etcd's do not."""
+    """etcdserverpb.Cluster. As in etcd, its response headers carry no revision."""
 
     def __init__(self, member: Member, unix: Callable[[], float]) -> None:
         """`unix`: seconds since 1970, from which the IDs of new members are made."""
@@ -58,7 +58,7 @@ class Cluster:
         return self._answer(MemberUpdateResponse(members=_messages(members)).SerializeToString())
 
     async def member_list(self, call: int, payload: bytes, meta: Meta) -> Body:
-        """The members by ID."""
+        """List the members, sorted by ID."""
         request = strict.parse(MemberListRequest, payload)
         if request.linearizable:
             await self._member.current()

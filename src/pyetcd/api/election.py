@@ -1,5 +1,4 @@
-"""The election service: candidates stand in line, the first one leads, and the value of its key is what it
-proclaims.
+"""The Election service. Candidates queue up, the first one leads, and its key holds the proclaimed value.
 """
 
 from __future__ import annotations
@@ -89,7 +88,7 @@ class Election:
             raise EtcdError(UNKNOWN, MISSING_LEADER_KEY)
         client = self._client.on_behalf_of(meta)
         try:
-            await lock_queue.session(client, request.leader.lease)  # in vain, but real etcd grants one too
+            await lock_queue.session(client, request.leader.lease)  # unused, but etcd grants one too
             return client.header(await self._resign(client, request.leader))
         except EtcdError as error:
             raise lock_queue.as_told(error) from None
@@ -100,7 +99,7 @@ class Election:
         return observer
 
     async def _proclaim(self, client: LocalClient, leader: LeaderKey, lease: int, value: bytes) -> int:
-        """The revision of it. Raises NOT_LEADER."""
+        """Store the new value and return its revision. Raises NOT_LEADER."""
         put = RequestOp(request_put=PutRequest(key=leader.key, value=value, lease=lease))
         done = await client.txn(lock_queue.only_if(lock_queue.created_at(leader.key, leader.rev), put))
         if not done.succeeded:
@@ -108,14 +107,14 @@ class Election:
         return done.header.revision
 
     async def _resign(self, client: LocalClient, leader: LeaderKey) -> int:
-        """The revision after it, whether it was the leader or not."""
+        """Delete the leader's key if it still exists, and return the resulting revision."""
         delete = RequestOp(request_delete_range=DeleteRangeRequest(key=leader.key))
         done = await client.txn(lock_queue.only_if(lock_queue.created_at(leader.key, leader.rev), delete))
         return done.header.revision
 
 
 class Observer(OneRequest[LeaderRequest]):
-    """One stream of leaders and what they proclaim."""
+    """An Observe stream: reports each leader and the values it proclaims."""
 
     def __init__(self, client: LocalClient, outbox: Outbox, leadership: Leadership, call: int) -> None:
         self._client = client
@@ -132,7 +131,7 @@ class Observer(OneRequest[LeaderRequest]):
         self._task = asyncio.get_running_loop().create_task(self._run(lock_queue.prefix_of(request.name)))
 
     def end(self, error: Exception) -> None:
-        """From our side."""
+        """End the stream with an error."""
         self.on_cancel()
         self._outbox.fail(self._call, error)
 
@@ -148,14 +147,14 @@ class Observer(OneRequest[LeaderRequest]):
         try:
             while True:
                 await self._tell_of_one(prefix)
-        except EtcdError:  # real etcd ends such a stream as if all had been said
+        except EtcdError:  # etcd ends the stream with OK in this case
             self._leadership.forget(self._call)
             self._outbox.finish(self._call, errors.OK, "")
         except Exception as error:
             self.end(error)
 
     async def _tell_of_one(self, prefix: bytes) -> None:
-        """Tell of the present leader, or the next there is, until it leads no more."""
+        """Report the current leader, or wait for the next, and follow it until its key is deleted."""
         found = await self._client.get(lock_queue.first_in(prefix))
         if found.kvs:
             revision, leader = found.header.revision, found.kvs[0]

@@ -1,5 +1,5 @@
-"""Which sockets a member listens on, bound and with their certificates before anything of its data is
-touched: an address that somebody else has, or a certificate that cannot be loaded, leaves nothing behind.
+"""Binds a member's sockets and loads their certificates. This happens before the member's data is touched, so
+an address in use or a bad certificate leaves nothing behind.
 
 Rules that hold here, all etcd's (server/embed/etcd.go):
 
@@ -26,30 +26,30 @@ _log = logs.get("api")
 
 
 class ListenerFailed(Exception):
-    """The certificates of client URLs cannot be used. Etcd finds out once it serves, hence `failed`."""
+    """The certificates for client URLs are unusable. etcd notices only when it serves, hence `failed`."""
 
     failed = "listener failed"
 
 
 class Unclaimed(Exception):
-    """The service manager has passed a socket that no URL asks for: whoever connects there would wait."""
+    """The service manager passed a socket that matches no URL. A client connecting to it would hang."""
 
 
 class Entrances(NamedTuple):
-    """All of one member."""
+    """All listening sockets of one member."""
 
     peers: Sequence[Entrance]
     clients: Sequence[Entrance]
     metrics: Sequence[Entrance]
 
     def close(self) -> None:
-        """Let go of what was not opened."""
+        """Close the sockets that were not handed to the wire."""
         for entrance in (*self.peers, *self.clients, *self.metrics):
             entrance.close()
 
 
 def bind_all(config: ServerConfig, certificates: Certificates, sockets: Sockets) -> Entrances:
-    """OSError when an address cannot be had, BadCertificate, ListenerFailed, Unclaimed."""
+    """Bind all sockets. Raises OSError if binding fails, BadCertificate, ListenerFailed or Unclaimed."""
     _warn_of_plain_peers(config)
     peer_tls = _peer_tls(config, certificates)
     urls = config.listen_peer_urls
@@ -82,7 +82,7 @@ def bind_all(config: ServerConfig, certificates: Certificates, sockets: Sockets)
 
 
 def log_serving(entrances: Sequence[Entrance]) -> None:
-    """One line for each socket and scheme, as etcd's."""
+    """Log one line for each socket and scheme, as etcd does."""
     for each in entrances:
         fields = {"traffic": _traffic(each), "address": each.url.host}
         if each.plain:
@@ -137,7 +137,7 @@ def _warn_of_plain_clients(config: ServerConfig) -> None:
 
 
 def _warn(side: TlsConfig, told: dict[str, object], schemes: str, flag: str) -> None:
-    """Certificates were given, and a URL does without."""
+    """Warn that a plain-text URL ignores the configured certificates."""
     present = "while key and cert files are present; ignoring key and cert files"
     if not side.is_empty:
         _log.warn(f"scheme is {schemes} {present}", told)

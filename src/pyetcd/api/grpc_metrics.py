@@ -1,11 +1,11 @@
-"""Counts of gRPC calls by method, as etcd has them from go-grpc-middleware's prometheus interceptors.
+"""Exports gRPC call counts by method, matching etcd's metrics from go-grpc-middleware's interceptors.
 
-The wire counts where Go's interceptors do, at no cost to the loop; here the counts get etcd's names when
-somebody scrapes. Every method etcd registers at once (KV, Watch, Lease, Cluster, Maintenance, Auth, Health)
-and every one served here has a row for each code from the start, so that a rate never begins with a gap.
+The wire does the counting, at no cost to the loop. This module gives the counts etcd's names at each scrape.
+The methods that etcd registers up front (KV, Watch, Lease, Cluster, Maintenance, Auth, Health) have a row for
+each code from the start, so that a rate never begins with a gap. Other rows appear once they are nonzero.
 
-What differs between an interceptor and the wire is settled here: a unary message that cannot be decoded
-never reaches an interceptor, and the last read of a bidirectional stream, which fails, counts as received.
+Two differences between Go's interceptors and the wire are corrected here. An undecodable unary message never
+reaches an interceptor. The last, failing read of a bidirectional stream counts as a received message.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ Counts = tuple[int, int, int, int, Sequence[int], Sequence[int], float]
 
 
 def kinds() -> dict[str, str]:
-    """What every method of etcd is: full path to unary, server_stream or bidi_stream."""
+    """Map the full path of each etcd method to unary, server_stream or bidi_stream."""
     files = (rpc_pb2.DESCRIPTOR, health_pb2.DESCRIPTOR, lock_pb2.DESCRIPTOR, election_pb2.DESCRIPTOR)
     services = [service for file in files for service in file.services_by_name.values()]
     return {
@@ -71,11 +71,11 @@ def _kind(method: MethodDescriptor) -> str:
 
 
 class GrpcMetrics:
-    """The families of calls.
+    """Registers the metric families of gRPC calls.
 
-    `served`: the methods of the wire in its order; `counts`: its `call_counts`; `callers`: its
-    `caller_counts`; `malformed`: the dispatcher's unary requests that are no message, by method. With
-    `extensive` the wire has to count durations by `HANDLING_BOUNDS`.
+    `served` is the wire's method list, `counts` its `call_counts` and `callers` its `caller_counts`.
+    `malformed` is the dispatcher's count of undecodable unary requests by method. With `extensive`, the wire
+    must count durations in the buckets of `HANDLING_BOUNDS`.
     """
 
     def __init__(
@@ -139,7 +139,7 @@ class GrpcMetrics:
         ]
 
     def _shown(self, numbers: Sequence[Number]) -> list[Number | None]:
-        """With None for what etcd would not show yet. Each method has as many numbers as any other."""
+        """Put None in the rows that etcd would not show yet. All methods have equally many numbers."""
         each = len(numbers) // len(self._at_once)
         return [number if number or self._at_once[at // each] else None for at, number in enumerate(numbers)]
 
@@ -150,7 +150,7 @@ class GrpcMetrics:
         return [_received_of(*row) for row in self._rows()]
 
     def _sent(self) -> list[Number]:
-        """A unary call's interceptor counts an answer also where it is an error."""
+        """Count sent messages. Go's unary interceptor counts an error as a response too."""
         return [sum(row[4]) - malformed if kind == UNARY else row[2] for kind, malformed, row in self._rows()]
 
     def _ended(self) -> list[Number]:
@@ -178,7 +178,7 @@ class GrpcMetrics:
 def _received_of(kind: str, malformed: int, row: Counts) -> int:
     started, received, _, read_to_end, *_ = row
     if kind == SERVER_STREAM:
-        return started  # its one request, come or not
+        return started  # its one request counts even if it never arrived
     if kind == BIDI_STREAM:
         return received + read_to_end
     return received - malformed

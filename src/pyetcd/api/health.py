@@ -1,5 +1,5 @@
-"""grpc.health.v1: the whole server is one service, "". It serves while the member does, unless the feature
-gate StopGRPCServiceOnDefrag wants it to say otherwise during a defragmentation."""
+"""The grpc.health.v1 service. The whole server is one service, named "". It is SERVING while the member
+serves, except during a defragmentation if the feature gate StopGRPCServiceOnDefrag is on."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Health:
         self.streams: Mapping[str, OpenStream] = {"/grpc.health.v1.Health/Watch": self.watch}
 
     def set_serving(self, serving: bool, reason: str = "") -> None:
-        """Say so, in the log as well."""
+        """Set the status, log it, and notify watchers if it has changed."""
         fields = {"service": "", "status": "SERVING" if serving else "NOT_SERVING"}
         if serving:
             _log.info("grpc service status changed", fields)
@@ -73,7 +73,7 @@ class Health:
         return _Watch(self, call)
 
     def watched(self, call: int, service: str) -> None:
-        """A stream asks for a service's status: it is told that, and of changes."""
+        """Send a service's status to a stream, and subscribe the stream to changes."""
         if service:
             self._outbox.server.send_many([(call, SERVICE_UNKNOWN)])
             return

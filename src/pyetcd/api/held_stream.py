@@ -1,4 +1,4 @@
-"""A stream that is not opened yet, because its token cannot be judged yet: what comes on it is kept."""
+"""Buffers the messages of a stream that cannot be opened until its token can be checked."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ TOO_MANY: Final = "etcdserver: too many requests on a stream whose token is not 
 
 
 class HeldStream:
-    """Fulfils `dispatch.Stream` until the real one takes over."""
+    """Implements `dispatch.Stream` until the real stream takes over."""
 
     def __init__(self) -> None:
         self.messages: list[bytes] = []

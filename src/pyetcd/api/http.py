@@ -1,11 +1,11 @@
-"""Plain HTTP on the client port: version, health, metrics, variables; the gateway's paths are handed on.
+"""Serves plain HTTP on the client port: version, health, metrics and variables. `/v3/` goes to the gateway.
 
-Paths, texts, headers and codes are those of etcd 3.7.4 (etcdhttp and the access control in front of it).
-Every answer of a client port carries the CORS headers the operator allows; `OPTIONS` is answered for every
-path; a request over plaintext for a host name that is not on the whitelist is refused (CVE-2018-5702). A
-listener for metrics alone has fewer paths and none of that.
+Paths, texts, headers and codes follow etcd 3.7.4 (etcdhttp and its access control). Every response on a
+client port carries the configured CORS headers, and every path answers `OPTIONS`. A plaintext request for a
+host that is not on the whitelist is refused (CVE-2018-5702). A metrics-only listener has fewer paths and no
+access control.
 
-Answers that need a read of the store are made in tasks, bounded in number; all others at once.
+Health checks, scrapes and profiles run in a bounded number of tasks. Other requests are answered at once.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _log = logs.get("etcdhttp")
 
 
 class Access(NamedTuple):
-    """Who may ask: origins for browsers and host names over plaintext. `*` or nothing allows all."""
+    """The allowed browser origins and plaintext host names. `*` or an empty set allows all."""
 
     cors: frozenset[str] = frozenset(("*",))
     host_whitelist: frozenset[str] = frozenset(("*",))
@@ -72,13 +72,13 @@ class Access(NamedTuple):
 
 
 class HttpRoutes:
-    """One port's routes. `handle` fits the dispatcher's `HttpHandler`.
+    """One port's routes. `handle` is an `HttpHandler` for the dispatcher.
 
-    `member` is asked for versions, `checks` for health, `scrapes` for metrics, `variables` for `/debug/vars`
-    (a callable for each key; the result must fit JSON), `profiles` for `/debug/pprof/`, `recent` for
-    `/debug/requests`. `gateway` takes what lies under `/v3/`: the call, the request, its path and the headers
-    of every answer. `access` None makes a metrics-only port. `is_secure`: whether a request came over TLS.
-    `ignores_names`: whether a certificate's name counts elsewhere, and not behind the gateway.
+    `member` supplies versions, `checks` health, `scrapes` metrics, `profiles` `/debug/pprof/` and `recent`
+    `/debug/requests`. `variables` maps each key of `/debug/vars` to a callable with a JSON-serializable
+    result. `gateway` handles the paths under `/v3/`. Without `access`, the port is metrics-only. `is_secure`
+    says whether a request came over TLS. `ignores_names` says whether a certificate's name identifies a user
+    over gRPC, which it does not through the gateway.
     """
 
     def __init__(
@@ -150,15 +150,15 @@ class HttpRoutes:
             self._route(call, request, path, query, headers)
 
     def _is_nameless_call(self, request: HttpRequest, meta: Meta) -> bool:
-        """Whether a client who shows a name in its certificate would be taken for nobody: as with etcd, it is
-        told so, even when it has a token."""
+        """Return whether this is a gateway request whose certificate name would be ignored. etcd refuses such
+        a request even if it has a token."""
         if self._gateway is None or not meta.certificate_names:
             return False
         path = unquote(_without_origin(request.target).partition("?")[0])
         return path.startswith((GATEWAY_PREFIX, _BETA_PREFIX))
 
     async def close(self) -> None:
-        """Cancel what is still being answered."""
+        """Cancel the requests in progress."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -231,7 +231,7 @@ class HttpRoutes:
 
 
 def _problem(request: HttpRequest) -> Reply | None:
-    """What Go's server refuses before anybody has looked at the request."""
+    """Return the response that Go's HTTP server gives before any handler runs, if there is one."""
     hosts = [value for key, value in request.headers if key == "host"]
     if len(hosts) > 1:
         return Reply(400, PLAIN, b"400 Bad Request")
@@ -256,7 +256,7 @@ def _header(request: HttpRequest, name: str) -> str:
 
 
 def _hostname(host: str) -> str:
-    """Without the port and the brackets of IPv6."""
+    """Strip the port and IPv6 brackets."""
     if host.startswith("["):
         return host[1:].partition("]")[0]
     return host.rpartition(":")[0] if host.count(":") == 1 else host

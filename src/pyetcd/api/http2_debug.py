@@ -1,7 +1,7 @@
-"""`GODEBUG=http2debug=2`: by what name (`:authority`) each call addresses the member, as a line of Go's.
+"""Logs each call's `:authority` in Go's format when `GODEBUG=http2debug=2` is set.
 
-For those who look for a wrong name in a client, a proxy or a certificate. What else Go writes under this
-variable, about frames and other headers, is not written: it would tell tokens.
+This helps to find a wrong host name in a client, a proxy or a certificate. Go also logs frames and other
+headers under this setting. They are left out because they would reveal tokens.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def is_asked_for(environment: Mapping[str, str]) -> bool:
 
 
 class Authorities:
-    """Notes calls on their way in. `write` takes a line."""
+    """Logs incoming calls. `write` takes one line."""
 
     def __init__(self, write: Callable[[str], object]) -> None:
         self._write = write
@@ -34,7 +34,7 @@ class Authorities:
         self._write(f'{when} http2: decoded hpack field header field ":authority" = {name}\n')
 
     def admission(self, others: Callable[[], Admit | None]) -> Callable[[], Admit | None]:
-        """What unary calls must pass: this, and then what they must pass anyway."""
+        """Return an admission check for unary calls that logs the call and then runs `others`."""
 
         def noted(method: str, payload: bytes, meta: Meta) -> None:
             self._note(meta)

@@ -1,4 +1,4 @@
-"""Is this member well? `/health` for people and old probes, `/livez` and `/readyz` for orchestrators.
+"""Serves health checks: `/health` for people and old probes, `/livez` and `/readyz` for orchestrators.
 
 `/health` looks at alarms, leader and a read, and names the first thing wrong. `/livez` asks whether a restart
 would help (can it read its own store?), `/readyz` whether to send it clients (can it read linearizably, is
@@ -24,7 +24,7 @@ _OK: Final = ""
 
 
 class HealthSource(Protocol):
-    """What is asked of a member."""
+    """The parts of a member that the HTTP endpoints use."""
 
     @property
     def leader(self) -> int:
@@ -43,17 +43,17 @@ class HealthSource(Protocol):
         """`3.7.0`, empty while not known."""
 
     async def linearizable_read(self) -> None:
-        """Read one key through the quorum. EtcdError when that fails or takes too long."""
+        """Read one key through the quorum. Raise EtcdError on failure or timeout."""
 
     async def serializable_read(self) -> None:
-        """Read one key from the local store. EtcdError when that fails."""
+        """Read one key from the local store. Raise EtcdError on failure."""
 
 
-Check = Callable[[], Awaitable[str]]  # the reason of a failure, empty when well
+Check = Callable[[], Awaitable[str]]  # returns the reason for a failure, or "" if healthy
 
 
 class HealthChecks:
-    """Answers the health paths and counts their outcomes. One for all ports of a member."""
+    """Answers the health paths and counts their outcomes. All ports of a member share one instance."""
 
     def __init__(self, member: HealthSource, registry: Registry, passed: Counter, failed: Counter) -> None:
         self._member = member
@@ -80,7 +80,7 @@ class HealthChecks:
         )
 
     def knows(self, path: str) -> bool:
-        """Whether `path` is one of ours."""
+        """Return whether `path` is a health path."""
         if path == "/health":
             return True
         kind, _, name = path[1:].partition("/")

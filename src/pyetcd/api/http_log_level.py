@@ -1,7 +1,7 @@
-"""`PUT /config/local/log` with `{"Level":"DEBUG"}`: another log level for a member that runs, until it ends.
+"""Changes a running member's log level until it exits: `PUT /config/local/log` with `{"Level":"DEBUG"}`.
 
-etcd had this until 3.4, and it went with the v2 API; requests and answers are of that time, the names of
-levels those of `--log-level` in any case.
+etcd had this endpoint until 3.4 and removed it with the v2 API. Requests and responses follow that version.
+Level names are those of `--log-level`, case-insensitive.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ _log = logs.get("etcdhttp")
 
 
 def change(method: str, body: bytes) -> Reply:
-    """Set the level that the body names. 204; 400 with a message; 405 for another method."""
+    """Set the level that the body names. Return 204, or 400 for a bad body, or 405 for another method."""
     if method != "PUT":
         return NOT_ALLOWED
     try:
         asked = json.loads(body)
-    except (ValueError, RecursionError):  # no JSON, no UTF-8
+    except (ValueError, RecursionError):  # invalid JSON or UTF-8
         return _refused("Invalid json body")
     if not isinstance(asked, dict):
         return _refused("Invalid json body")

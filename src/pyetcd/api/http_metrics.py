@@ -1,7 +1,7 @@
-"""`/metrics` as an answer: the text of all families, compressed where the scraper takes that.
+"""Serves `/metrics`: the text of all families, compressed if the scraper accepts gzip.
 
-It is made in slices, so that a scrape of thousands of lines does not hold the loop up. One object answers all
-ports of a server, and counts what it answers as Go's promhttp does: a scrape shows those before it.
+The text is built in slices, so that thousands of lines do not block the loop. One object serves all ports and
+counts scrapes as Go's promhttp does: each scrape reports only the earlier ones.
 """
 
 from __future__ import annotations

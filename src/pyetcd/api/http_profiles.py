@@ -1,8 +1,8 @@
-"""`/debug/pprof/`: profiles of this process at the paths where Go programs have theirs.
+"""Serves profiles of this process under `/debug/pprof/`, where Go programs have theirs.
 
-The paths, `?seconds=` and refusals are Go's; what is behind them is Python's and is text, since Go's format
-is of Go's runtime. There with `--enable-pprof`, and at the level debug, as in etcd. One profile of a kind at
-a time.
+The paths, `?seconds=` and the errors follow Go. The profiles are text, because Go's format is tied to its
+runtime. As in etcd, `--enable-pprof` or the debug log level enables them. Only one profile of each kind runs
+at a time.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _INDEX: Final = {
 
 
 class Profiles:
-    """Answers to the paths below PREFIX."""
+    """Serves the paths under PREFIX."""
 
     def __init__(self) -> None:
         self._answers: dict[str, Callable[[str], Awaitable[Reply]]] = {
@@ -83,7 +83,7 @@ class Profiles:
 
 
 def _seconds(query: str, default: int) -> int:
-    """As Go reads it: what is no positive number is the default. No profile goes on for ever."""
+    """Parse `?seconds=`, up to SECONDS_MAX. As in Go, anything but a positive number gives the default."""
     try:
         given = int(parse_qs(query).get("seconds", ["0"])[0])
     except ValueError:

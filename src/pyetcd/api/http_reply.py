@@ -1,4 +1,4 @@
-"""A plain HTTP answer as a value, and the few that are the same everywhere. Forms are Go's `http.Error`."""
+"""The value type of plain HTTP responses, and a few common ones. Errors look like Go's `http.Error`."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&
 
 
 def escaped(text: str) -> str:
-    """For a page, as Go's packages escape it."""
+    """Escape text for HTML as Go's packages do."""
     return text.translate(_ESCAPES)
 
 
 class Replier(Protocol):
-    """What is needed of the wire's server."""
+    """The part of the wire's server that sends HTTP responses."""
 
     def http_reply(
         self, call: int, status: int, headers: Sequence[tuple[str, str]], body: Body, end: bool = True
@@ -30,7 +30,7 @@ class Replier(Protocol):
 
 
 class Reply(NamedTuple):
-    """Status, headers beside those of the wire (Date, Content-Length), body."""
+    """An HTTP response. The wire adds the Date and Content-Length headers."""
 
     status: int
     headers: Headers
@@ -38,7 +38,7 @@ class Reply(NamedTuple):
 
     @classmethod
     def error(cls, status: int, text: str) -> Reply:
-        """A text for people; a newline follows it."""
+        """Return a plain-text error, with a newline appended."""
         return cls(status, TEXT, text.encode() + b"\n")
 
 

@@ -1,4 +1,4 @@
-"""`/debug/vars`: etcd's variables, with what they are here."""
+"""Provides etcd's variables for `/debug/vars`, or their nearest Python equivalents."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.member.member import Member
 
 
 def variables(member: Member) -> Mapping[str, Callable[[], object]]:
-    """What is read when somebody asks."""
+    """Map each variable to a function that reads its current value."""
     return {
         "cmdline": lambda: sys.argv,
         "file_descriptor_limit": lambda: resource.getrlimit(resource.RLIMIT_NOFILE)[0],
@@ -21,7 +21,7 @@ def variables(member: Member) -> Mapping[str, Callable[[], object]]:
 
 
 def _memory() -> Mapping[str, object]:
-    """The fields of Go's that have a counterpart."""
+    """Return the fields of Go's MemStats that have a Python counterpart."""
     collections = sum(generation["collections"] for generation in gc.get_stats())
     return {
         "Sys": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss << 10,

@@ -1,8 +1,8 @@
-"""What streams must pass whose services do not look at leadership themselves: real etcd has an interceptor in
-front of every stream, whatever it is for.
+"""Applies the checks of `leadership` to streams whose services do not make them. etcd applies them to every
+stream.
 
-A stream that wants a leader is ended when there has been none for long, but for a snapshot: what that sends
-it has already.
+A stream that requires a leader is ended after a long time without one. Snapshot streams are exempt, because
+they already have all the data that they will send.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ HEALTH_ENDS: Final = "Stream has ended."
 
 
 class LeaderInterceptor:
-    """Stands in front of streams."""
+    """Wraps stream openers in the leadership checks."""
 
     def __init__(self, leadership: Leadership, outbox: Outbox) -> None:
         self._leadership = leadership
         self._outbox = outbox
-        self._wanting: dict[int, Stream] = {}  # those that want a leader; ended ones until the next comes
+        self._wanting: dict[int, Stream] = {}  # streams that require a leader; swept when one opens
 
     def guarded(self, streams: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
         return {
@@ -47,7 +47,7 @@ class LeaderInterceptor:
         return open_stream
 
     def _sweep(self) -> None:
-        """Forget those that have ended."""
+        """Forget the streams that have ended."""
         for call, stream in list(self._wanting.items()):
             if self._outbox.streams.get(call) is not stream:
                 del self._wanting[call]

@@ -1,10 +1,12 @@
-"""Calls that want a leader: `hasleader: true` in their metadata (etcd's WithRequireLeader). And learners,
-which serve hardly anything.
+"""Refuses calls that require a leader when there is none, and calls that a learner does not serve.
 
-Such a call is refused while the member knows no leader; such a stream is also ended once it has known none
-for three election timeouts in a row: reconnecting costs a client more than waiting, so a short election
-ends nothing (etcdserver/api/v3rpc/interceptor.go). A learner takes no stream but Snapshot, and of unary calls
-Status and serializable ranges. A stream is also refused to a client whose API version is no text.
+A call requires a leader if its metadata has `hasleader: true` (etcd's WithRequireLeader). It is refused while
+the member knows no leader. An open stream is ended only after three election timeouts in a row without one,
+because reconnecting costs a client more than waiting out a short election
+(etcdserver/api/v3rpc/interceptor.go).
+
+A learner serves only Snapshot, Status and serializable ranges. Any member refuses a stream whose client API
+version is not valid UTF-8.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ LEADERLESS_CHECKS = 3
 
 
 class Raft(Protocol):
-    """What is asked of the member. `leader`: the ID of the leader it knows, 0 for none."""
+    """The member's raft state. `leader` is the ID of the known leader, or 0."""
 
     @property
     def leader(self) -> int: ...
@@ -49,7 +51,7 @@ def requires_leader(meta: Meta) -> bool:
 
 
 def has_odd_version(meta: Meta) -> bool:
-    """Whether the first API version that the client names is no UTF-8."""
+    """Whether the client's first API version is invalid UTF-8."""
     for name, value in meta.headers:
         if name == VERSION:
             try:
@@ -64,7 +66,7 @@ def _is_serializable(payload: bytes) -> bool:
     try:
         return RangeRequest.FromString(payload).serializable
     except DecodeError:
-        return True  # its handler says what is wrong with it
+        return True  # the handler reports the error
 
 
 class Leadership:
@@ -76,13 +78,13 @@ class Leadership:
         self._leaderless = 0
 
     def admit(self, call: int, meta: Meta, end: End) -> None:
-        """Check a stream that opens and is no snapshot, as `check_stream`; `end` may be called later."""
+        """Check a new stream other than Snapshot. If it requires a leader, `keep` it."""
         self.check_stream("", meta)
         if requires_leader(meta):
             self.keep(call, end)
 
     def check_stream(self, method: str, meta: Meta) -> None:
-        """Raises what refuses a stream that opens."""
+        """Raise EtcdError if a new stream must be refused."""
         if self._raft.is_learner and method != SNAPSHOT:
             raise errors.NOT_SUPPORTED_FOR_LEARNER()
         if has_odd_version(meta):
@@ -91,11 +93,11 @@ class Leadership:
             raise errors.NO_LEADER()
 
     def keep(self, call: int, end: End) -> None:
-        """Call `end` when the member has known no leader for long, unless the stream is forgotten before."""
+        """Call `end` after a long time without a leader, unless `forget` is called first."""
         self._streams[call] = end
 
     def admission(self) -> Admit | None:
-        """What unary calls must pass at the moment; None: nothing, as nearly always."""
+        """Return the check that unary calls must pass now. It is nearly always None."""
         if self._raft.is_learner:
             return self._admit_to_learner
         return self._admit_without_leader if not self._raft.leader else None
@@ -117,7 +119,7 @@ class Leadership:
         self._streams.pop(call, None)
 
     def check(self) -> None:
-        """To be called every election timeout."""
+        """End the kept streams if the leader has been missing too long. Call every election timeout."""
         if self._raft.leader:
             self._leaderless = 0
             return

@@ -1,5 +1,5 @@
-"""The Lease service: grants and revocations go through the log, everything else is asked of the lessor. Its
-streams are in `keep_alive`.
+"""The Lease service. Grants and revocations go through the log, and the lessor answers the other requests.
+Keep-alive streams are in `keep_alive`.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class Leases:
             assert error is not None, "a request ends with an answer or an error"
             self._outbox.fail(call, error)
 
-    # Asked of the lessor
+    # Answered by the lessor
 
     def time_to_live(self, call: int, payload: bytes, meta: Meta) -> Body | None:
         request = strict.parse(LeaseTimeToLiveRequest, payload)
@@ -103,7 +103,7 @@ class Leases:
             try:
                 if is_outdated():
                     raise errors.AUTH_OLD_REVISION
-                if caller is not None and request.keys:  # more may have been attached since
+                if caller is not None and request.keys:  # more keys may have been attached since
                     self._member.checks.read_lease(caller, request.ID)
                 self._answer(call, self._time_to_live(request))
             except Exception as error:
@@ -138,7 +138,7 @@ class Leases:
         lease = lessor.lookup(request.ID)
         if lease is None:
             return self._with_revision(LeaseTimeToLiveResponse(ID=request.ID, TTL=-1))
-        if not lessor.is_primary:  # since a moment ago: what is left of it is not known here any more
+        if not lessor.is_primary:  # just demoted, so the remaining TTL is no longer known here
             raise errors.LEADER_CHANGED
         response = LeaseTimeToLiveResponse(
             ID=lease.id, TTL=int(lessor.remaining_seconds(lease)), grantedTTL=lease.ttl
@@ -148,7 +148,7 @@ class Leases:
         return _at_once(self._with_keys(response, lease))
 
     def _with_keys(self, response: LeaseTimeToLiveResponse, lease: Lease) -> Job[Answer]:
-        """With the keys that are attached, in slices."""
+        """Add the attached keys to the response, in slices."""
         store = self._member.store
         body = [response.SerializeToString()]
         yield from store.settle()
@@ -170,7 +170,7 @@ class Leases:
         return None
 
     def _list(self, caller: Caller | None) -> Job[Answer]:
-        """All of them, to who may read all their keys."""
+        """List all leases. The caller must be allowed to read all their keys."""
         auth, checks = self._member.auth, self._member.checks
         revision = auth.revision
         ids = yield from self._leases.lessor.ids_by_expiry()
@@ -209,7 +209,7 @@ class Leases:
 
 
 def _at_once(job: Job[Answer]) -> Work:
-    """The answer if one step gives it, else the job, begun."""
+    """Run one step of the job. Return its answer if it has finished, otherwise the job."""
     try:
         next(job)
     except StopIteration as stop:

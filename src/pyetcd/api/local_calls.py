@@ -1,9 +1,8 @@
-"""Calls that come from this process instead of over gRPC: the JSON gateway makes them, and watches within.
+"""Routes calls made inside this process: those of the JSON gateway, and the watches of `local_client`.
 
-To a handler such a call is like any other: it has an id, is answered through the `Outbox`, and a stream's
-messages go to the wire. What tells it apart is that its id is negative; who made it is a `Caller`, and takes
-what the wire would have taken. `Wire` is in front of the native one for that: as long as nothing local is
-open, a batch costs one look more.
+A handler treats a local call like any other: it responds through the `Outbox` and sends stream messages to
+the wire. A local call has a negative ID, and its `Caller` receives the output. `Wire` wraps the native server
+to divert those messages. While no local call is open, this costs one check per batch.
 """
 
 from __future__ import annotations
@@ -21,37 +20,37 @@ OnSlow = Callable[[Event, Body | None, float, int, str], None]
 
 
 class Caller(Protocol):
-    """Who made a local call. After `ended` the call is gone."""
+    """Receives the output of a local call. The call no longer exists after `ended`."""
 
     def replied(self, body: Body) -> None:
-        """The answer of a unary call, which ends it."""
+        """Receive the response of a unary call, which ends it."""
 
     def ended(self, code: int, message: str) -> None:
         """The call has ended with this gRPC status."""
 
     def sent(self, body: Body) -> int:
-        """One message of a stream; returns the bytes that the client has not taken yet."""
+        """Receive one stream message. Return the number of bytes that the client has yet to read."""
 
 
 class _Open:
-    """One open call. What only its end needs is here: what came, where it is counted, since when."""
+    """An open call, with the details needed to count and report it when it ends."""
 
     __slots__ = ("began", "caller", "meta", "method", "payload", "reads")
 
     def __init__(self, caller: Caller) -> None:
         self.caller = caller
-        self.method = -1  # none of the wire's, until it has come to the dispatcher, which not all do
+        self.method = -1  # the wire's method index; -1 unless the call has reached the dispatcher
         self.payload: bytes | None = None  # of a unary call
         self.meta: Meta | None = None
         self.began = 0.0
-        self.reads = False  # a stream whose client may say more
+        self.reads = False  # a stream whose client may send more
 
 
 class LocalCalls:
-    """The open ones, by id.
+    """The open local calls, by ID.
 
-    `clock` gives loop time. `counts` and `on_slow` are set once the methods are known: unary calls that take
-    longer than `slow_seconds` (0: none) are told of as the wire's are.
+    `clock` returns loop time. `counts` and `on_slow` are set once the methods are known. As on the wire,
+    unary calls that take longer than `slow_seconds` are reported to `on_slow`; 0 disables this.
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -88,7 +87,7 @@ class LocalCalls:
             counts.read_to_end(method)
 
     def close(self, call: int, code: int) -> None:
-        """Nobody waits for this call any more: it has ended with this code."""
+        """End a call that its caller has abandoned, and count it under `code`."""
         self._end(call, code, None)
 
     def reply(self, call: int, body: Body) -> None:
@@ -130,7 +129,7 @@ def _size(body: Body) -> int:
 
 
 class Wire:
-    """Messages of streams: to the native wire, or to whoever made the call."""
+    """Sends stream messages to the native wire, or to the `Caller` of a local call."""
 
     def __init__(self, server: Server, local: LocalCalls) -> None:
         self._server = server

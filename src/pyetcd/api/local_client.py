@@ -1,8 +1,7 @@
-"""Requests that a service of this member makes of the member itself: writes through the log, linearizable
-reads, watches.
+"""A client inside the member's process: it writes through the log, reads linearizably and watches.
 
-The lock and election services are recipes over these, as real etcd's are over a client within its server.
-They pass neither the wire nor the dispatcher, and are in no count of gRPC's.
+The lock and election services are built on it, as etcd's are on its in-process client. Its requests bypass
+the wire and the dispatcher, and do not appear in the gRPC metrics.
 """
 
 from __future__ import annotations
@@ -39,17 +38,17 @@ GRANT = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
 
 
 class LocalClient:
-    """Every method from the loop; each raises the EtcdError that a client would be told."""
+    """Use it only on the loop. Its methods raise the EtcdError that a remote client would get."""
 
     def __init__(self, member: Member, hub: WatchHub, local: LocalCalls, meta: Meta | None = None) -> None:
-        """`meta`: of the call on whose behalf."""
+        """`meta` belongs to the call on whose behalf the client acts."""
         self._meta = meta
         self._member = member
         self._hub = hub
         self._local = local
 
     def on_behalf_of(self, meta: Meta) -> LocalClient:
-        """The same, with the permissions of this call's client."""
+        """Return a client with the permissions of the caller that `meta` identifies."""
         return LocalClient(self._member, self._hub, self._local, meta)
 
     def _check_read(self, key: bytes, end: bytes) -> None:
@@ -65,8 +64,8 @@ class LocalClient:
     async def txn(
         self, request: TxnRequest, unheard: Callable[[TxnResponse], None] | None = None
     ) -> TxnResponse:
-        """Its response has a header with nothing but the revision. `unheard` is told one that comes when the
-        caller has gone, or has been told that it took too long."""
+        """Run a transaction. The response header holds only the revision. If the response arrives after the
+        caller was cancelled or timed out, it is passed to `unheard`."""
         member = self._member
         checks.check_txn(request, member.config.max_txn_ops)
         cost = txn_cost(request) if member.quota.is_nearly_full() else 0
@@ -75,14 +74,14 @@ class LocalClient:
         return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
 
     async def delete(self, key: bytes) -> int:
-        """Delete a key, if it is there; returns the revision after that."""
+        """Delete a key if it exists, and return the resulting revision."""
         request = DeleteRangeRequest(key=key)
         checks.check_delete_range(request)
         payload = request.SerializeToString()
         return (await self._member.writes.request(DELETE_RANGE, payload, request, meta=self._meta)).revision
 
     async def grant(self, ttl: int) -> int:
-        """A new lease of so many seconds."""
+        """Grant a lease of `ttl` seconds and return its ID."""
         request = LeaseGrantRequest(ID=self._member.new_lease_id(), TTL=ttl)
         if self._meta is not None:
             self._member.identity.require(self._meta)
@@ -90,7 +89,7 @@ class LocalClient:
         return request.ID
 
     async def get(self, request: RangeRequest) -> RangeResponse:
-        """Linearizable. Its response has a header with nothing but the revision."""
+        """Read linearizably. The response header holds only the revision."""
         checks.check_range(request)
         member = self._member
         times = member.times
@@ -111,7 +110,7 @@ class LocalClient:
         return response
 
     def watch(self, key: bytes, end: bytes | None, revision: int) -> LocalWatch:
-        """Watch a key, or the keys of [key, end), from `revision` on. To be closed."""
+        """Watch a key, or the range [key, end), from `revision` on. The caller must close the watch."""
         self._check_read(key, end or b"")
         return LocalWatch(self._hub, self._local, Shape(key, end), revision)
 
@@ -123,8 +122,7 @@ def _txn_response(answer: Answer) -> TxnResponse:
 
 
 class LocalWatch:
-    """One watcher, and the responses that nobody has taken yet. The hub bounds those as it does for clients
-    that read slowly."""
+    """One watcher and its unread responses. The hub bounds them as it does for a slow client."""
 
     def __init__(self, hub: WatchHub, local: LocalCalls, shape: Shape, revision: int) -> None:
         self._hub = hub
@@ -137,7 +135,7 @@ class LocalWatch:
         hub.create(self._stream, AUTO_ID, shape, revision)
 
     def sent(self, body: Body) -> int:
-        """From the hub."""
+        """Queue a response from the hub."""
         response = body if isinstance(body, bytes) else b"".join(body)
         self._responses.append(response)
         self._unread_bytes += len(response)
@@ -145,10 +143,10 @@ class LocalWatch:
         return self._unread_bytes
 
     def replied(self, body: Body) -> None:
-        """A watch is no unary call."""
+        """Never called: a watch is not a unary call."""
 
     def ended(self, code: int, message: str) -> None:
-        """The hub ends no stream of ours."""
+        """Never called: the hub does not end local streams."""
 
     async def next(self) -> WatchResponse:
         """The next response with events. Raises COMPACTED."""

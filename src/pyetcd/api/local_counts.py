@@ -1,7 +1,6 @@
-"""Counts of local calls, in the rows in which the wire counts its own, and the two added up.
+"""Counts local calls in the same form as the wire counts its own, and adds the two.
 
-Real etcd's gateway is a gRPC client of its own server, so a request that comes as JSON is in etcd's gRPC
-metrics too.
+etcd's gateway is a gRPC client of its own server, so JSON requests appear in its gRPC metrics too.
 """
 
 from __future__ import annotations
@@ -13,13 +12,13 @@ from typing import Final
 from pyetcd.api.grpc_metrics import CALLER_HEADER, CODES, HANDLING_BOUNDS, Counts
 
 UNKNOWN_CALLER: Final = "unknown"
-CALLERS_MAX: Final = 64  # versions told apart; they come from headers
+CALLERS_MAX: Final = 64  # distinct API versions; bounded because clients choose them
 
 Callers = Sequence[tuple[str, int, int]]
 
 
 class _Row:
-    """One method."""
+    """The counts of one method."""
 
     def __init__(self) -> None:
         self.started = self.received = self.sent = self.read_to_end = 0
@@ -29,7 +28,7 @@ class _Row:
 
 
 class LocalCounts:
-    """Everything local calls have come to; `methods` is how many there are at the wire."""
+    """The totals of all local calls. `methods` is the length of the wire's method list."""
 
     def __init__(self, methods: int) -> None:
         self._rows = [_Row() for _ in range(methods)]
@@ -61,10 +60,10 @@ class LocalCounts:
         row.durations[bisect_left(HANDLING_BOUNDS, seconds)] += 1
         row.seconds += seconds
 
-    # Added to what the wire has counted
+    # Sums with the wire's counts
 
     def with_rows(self, wire: Sequence[Counts]) -> list[Counts]:
-        """`wire`: its `call_counts`."""
+        """Add the local counts to the wire's `call_counts`."""
         return [
             (
                 theirs[0] + row.started,
@@ -79,7 +78,7 @@ class LocalCounts:
         ]
 
     def with_callers(self, wire: Callers) -> Callers:
-        """`wire`: its `caller_counts`."""
+        """Add the local counts to the wire's `caller_counts`."""
         sums = {version: [unary, streams] for version, unary, streams in wire}
         for version, (unary, streams) in self._callers.items():
             known = sums.setdefault(version, [0, 0])
@@ -88,10 +87,10 @@ class LocalCounts:
         return [(version, unary, streams) for version, (unary, streams) in sums.items()]
 
     def with_bytes(self, wire: tuple[int, int]) -> tuple[int, int]:
-        """`wire`: its `message_bytes`."""
+        """Add the local counts to the wire's `message_bytes`."""
         return wire[0] + self.received_bytes, wire[1] + self.sent_bytes
 
 
 def _sums(theirs: Sequence[int], ours: Sequence[int]) -> list[int]:
-    """Only as many as the wire counts: without bounds it has no durations."""
+    """Add pairwise, up to the length of the wire's list, which has no durations if it has no bounds."""
     return [one + other for one, other in zip(theirs, ours, strict=False)]

@@ -1,7 +1,7 @@
-"""The lock service: who is first in line has the lock, until its key is deleted or its lease ends.
+"""The Lock service. The first caller in the queue holds the lock until its key is deleted or its lease ends.
 
-What Lock returns is the key; the revision in its header, or the key's create revision, grows with every
-holder and so serves as a fencing token.
+Lock returns that key. The revision in the response header and the key's create revision both grow with each
+new holder, so either can serve as a fencing token.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ class Lock:
         request = strict.parse(LockRequest, payload)
         client = self._client.on_behalf_of(meta)
         try:
-            turn = await self._places.turn(client, request.name, await lock_queue.session(client, request.lease))
+            lease = await lock_queue.session(client, request.lease)
+            turn = await self._places.turn(client, request.name, lease)
         except EtcdError as error:
             raise lock_queue.as_told(error) from None
         if turn.came is None:

@@ -1,17 +1,18 @@
-"""Places in a line (see `lock_queue`): taken for a caller, waited at, and given back when the caller goes.
+"""Takes a place in a lock queue (`lock_queue`) for a caller, waits there, and releases it if the caller
+leaves.
 
-A place is a key, named after its lease, so several calls may stand at one. A client whose patience or whose
-connection has ended asks again with the same lease, perhaps through another member, while the first member
-still gives back what it took. These rules keep the one from losing its turn by that:
+A place is a key named after its lease, so several calls may share one. After a timeout or a lost connection,
+a client retries with the same lease, perhaps through another member, while the first member is still
+releasing the place. These rules keep that release from costing the client its turn:
 
-* A place is given back when the last call of this member has left it, and only as long as nobody has written
-  its key since this member did.
-* Who finds a key that this member knows nothing of writes it again, before its caller is told that it is its
-  turn. It may be somebody's turn already, who asked another member; then it is not given back.
-* A place whose caller was told that it is its turn is given back by that caller, or ends with its lease.
+* A member releases a place when its last call there has left, and only if the key has not been written since
+  this member wrote it.
+* A call that finds a key unknown to this member rewrites it before reporting success. If that key is already
+  first in the queue, it is never released, because a caller of another member may hold the lock.
+* Once a call has reported success, only its client or the end of the lease releases the place.
 
-The transaction that takes a place may be out of reach when its caller goes: in the log, or with the leader.
-If it is applied after all, the place is given back then.
+When a caller leaves, the transaction that takes its place may already be in the log or with the leader. If it
+is applied later, the place is released then.
 """
 
 from __future__ import annotations
@@ -38,12 +39,16 @@ from pyetcd.proto.rpc_pb2 import (
 
 TOLD_MAX: Final = 10_000
 RETRY_SECONDS: Final = 0.5
-JUDGED_MAX: Final = 20  # times, of one request, by permissions that have changed since it was made
+JUDGED_MAX: Final = 20  # attempts at a release that fails with an outdated auth revision
 
 
 class Turn(NamedTuple):
-    """It is the caller's turn. Revisions: of the key's creation, of the transaction that asked for the place,
-    and, for a lock, the one at which nobody was before it; None: the key had gone by then."""
+    """The result of waiting in the queue.
+
+    `created` is the key's create revision, and `asked` the revision of the transaction that asked for the
+    place. For a lock, `came` is the revision at which the key was seen to be first, or None if it had been
+    deleted by then.
+    """
 
     key: bytes
     created: int
@@ -52,19 +57,19 @@ class Turn(NamedTuple):
 
 
 class Places:
-    """Those that this member has taken for callers."""
+    """The places that this member has taken for callers."""
 
     def __init__(self) -> None:
         self._waited_at: dict[bytes, _Place] = {}  # by key
-        self._told: dict[bytes, int] = {}  # whose callers know that it is their turn: key -> created
+        self._told: dict[bytes, int] = {}  # key -> create revision, for calls that reported success
         self._giving_back: set[asyncio.Task[None]] = set()
 
     async def turn(self, client: LocalClient, name: bytes, lease: int, value: bytes | None = None) -> Turn:
-        """Stand in line until it is the caller's turn. `value`: the key's; None for the one that it has, or
-        an empty one."""
+        """Queue up and wait for the caller's turn. `value` is stored in the key. With None, an existing key
+        keeps its value and a new one is empty."""
         wish = _Wish(client, lock_queue.prefix_of(name), lease, value)
         asked, found = await self._take(wish)
-        # A candidate looks whether somebody is before it even if it is the first, as etcd's does.
+        # As in etcd, a candidate checks for predecessors even if it is first.
         came = asked if found.is_first and value is None else await self._wait(wish, found)
         if came is not None:
             if len(self._told) >= TOLD_MAX:
@@ -73,7 +78,7 @@ class Places:
         return Turn(wish.key, found.created, asked, came)
 
     async def _take(self, wish: _Wish) -> tuple[int, _Found]:
-        """The revision at which the place was asked for, and how it was found, or made."""
+        """Create or find the key. Return the revision of the request, and the place."""
         while True:
             taken = await wish.client.txn(wish.take(), partial(self._taken_in_vain, wish))
             asked = taken.header.revision
@@ -90,7 +95,7 @@ class Places:
                 return asked, _Found(created, written.header.revision, wish.is_first_in(written))
 
     async def _wait(self, wish: _Wish, found: _Found) -> int | None:
-        """Until nobody is before it. The revision at which that was seen; None: the key had gone."""
+        """Wait until the key is first. Return the revision at which it was, or None if it is gone."""
         key, created = wish.key, found.created
         place = self._waited_at.get(key)
         if place is None or place.created != created:
@@ -112,19 +117,19 @@ class Places:
         return came
 
     async def _came(self, wish: _Wish, created: int) -> int | None:
-        """Who waited for a lock asks whether its key is still there; a candidate does not, as in etcd."""
+        """Check that a lock's key has survived the wait. As in etcd, a candidate skips this."""
         if wish.value is not None:
             return created
         now = await wish.client.get(RangeRequest(key=wish.key))
         return now.header.revision if now.kvs and now.kvs[0].create_revision == created else None
 
     def _knows(self, key: bytes, created: int) -> bool:
-        """Whether calls of this member wait there, or have been told that it is their turn."""
+        """Return whether a call of this member waits at this place, or has reported success for it."""
         place = self._waited_at.get(key)
         return self._told.get(key) == created or (place is not None and place.created == created)
 
     def _taken_in_vain(self, wish: _Wish, taken: TxnResponse) -> None:
-        """The caller had gone."""
+        """Release a place that was created after its caller had left."""
         if taken.succeeded:
             self._give_back(wish, taken.header.revision)
 
@@ -144,8 +149,8 @@ class Places:
 
 
 class _Found(NamedTuple):
-    """A place as a call has found or made it. Revisions: of the key's creation, and at which this call has
-    written it, 0 if it has not. `is_first`: nobody is before it."""
+    """A place as a call found or created it. `created` is the key's create revision. `written` is the
+    revision at which this call wrote the key, or 0. `is_first` means that it heads the queue."""
 
     created: int
     written: int
@@ -153,8 +158,8 @@ class _Found(NamedTuple):
 
 
 class _Place:
-    """Where calls of this member wait. Revisions: of the key's creation, and at which this member has written
-    it last."""
+    """A place where calls of this member wait. `created` is the key's create revision, and `written` the
+    revision at which this member last wrote it."""
 
     def __init__(self, created: int) -> None:
         self.created = created
@@ -163,7 +168,7 @@ class _Place:
 
 
 class _Wish:
-    """What a caller wants, and the transactions for it."""
+    """A caller's request for a place. Builds the transactions for it."""
 
     def __init__(self, client: LocalClient, prefix: bytes, lease: int, value: bytes | None) -> None:
         self.client = client
@@ -203,8 +208,8 @@ async def _delete(client: LocalClient, key: bytes, written: int) -> None:
             await client.txn(lock_queue.only_if(unchanged, delete))
             return
         except errors.AUTH_OLD_REVISION:
-            judged += 1  # a JWT keeps the revision that it was made at, and is never good again
+            judged += 1  # bounded, because a JWT keeps its revision and never becomes valid again
         except EtcdError as error:
             if error.code not in (UNAVAILABLE, RESOURCE_EXHAUSTED) or isinstance(error, errors.STOPPED):
-                return  # it leaves with its lease
+                return  # the key will go when its lease ends
         await asyncio.sleep(RETRY_SECONDS)

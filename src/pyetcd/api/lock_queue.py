@@ -1,9 +1,9 @@
-"""Standing in line: the keys under a prefix, in the order in which they were created. The first one's holder
-has the turn.
+"""The queue behind locks and elections: the keys under a prefix, ordered by create revision. The owner of the
+first key holds the lock or leads.
 
-A holder's key is the prefix and its lease in hexadecimal, so it leaves the line when the lease ends, and the
-same lease does not stand in it twice. Whoever waits watches the one before it and nobody else. The keys are
-those of etcd's client recipes (client/v3/concurrency), which stand in the same lines.
+Each key is the prefix plus a lease ID in hexadecimal, and is attached to that lease. It leaves the queue when
+the lease ends, and no lease can queue twice. A waiter watches only its predecessor. etcd's client recipes
+(client/v3/concurrency) use the same keys, so they share these queues.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import Compare, RangeRequest, RequestOp, TxnRequest
 
-SESSION_TTL_SECONDS = 60  # of a lease that is granted to who brings none
+SESSION_TTL_SECONDS = 60  # for the lease granted to a caller without one
 
 
 def prefix_of(name: bytes) -> bytes:
@@ -21,7 +21,7 @@ def prefix_of(name: bytes) -> bytes:
 
 
 def end_of(prefix: bytes) -> bytes:
-    """Where the keys under a prefix that ends in a slash end."""
+    """Return the range end of a prefix that ends in a slash."""
     return prefix[:-1] + b"0"
 
 
@@ -30,7 +30,7 @@ def key_of(prefix: bytes, lease: int) -> bytes:
 
 
 def first_in(prefix: bytes) -> RangeRequest:
-    """Asks for the key whose turn it is."""
+    """Return a request for the first key in the queue."""
     return RangeRequest(
         key=prefix,
         range_end=end_of(prefix),
@@ -41,7 +41,7 @@ def first_in(prefix: bytes) -> RangeRequest:
 
 
 def created_at(key: bytes, revision: int) -> Compare:
-    """Whether the key is the one that was created there; 0: whether there is none."""
+    """Return a comparison that holds if the key was created at `revision`, or, for 0, does not exist."""
     return Compare(key=key, target=Compare.CREATE, result=Compare.EQUAL, create_revision=revision)
 
 
@@ -50,12 +50,12 @@ def only_if(compare: Compare, then: RequestOp, otherwise: RequestOp | None = Non
 
 
 async def session(client: LocalClient, lease: int) -> int:
-    """The lease to stand in line with: the one that was brought, or one that nobody keeps alive."""
+    """Return the caller's lease. If it has none, grant one, which nobody keeps alive."""
     return lease or await client.grant(SESSION_TTL_SECONDS)
 
 
 async def until_first(client: LocalClient, prefix: bytes, created: int) -> None:
-    """Return once every key of the line that was created before revision `created` is gone."""
+    """Return once every key in the queue that was created before revision `created` is gone."""
     before = RangeRequest(
         key=prefix,
         range_end=end_of(prefix),
@@ -94,5 +94,5 @@ async def until_put(client: LocalClient, prefix: bytes, revision: int) -> KeyVal
 
 
 def as_told(error: EtcdError) -> EtcdError:
-    """An error met within a recipe, as the client of the recipe is told: real etcd loses its code."""
+    """Convert an error inside a recipe to the one that its client sees. etcd drops the code."""
     return EtcdError(UNKNOWN, error.message)

@@ -1,4 +1,4 @@
-"""The Maintenance service: status, alarms, hashes, defragmentation, and who leads."""
+"""The Maintenance service: status, alarms, hashes, snapshots, defragmentation, downgrades and MoveLeader."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _log = logs.get("api")
 
 
 def alarm_text(alarm: AlarmMember) -> str:
-    """As Go prints the message in Status.errors: `memberID:1 alarm:NOSPACE`, zeros left out."""
+    """Format an alarm for Status.errors as Go does: `memberID:1 alarm:NOSPACE`, zeros left out."""
     kind = f"alarm:{name_of(alarm)}"
     return f"memberID:{alarm.memberID} {kind}" if alarm.memberID else kind
 
@@ -87,8 +87,8 @@ class Maintenance:
         return [member.header(member.store.revision), response.SerializeToString()]
 
     async def alarm(self, call: int, payload: bytes, meta: Meta) -> Body:
-        """List, raise or clear alarms, through the log. An action etcd does not know kills its members at
-        apply; it is refused here."""
+        """List, raise or clear alarms through the log. An unknown action is refused, because applying it
+        would crash Go members."""
         request, payload = strict.parse_logged(AlarmRequest, payload)
         if request.action not in AlarmRequest.AlarmAction.values():
             raise EtcdError(INVALID_ARGUMENT, f"etcdserver: unknown alarm action {request.action}")
@@ -100,13 +100,13 @@ class Maintenance:
         return self._member.encode(answer)
 
     async def move_leader(self, call: int, payload: bytes, meta: Meta) -> Body:
-        """Hand the leadership on. The answer is empty, header and all, as etcd's."""
+        """Transfer the leadership. As in etcd, the response is empty and has no header."""
         request = strict.parse(MoveLeaderRequest, payload)
         await self._member.transfer.move(request.targetID)
         return b""
 
     async def defragment(self, call: int, payload: bytes, meta: Meta) -> Body:
-        """The answer is empty, header and all, as etcd's."""
+        """Defragment the database. As in etcd, the response is empty and has no header."""
         strict.parse(DefragmentRequest, payload)
         _log.info("starting defragment")
         if self._member.config.feature("StopGRPCServiceOnDefrag"):
@@ -122,8 +122,7 @@ class Maintenance:
         return b""
 
     async def downgrade(self, call: int, payload: bytes, meta: Meta) -> Body:
-        """Ask whether the cluster could go down a version, have it do so, or stay. The answer has the version
-        the cluster has now."""
+        """Validate, enable or cancel a downgrade. The response has the current cluster version."""
         request = strict.parse(DowngradeRequest, payload)
         versions = self._member.versions
         if request.action == DowngradeRequest.VALIDATE:

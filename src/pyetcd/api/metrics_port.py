@@ -1,7 +1,7 @@
-"""`--listen-metrics-urls`: addresses that serve metrics and health to operators, and nothing to clients.
+"""Serves `--listen-metrics-urls`: addresses with metrics and health checks, but no client API.
 
-They answer from the moment they listen, before the member has a leader, so that a probe sees a member that
-does not get up. They have a wire of their own: scrapes do not queue behind requests, nor the other way round.
+They respond as soon as they listen, even before there is a leader, so that a probe can see a member that
+fails to come up. They have their own wire, so scrapes and client requests never queue behind each other.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _log = logs.get("api")
 
 
 class MetricsPort:
-    """All the addresses of one member. Make it, `listen`, and `close` it."""
+    """All metrics addresses of one member."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class MetricsPort:
         self._http = HttpRoutes(self._server, member, checks, scrapes)
 
     def listen(self, entrances: Sequence[Entrance]) -> None:
-        """Serve from now on."""
+        """Start serving."""
         for entrance in entrances:
             entrance.open(self._server)
             _log.info("serving metrics", {"address": entrance.url.text})
@@ -60,7 +60,7 @@ class MetricsPort:
             self._loop.call_soon(self._turn)
 
     async def close(self) -> None:
-        """Answer nothing more."""
+        """Stop serving."""
         self._server.stop_accepting()
         self._loop.remove_reader(self._wake.fileno())
         await self._http.close()

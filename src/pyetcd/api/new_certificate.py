@@ -1,5 +1,5 @@
-"""A certificate that signs itself, and its key, in two new files. P-256 where etcd takes P-521: a handshake
-costs a tenth, and every client takes it."""
+"""Generates a self-signed certificate and its key. It uses P-256 instead of etcd's P-521, because a handshake
+costs a tenth as much and every client accepts it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pyetcd import logs
 from pyetcd.storage.files import Files
 
 _DAYS_A_YEAR: Final = 365
-_LATEST: Final = datetime(9999, 12, 31, tzinfo=UTC)  # no certificate can say a later year
+_LATEST: Final = datetime(9999, 12, 31, tzinfo=UTC)  # the last date that a certificate can express
 
 _log = logs.get("embed")
 
@@ -25,7 +25,7 @@ _log = logs.get("embed")
 def make(
     files: Files, cert_file: str, key_file: str, hosts: Sequence[str], years: int, now_seconds: float
 ) -> None:
-    """For `hosts`, each with its port, from now on. OSError."""
+    """Write a certificate for `hosts` (each host:port), valid from now, and its key. Raises OSError."""
     begin = datetime.fromtimestamp(now_seconds, UTC)
     try:
         end = begin + timedelta(days=_DAYS_A_YEAR * years)
@@ -77,7 +77,7 @@ def _usage() -> x509.KeyUsage:
 
 
 def _names(hosts: Sequence[str]) -> list[x509.GeneralName]:
-    """Of what is listened on, each once; sockets without a port have no name."""
+    """Return the distinct alternative names for `hosts`. A socket without a port has none."""
     names: list[x509.GeneralName] = []
     for host in hosts:
         bare = host.rpartition(":")[0].removeprefix("[").removesuffix("]")

@@ -1,6 +1,6 @@
-"""Streams on which the client sends one request and then closes its side: server-streaming calls of gRPC.
+"""The base of server-streaming calls, where the client sends one request and then closes its side.
 
-The request is answered when both are there, and a client that breaks the rule is told so in grpc-go's words.
+The response starts once both have happened. A client that sends no request, or several, gets grpc-go's error.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ class OneRequest(ABC, Generic[Request]):
 
     @abstractmethod
     def parse(self, payload: bytes) -> Request:
-        """Raises DecodeError."""
+        """Parse the request, or raise DecodeError."""
 
     @abstractmethod
     def begin(self, request: Request) -> None:
-        """Answer it. Called once; raises what refuses it."""
+        """Start responding, or raise to refuse the request. Called once."""
 
     def on_message(self, payload: bytes) -> None:
         request = self.parse(payload)

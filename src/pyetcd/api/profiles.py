@@ -1,10 +1,9 @@
-"""What a Python process can tell of itself while it runs: where it spends its time, what it allocates, what
-it waits for. All of it is text.
+"""Produces text profiles of the running process: CPU time, allocations, and task and thread stacks.
 
-Time is sampled as Go does it: SIGPROF comes for every 10 ms of CPU that the process has used, and its handler
-looks at the stack of the loop. (A thread that samples would get its turn just when the loop waits.) It costs
-nothing while nobody asks. What is compiled has no frames: its time counts to the Python that called it, and
-that of other threads to what the loop was doing.
+CPU time is sampled as in Go: SIGPROF fires for every 10 ms of CPU used, and its handler records the loop's
+stack. (A sampling thread would only get to run while the loop waits.) There is no cost unless a profile is
+running. Compiled code has no frames, so its time is attributed to its Python caller. The time of other
+threads is attributed to whatever the loop was doing.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ ALLOCATION_FRAMES: Final = 12
 
 
 class Sampler:
-    """Stacks of the main thread, and how often each was seen. To be begun and ended there."""
+    """Counts how often each stack of the main thread is seen. Call `begin` and `end` on that thread."""
 
     def __init__(self) -> None:
         self._seen: Counter[tuple[str, ...]] = Counter()
@@ -40,9 +39,9 @@ class Sampler:
         self._seen[tuple(_names(frame))] += 1
 
     def end(self) -> bytes:
-        """One line for each stack: outermost frame first, parted by `;`, and the number."""
+        """Stop, and return a line per stack: its frames, outermost first and joined by `;`, and its count."""
         signal.setitimer(signal.ITIMER_PROF, 0)
-        signal.signal(signal.SIGPROF, signal.SIG_IGN)  # a late one would end the process
+        signal.signal(signal.SIGPROF, signal.SIG_IGN)  # by default a late signal would kill the process
         lines = (f"{';'.join(stack)} {times}\n" for stack, times in self._seen.most_common())
         return "".join(lines).encode()
 
@@ -58,7 +57,7 @@ def _names(frame: FrameType | None) -> list[str]:
 
 
 def stacks(tasks: Iterable[asyncio.Task[object]]) -> bytes:
-    """Where every task and every thread is."""
+    """Return the stack of every task and thread."""
     text = io.StringIO()
     named = sorted(tasks, key=lambda task: task.get_name())
     text.write(f"tasks: {len(named)}\n\n")
@@ -75,7 +74,7 @@ def stacks(tasks: Iterable[asyncio.Task[object]]) -> bytes:
 
 
 def begin_allocations() -> bool:
-    """Trace allocations from now on. False when that is under way already."""
+    """Start tracing allocations. Return False if tracing is already on."""
     if tracemalloc.is_tracing():
         return False
     tracemalloc.start(ALLOCATION_FRAMES)
@@ -83,14 +82,14 @@ def begin_allocations() -> bool:
 
 
 def end_allocations() -> tracemalloc.Snapshot:
-    """What was allocated since then and is still held; nothing is traced any more."""
+    """Stop tracing, and return the traced allocations that are still live."""
     snapshot = tracemalloc.take_snapshot()
     tracemalloc.stop()
     return snapshot
 
 
 def allocations(snapshot: tracemalloc.Snapshot) -> bytes:
-    """By the place that asked for it, most bytes first."""
+    """Format allocations by call site, largest first."""
     found = snapshot.statistics("traceback")
     total = sum(each.size for each in found)
     lines = [f"{total} bytes in {sum(each.count for each in found)} blocks are held\n\n"]

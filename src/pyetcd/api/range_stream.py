@@ -78,7 +78,7 @@ class RangeStream(OneRequest[RangeRequest]):
         return True
 
     def _note_range(self, message: StreamMessage) -> None:
-        """Each message is a range to etcd, and so is the count of the rest."""
+        """Record range durations. etcd counts each message as a range, and counting the rest as another."""
         now = self._times.clock()
         ranges = 2 if MORE in message.body else 1
         self._times.range_duration.cell("true").observe((now - self._begun) / ranges, ranges)

@@ -1,8 +1,9 @@
-"""`/debug/requests` and `/debug/events`: pages about recent gRPC calls, at the level debug alone, as in etcd.
+"""Serves `/debug/requests` and `/debug/events`, pages about recent gRPC calls. As in etcd, they exist only at
+the debug log level.
 
-Go's are those of golang.org/x/net/trace. Here there are the unary calls that have ended, by service and by
-how long they took, the last ten of each; what is under way is not among them. Keys are shown, values,
-passwords, tokens and other metadata never are. Nothing writes event logs here, so that page has none.
+Go's pages come from golang.org/x/net/trace. Ours list the last ten finished unary calls for each service and
+duration bucket, but no calls in progress. They show keys, but never values, passwords, tokens or other
+metadata. The events page is empty, because nothing here writes event logs.
 """
 
 from __future__ import annotations
@@ -33,15 +34,15 @@ from pyetcd.proto.rpc_pb2 import (
 
 REQUESTS: Final = "/debug/requests"
 EVENTS: Final = "/debug/events"
-KEPT: Final = 10  # of each service and bucket
+KEPT: Final = 10  # calls per service and bucket
 TEXT_MAX: Final = 400  # characters of a request
-PAYLOAD_MAX: Final = 1 << 16  # a larger one is not looked into
+PAYLOAD_MAX: Final = 1 << 16  # larger requests are not parsed
 
 _SECONDS: Final = (0.0, 0.05, 0.1, 0.2, 0.5, 1.0, 10.0, 100.0)
-_ERRORS: Final = len(_SECONDS)  # the bucket after them
+_ERRORS: Final = len(_SECONDS)  # index of the bucket for failed calls
 _HTML: Final = (("Content-Type", "text/html; charset=utf-8"),)
 
-# Those of which all but values may be seen.
+# Requests that are safe to show once their values are removed.
 _SHOWN: Final[dict[str, type[Message]]] = {
     "/etcdserverpb.KV/Range": RangeRequest,
     "/etcdserverpb.KV/Put": PutRequest,
@@ -64,8 +65,8 @@ class _Ended(NamedTuple):
 
 
 class RecentRequests:
-    """Keeps the calls and writes the pages. `methods`: the wire's, in its order. `note` fits
-    `Outbox.on_slow`, when that hears of every call.
+    """Records calls and renders the pages. `methods` is the wire's method list. `note` is an `Outbox.on_slow`
+    hook, and needs the wire to report every call.
     """
 
     def __init__(self, methods: Sequence[str]) -> None:
@@ -89,7 +90,7 @@ class RecentRequests:
             buckets[_ERRORS].append(ended)
 
     def answer(self, path: str, query: str) -> Reply:
-        """One of the two pages."""
+        """Render the page at `path`."""
         if path == EVENTS:
             return _page(EVENTS, "<p>No event logs are kept.</p>\n")
         given = parse_qs(query)
@@ -131,7 +132,7 @@ def _cells(ended: _Ended) -> tuple[str, ...]:
 
 
 def _family(path: str) -> str:
-    """As grpc-go names it: the service without its package."""
+    """Return grpc-go's trace family: the service name without its package."""
     return "grpc.Recv." + path[1:].partition("/")[0].rpartition(".")[2]
 
 

@@ -1,7 +1,7 @@
-"""What the wire refuses before anybody here hears of it: malformed requests, broken frames, floods.
+"""Reports input that the wire refuses before it reaches Python: malformed requests, broken frames, floods.
 
-Each kind is a row of `pyetcd_wire_refusals_total`, and once a minute the log says which have grown, so that a
-client that gets nothing but errors is found by looking.
+Each reason is a row of `pyetcd_wire_refusals_total`. The rows that have grown are logged once a minute, so
+that an operator can find a client that gets nothing but errors.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _log = logs.get("api")
 
 
 class Refusals:
-    """`counts`: the wire's `refusals`."""
+    """Exports and logs the counts. `counts` is the wire's `refusals` method."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class Refusals:
         self.tell()
 
     def tell(self) -> None:
-        """Log what is new."""
+        """Log the refusals since the last call."""
         for reason, count, peer in self._counts():
             more = count - self._told.get(reason, 0)
             if more:

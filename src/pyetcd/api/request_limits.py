@@ -1,13 +1,13 @@
-"""`--max-requests-per-user` and `--max-requests-per-connection`: how many requests a second one user, or one
-connection, may make. Both are off by default; then nothing here is in the way of a request.
+"""Limits request rates: `--max-requests-per-user` and `--max-requests-per-connection`, both per second. They
+are off by default, and then cost nothing.
 
-Each has a bucket that holds one second's worth and fills evenly; a request takes one out, and one that finds
-it empty is refused with ResourceExhausted (429 over JSON) before anything is done for it. Each
-message of a stream counts as a request; a stream that says too much is ended.
+Each user or connection has a token bucket that holds one second's worth of requests and refills evenly. A
+request that finds it empty is refused with ResourceExhausted (429 over JSON) before any work is done. Each
+message on a stream counts as a request, and a stream that exceeds the limit is ended.
 
-A user is who a good token or certificate names, so the limit per user acts while authentication is on. The
-connections over Unix sockets have no address of their own and count as one. Whoever has made no request for
-a second has a full bucket again and is forgotten.
+A valid token or certificate identifies the user, so the per-user limit applies only while authentication is
+on. Unix socket connections have no address and share one bucket. A bucket that has been idle for a second is
+full again, and is dropped.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ Admission = Callable[[], Admit | None]
 
 
 class Buckets:
-    """One for each user or connection, by name. `clock`: monotonic seconds."""
+    """A token bucket for each user or connection, by name. `clock` returns monotonic seconds."""
 
     def __init__(self, a_second: int, of: str, clock: Callable[[], float]) -> None:
         self._a_second = a_second
         self._clock = clock
-        self._left: dict[str, tuple[float, float]] = {}  # name -> what was left, and when
+        self._left: dict[str, tuple[float, float]] = {}  # name -> (requests left, time of that count)
         self._swept = clock()
         self._text = TEXT.format(of, a_second)
 
     def take(self, name: str) -> None:
-        """EtcdError where there is nothing left."""
+        """Count one request. Raise EtcdError if the bucket is empty."""
         now = self._clock()
         if now - self._swept > FULL_SECONDS:
             self._sweep(now)
@@ -51,7 +51,7 @@ class Buckets:
         self._left[name] = left - 1.0, now
 
     def _sweep(self, now: float) -> None:
-        """So there are never more than have asked within two seconds."""
+        """Drop full buckets, so that only the callers of the last two seconds use memory."""
         self._swept = now
         self._left = {name: known for name, known in self._left.items() if now - known[1] < FULL_SECONDS}
 
@@ -60,7 +60,7 @@ class Buckets:
 
 
 class RequestLimits:
-    """0 for no limit."""
+    """Enforces both limits. A limit of 0 is off."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class RequestLimits:
         self._outbox = outbox
 
     def admission(self, others: Admission) -> Admission:
-        """What unary calls must pass: these limits, and then what they must pass anyway."""
+        """Return an admission check for unary calls that applies the limits and then runs `others`."""
 
         def limited(method: str, payload: bytes, meta: Meta) -> None:
             if not method.startswith(HEALTH):
@@ -88,7 +88,7 @@ class RequestLimits:
         return lambda: limited
 
     def streams(self, openers: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
-        """The same streams, whose messages are counted. Goes next to the services."""
+        """Wrap streams to count their messages. Install it directly around the services."""
         return {
             path: opener if path.startswith(HEALTH) else self._limited(opener)
             for path, opener in openers.items()
@@ -102,7 +102,7 @@ class RequestLimits:
         return opened
 
     def take(self, meta: Meta) -> None:
-        """EtcdError for a request too many."""
+        """Count one request. Raise EtcdError if it exceeds a limit."""
         if self._connections is not None:
             self._connections.take(meta.peer)
         if self._users is not None:
@@ -111,7 +111,7 @@ class RequestLimits:
                 self._users.take(name)
 
     def _user(self, meta: Meta) -> str:
-        """Empty: nobody; whatever it asks for will say so."""
+        """Return the caller's name, or "" without valid credentials, which the handler will report."""
         try:
             caller = self._identity.caller(meta)
         except EtcdError:
@@ -119,7 +119,7 @@ class RequestLimits:
         return "" if caller is None else caller.name
 
     def end(self, call: int, error: EtcdError) -> None:
-        """Finish a stream that said too much."""
+        """End a stream that has exceeded a limit."""
         self._outbox.fail(call, error)
 
 

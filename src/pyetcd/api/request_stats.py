@@ -1,8 +1,8 @@
-"""`request stats`: a line for each unary call that took longer than `--warning-unary-request-duration`.
+"""Logs a `request stats` line for each unary call slower than `--warning-unary-request-duration`.
 
-Keys and numbers are etcd's (api/v3rpc/interceptor.go): sizes and counts for the four requests of the KV
-service, -1 for all others; values are left out of the text. At log level debug every call has its line. The
-wire keeps the time and names the calls that were slow, so the others cost nothing.
+The fields follow etcd (api/v3rpc/interceptor.go): sizes and counts for four KV requests, and -1 for all
+others. Values are left out of the request text. At the debug level every call is logged. The wire times the
+calls and reports only the slow ones, so the others cost nothing.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _log = logs.get("v3rpc")
 
 
 class RequestStats:
-    """Writes the lines. `methods`: the wire's, in its order. `note` fits `Outbox.on_slow`."""
+    """Writes the lines. `methods` is the wire's method list. `note` is an `Outbox.on_slow` hook."""
 
     def __init__(self, methods: list[str], warn_seconds: float) -> None:
         self._methods = methods
@@ -42,11 +42,11 @@ class RequestStats:
 
     @property
     def slow_seconds(self) -> float:
-        """From how many seconds on the wire is to name a call."""
+        """The duration above which the wire should report a call."""
         return EVERY_CALL_SECONDS if _log.enabled(logs.DEBUG) else self._warn_seconds
 
     def note(self, event: Event, body: Body | None, seconds: float, code: int, message: str) -> None:
-        """A call has ended. `body`: its answer, None for an error."""
+        """Log a finished call. `body` is its response, or None if it failed."""
         debug = _log.enabled(logs.DEBUG)
         if not debug and seconds < self._warn_seconds:
             return
@@ -103,7 +103,7 @@ def _row(
 
 
 def _number(parts: list[bytes], tag: int) -> int:
-    """The number in a part that is just a field of this tag: mvcc puts counts in parts of their own."""
+    """Return the varint in the first part if it has this tag, else 0. mvcc gives each count its own part."""
     if not parts or parts[0][:1] != bytes((tag,)):
         return 0
     value = shift = 0

@@ -1,11 +1,11 @@
-"""`--auto-tls` and `--peer-auto-tls`: a certificate that the member makes and signs itself.
+"""Provides self-signed certificates for `--auto-tls` and `--peer-auto-tls`.
 
 Rules that hold here, all etcd's (client/pkg/transport and server/embed):
 
-* The files are `<data-dir>/fixtures/{client,peer}/{cert,key}.pem`; where both are there they are used as they
-  are, whoever made them. Given certificates come first.
-* A generated certificate replaces everything else said of that side: neither client certificates nor
-  revocation lists are asked for. Members that dial with it take any certificate.
+* The files are `<data-dir>/fixtures/{client,peer}/{cert,key}.pem`. If both exist, they are used unchanged.
+  Explicitly configured certificates take precedence.
+* A generated certificate replaces all other TLS settings of its side, so neither client certificates nor
+  revocation lists are checked. A member that dials with it accepts any certificate.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _log = logs.get("embed")
 
 
 class CannotSign(Exception):
-    """A certificate could not be made. `failed`: what a member says then; both texts are etcd's."""
+    """A certificate could not be generated. `failed` is the message to log. Both texts are etcd's."""
 
     def __init__(self, side: str, why: str) -> None:
         super().__init__(why)
@@ -31,7 +31,7 @@ class CannotSign(Exception):
 
 
 def with_certificates(files: Files, config: ServerConfig, now_seconds: float) -> ServerConfig:
-    """The configuration with generated certificates where they are asked for. CannotSign or OSError."""
+    """Return the configuration with the requested certificates generated. Raises CannotSign or OSError."""
     peers = _side(files, config, config.peer_tls, "peer", config.listen_peer_urls, now_seconds)
     served = (*config.listen_client_urls, *config.listen_client_http_urls)
     clients = _side(files, config, config.client_tls, "client", served, now_seconds)
@@ -58,13 +58,13 @@ def _side(
 def generated(
     files: Files, data_dir: str, side: str, hosts: Sequence[str], years: int, now_seconds: float
 ) -> TlsConfig:
-    """A certificate for `hosts`, each with its port, made where there is none yet. OSError."""
+    """Return the settings for a certificate for `hosts` (host:port), generated if missing. Raises OSError."""
     directory = f"{data_dir.rstrip('/')}/fixtures/{side}"
     cert_file, key_file = f"{directory}/cert.pem", f"{directory}/key.pem"
     if not files.exists(cert_file) or not files.exists(key_file):
         if not files.exists(directory):
             make_directory(files, directory)
-        # Needed at one start in a member's life: the import takes a tenth of a start.
+        # Imported here: it takes a tenth of the start-up time, and only the first start needs it.
         from pyetcd.api.new_certificate import make
 
         make(files, cert_file, key_file, hosts, years, now_seconds)

@@ -1,10 +1,9 @@
-"""Maintenance.Snapshot: the database file as of one moment, in chunks, no faster than the client reads.
+"""Maintenance.Snapshot: streams a consistent copy of the database file, no faster than the client reads.
 
-What goes out is the file of a pinned transaction, committed just now, and behind it the SHA-256 of all that:
-what `etcdctl snapshot save` writes down and every `snapshot restore` checks. Memory is bounded by the wire's
-backlog; the pin is held until the client has taken everything or has gone. Pages are compared to their
-checksums before they leave: damage ends the stream with etcd's CORRUPT, and what the client has got by then
-is no snapshot.
+The stream carries the file as of a freshly committed, pinned transaction, followed by its SHA-256.
+`etcdctl snapshot save` stores both, and `snapshot restore` checks them. The wire's backlog bounds memory use.
+The pin is held until the client has read everything or disconnects. Each page's checksum is verified before
+it is sent. Damage ends the stream with etcd's CORRUPT, and the data sent until then is not a valid snapshot.
 """
 
 from __future__ import annotations
@@ -23,8 +22,8 @@ from pyetcd.proto import errors, strict
 from pyetcd.proto.rpc_pb2 import SnapshotRequest
 from pyetcd.proto.splice import field_bytes, field_head, field_varint
 
-CHUNK_BYTES: Final = 32 << 10  # of a message, as etcd's
-READ_BYTES: Final = 256 << 10  # read, proved and hashed at once: about 1 ms
+CHUNK_BYTES: Final = 32 << 10  # per message, as in etcd
+READ_BYTES: Final = 256 << 10  # read, verified and hashed in one step: about 1 ms
 BACKLOG_BYTES: Final = 4 << 20  # unsent bytes beyond which reading waits for the client
 
 _log = logs.get("api")
@@ -90,8 +89,7 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
         _log.info("successfully sent database snapshot to client", {**fields, "took": took})
 
     async def _put(self, messages: list[list[bytes]]) -> None:
-        """Send messages, and return when there is room for more. A client that has gone is told of by
-        `on_cancel`."""
+        """Send messages and wait for room for more. If the client has gone, `on_cancel` ends the wait."""
         self._writable.clear()
         backlog = self._outbox.server.send_many([(self._call, message) for message in messages])[-1]
         if backlog < 0 or backlog > BACKLOG_BYTES:

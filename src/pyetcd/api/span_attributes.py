@@ -1,7 +1,8 @@
-"""What the span within a call's says: which keys, leases and revisions it was about.
+"""Builds the attributes of a call's inner span: the keys, leases and revisions that it concerns.
 
-Names and attributes are etcd's (server/etcdserver/v3_server.go, api/v3rpc/watch.go). Values are never among
-them. etcd also has spans of single lease renewals; a renewal here is no call of its own that could be timed.
+Names and attributes follow etcd (server/etcdserver/v3_server.go, api/v3rpc/watch.go) and never include
+values. etcd also has a span for each lease renewal. Here a renewal is not a separate call that could be
+timed.
 """
 
 from __future__ import annotations
@@ -26,14 +27,14 @@ from pyetcd.proto.rpc_pb2 import (
 
 Attributes = dict[str, str | int | bool]
 Inner = tuple[str, Attributes]
-"""Name and attributes."""
+"""The name and attributes of an inner span."""
 
 RANGE_STREAM: Final = "/etcdserverpb.KV/RangeStream"
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 
 
 def inner_of_unary(path: str, payload: bytes) -> Inner | None:
-    """Of a unary call; None where etcd has none."""
+    """Return the inner span of a unary call, or None if etcd has none."""
     known = _UNARY.get(path)
     if known is None:
         return None
@@ -45,7 +46,7 @@ def inner_of_unary(path: str, payload: bytes) -> Inner | None:
 
 
 def inner_of_message(path: str, payload: bytes) -> tuple[Inner | None, bool]:
-    """Of a message of a stream, and whether it lasts as long as the stream does."""
+    """Return the inner span of a stream message, and whether it lasts until the stream ends."""
     try:
         if path == RANGE_STREAM:
             return ("range_streaming", _range_stream(RangeRequest.FromString(payload))), True
@@ -119,7 +120,7 @@ def _txn(request: TxnRequest) -> Attributes:
 
 
 def _first(keys: Iterable[bytes]) -> str:
-    """The first that is not empty."""
+    """Return the first non-empty key."""
     return next((_text(key) for key in keys if key), "")
 
 

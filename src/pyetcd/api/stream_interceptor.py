@@ -1,4 +1,4 @@
-"""A stream around another: what a subclass does not look at goes through as it is."""
+"""The base of stream wrappers. Events that a subclass does not override pass through unchanged."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pyetcd.api.dispatch import Stream
 
 
 class StreamInterceptor:
-    """Fits `dispatch.Stream`."""
+    """Implements `dispatch.Stream` by delegating to `stream`."""
 
     __slots__ = ("stream",)
 

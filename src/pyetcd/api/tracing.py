@@ -1,12 +1,12 @@
 """`--enable-distributed-tracing`: spans of gRPC calls, sent to an OpenTelemetry collector (OTLP over gRPC).
 
-Spans are as those of etcd's interceptors: one of kind server for each call, named after its method, child of
-what the client's `traceparent` says, and within it one for what the member does (`span_attributes`). They are
-made when a call has ended, from when it came and how long it took, which the wire keeps anyway: a member
-without tracing pays nothing for it. What is not sampled is not looked at.
+The spans match those of etcd's interceptors. Each call has a server span, named after its method, whose
+parent is the client's `traceparent`. An inner span covers the member's work (`span_attributes`). A unary
+call's spans are created when it ends, from timings that the wire keeps anyway, so tracing costs nothing while
+it is off. Requests that are not sampled are not parsed.
 
-The packages come with the extra `tracing`; where they are missing the start is refused. They send from a
-thread of their own, from a queue that is bounded; what does not fit is dropped.
+The OpenTelemetry packages come with the extra `tracing`. If tracing is on and they are missing, the member
+refuses to start. They export from their own thread through a bounded queue, and drop spans that do not fit.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from opentelemetry.trace import Span
 
 RATE_MAX: Final = 1_000_000
-FLUSH_MILLISECONDS: Final = 2_000  # at the end, for what has gathered
+FLUSH_MILLISECONDS: Final = 2_000  # time allowed at shutdown for sending queued spans
 
-# What a server is to blame for: the statuses that make its span one of an error.
+# The statuses that are the server's fault, and so mark its span as an error.
 _FAULTS: Final = frozenset(
     (
         errors.UNKNOWN,
@@ -65,15 +65,15 @@ _STATUS_NAMES: Final = (
 _log = logs.get("embed")
 
 Soon = Callable[[Callable[[], None]], object]
-"""Has something run on the loop, from any thread."""
+"""Schedules a callback on the loop, from any thread."""
 
 
 class TracingUnavailable(Exception):
-    """Tracing is wanted and the packages for it are not there."""
+    """Tracing is enabled but its packages are not installed."""
 
 
 class Tracing:
-    """Makes spans and sends them. `unix`: the time of day, in seconds."""
+    """Creates and exports spans. `unix` returns seconds since 1970."""
 
     def __init__(self, config: TracingConfig, unix: Callable[[], float], soon: Soon) -> None:
         try:
@@ -117,13 +117,13 @@ class Tracing:
         _log.info("distributed tracing setup enabled")
 
     def close(self) -> None:
-        """Send what has gathered, as far as that goes soon. Blocks."""
+        """Flush the queued spans, with a timeout, and shut down. Blocks."""
         self._provider.force_flush(FLUSH_MILLISECONDS)
         self._exporter.shutdown()
         self._provider.shutdown()
 
     def begin(self, path: str, meta: Meta | None, seconds_ago: float) -> Span:
-        """The span of a call of this method."""
+        """Start the span of a call that began `seconds_ago`."""
         from opentelemetry.trace import SpanKind
 
         context: Context = self._propagator.extract(dict(meta.headers) if meta is not None else {})
@@ -133,7 +133,7 @@ class Tracing:
         return self._tracer.start_span(name, context, SpanKind.SERVER, attributes, start_time=begun)
 
     def end(self, span: Span, code: int, message: str) -> None:
-        """The call has ended with this gRPC status."""
+        """End a call's span with this gRPC status."""
         from opentelemetry.trace import Status, StatusCode
 
         name = _STATUS_NAMES[code] if 0 <= code < len(_STATUS_NAMES) else f"CODE({code})"
@@ -143,7 +143,7 @@ class Tracing:
         span.end(self._nanoseconds())
 
     def within(self, span: Span, inner: Inner, seconds_ago: float) -> None:
-        """What the member did for it, until now."""
+        """Record an inner span that ends now."""
         from opentelemetry.trace import set_span_in_context
 
         name, attributes = inner
@@ -157,7 +157,7 @@ class Tracing:
 
 
 class UnaryCalls:
-    """Spans of unary calls. `methods`: the wire's, in its order. `note` fits `Outbox.on_slow`."""
+    """Traces unary calls. `methods` is the wire's method list. `note` is an `Outbox.on_slow` hook."""
 
     def __init__(self, tracing: Tracing, methods: Sequence[str]) -> None:
         self._tracing = tracing
@@ -175,14 +175,14 @@ class UnaryCalls:
 
 
 def _at_the_door(code: int, message: str) -> bool:
-    """Whether a call was refused before the member had anything to do with it."""
+    """Whether a call was refused before it reached the member."""
     if code == errors.INVALID_ARGUMENT:
         return message != errors.REQUEST_TOO_LARGE.message
     return message in _DOOR
 
 
 class StreamCalls:
-    """Spans of streams, from their opening to their end. `ended` fits `Outbox.on_stream_end`.
+    """Traces streams from opening to end. `ended` is an `Outbox.on_stream_end` hook.
 
     `clock`: monotonic seconds.
     """
@@ -193,7 +193,7 @@ class StreamCalls:
         self._open: dict[int, _Traced] = {}
 
     def traced(self, streams: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
-        """The same streams, with their spans."""
+        """Wrap streams so that each gets a span."""
         return {path: self._opener(path, opener) for path, opener in streams.items()}
 
     def _opener(self, path: str, opener: OpenStream) -> OpenStream:
@@ -213,7 +213,7 @@ class StreamCalls:
         return opened
 
     def ended(self, call: int, code: int, message: str) -> None:
-        """This side has ended the stream, or the client has."""
+        """End the span of a stream that either side has ended."""
         traced = self._open.pop(call, None)
         if traced is None:
             return
@@ -229,7 +229,7 @@ class StreamCalls:
 
 
 class _Traced(StreamInterceptor):
-    """A stream with a span. `inner`: what takes as long as the stream itself."""
+    """A stream with a span. `inner` is an inner span that lasts as long as the stream."""
 
     __slots__ = ("_all", "_path", "begun", "inner", "span")
 
@@ -255,7 +255,7 @@ class _Traced(StreamInterceptor):
 
 
 class _InLog(logging.Handler):
-    """What the packages have to say, which they may from any thread, becomes lines of our log."""
+    """Forwards OpenTelemetry's log records, from any thread, to our log."""
 
     def __init__(self, soon: Soon) -> None:
         super().__init__(logging.WARNING)
@@ -266,7 +266,7 @@ class _InLog(logging.Handler):
         try:
             self._soon(lambda: _log.warn("distributed tracing", {"error": text}))
         except RuntimeError:
-            pass  # the loop has ended, and with it the log's reader
+            pass  # the loop is closed
 
 
 def _tell_in_log(soon: Soon) -> None:

@@ -1,9 +1,7 @@
-"""The Watch service: reads what clients ask for on their streams and hands it to the hub, which answers on
-its own.
+"""The Watch service: parses the requests on watch streams and passes them to the hub, which responds.
 
-What the hub is given here is already in etcd's terms: an empty key stands for the smallest one, a range end
-of one zero byte for no end at all. Permission is asked for once, when a watcher is created, before anything
-is sent.
+etcd's conventions are resolved here: an empty key means the smallest key, and a range end of one zero byte
+means no upper bound. Permission is checked once, when a watcher is created and before anything is sent.
 """
 
 from __future__ import annotations
@@ -27,7 +25,7 @@ Finish = Callable[[int, int, str], None]
 """`(call, gRPC code, message)`: finish a stream from our side and forget it."""
 
 Permit = Callable[[Meta, bytes, bytes], None]
-"""`(meta of the stream, key, range_end)`: raises the EtcdError that says why this range may not be watched.
+"""`(meta of the stream, key, range_end)`: raises EtcdError if the range may not be watched.
 """
 
 MALFORMED = "grpc: failed to unmarshal the received message: proto: cannot parse invalid wire-format data"
@@ -69,7 +67,7 @@ class Watch:
             self._finish(call, code, message)
 
     def closed(self, call: int) -> None:
-        """The stream takes nothing more."""
+        """Forget a closed stream and remove its watchers."""
         stream = self._open.pop(call, None)
         if stream is not None:
             self._leadership.forget(call)
@@ -137,7 +135,7 @@ class WatchCall:
         )
 
     def on_half_close(self) -> None:
-        """The client has said all it will; events keep coming, as from etcd."""
+        """Keep sending events after the client has closed its side, as etcd does."""
 
     def on_cancel(self) -> None:
         self._service.closed(self._call)
@@ -147,8 +145,7 @@ class WatchCall:
 
 
 def _as_go_prints(error: EtcdError) -> str:
-    """Why a watcher is not permitted, as etcd words it; what is not about permission becomes a plain
-    denial.
+    """Return etcd's text for a refused watcher. Errors unrelated to auth become a plain denial.
     """
     if not isinstance(error, _TOLD_AS_THEY_ARE):
         _log.error("unexpected error code", {"error": error})

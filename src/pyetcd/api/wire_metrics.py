@@ -1,4 +1,4 @@
-"""What clients are sent, tied to etcd's names: bytes of gRPC messages and the numbers of the watch hub."""
+"""Binds gRPC byte counts and the watch hub's statistics to etcd's metric names."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _LOOP = "etcd_debugging_server_watch_send_loop_{}_duration_{}seconds"
 
 
 def bind_wire(metrics: MemberMetrics, message_bytes: Callable[[], tuple[int, int]], hub: WatchHub) -> None:
-    """`message_bytes`: received and sent, the wire's."""
+    """Bind the metrics. `message_bytes` returns the bytes that the wire has received and sent."""
     metrics.bind(
         {
             "etcd_network_client_grpc_received_bytes_total": lambda: message_bytes()[0],
@@ -29,7 +29,7 @@ def bind_wire(metrics: MemberMetrics, message_bytes: Callable[[], tuple[int, int
     progress = metrics.histogram(_LOOP.format("progress", ""))
 
     def gather() -> None:
-        """Messages that left together share the time it took; so do their events."""
+        """Divide the time of each batch evenly among its messages, and among its events."""
         for sent in hub.send_times:
             if sent.events:
                 messages.observe(sent.seconds / sent.messages, sent.messages)

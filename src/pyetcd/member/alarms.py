@@ -1,7 +1,7 @@
-"""Alarms: what the cluster has agreed is wrong with a member, kept in bucket `alarm`.
+"""Stores the cluster's active alarms in the bucket `alarm`.
 
-The key is the encoded `AlarmMember`, the value empty, as etcd keeps them. Changed only at apply, so equal
-on all members.
+As in etcd, the key is the encoded `AlarmMember` and the value is empty. Alarms change only when an entry is
+applied, so all members have the same ones.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ NAMES = {NONE: "NONE", NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
 
 
 def name_of(alarm: AlarmMember) -> str:
-    """The name of an alarm's kind, as Go prints it: its number where etcd knows no such kind."""
+    """Return the name of an alarm's kind, or, like Go, its number if the kind is unknown."""
     return NAMES.get(alarm.alarm, str(alarm.alarm))
 
 
@@ -24,11 +24,11 @@ class Alarms:
     def __init__(self, backend: Buckets) -> None:
         self._backend = backend
         self._active: dict[tuple[int, int], AlarmMember] = {}
-        self.seen: dict[tuple[int, int], AlarmMember] = {}  # active now or since the start
+        self.seen: dict[tuple[int, int], AlarmMember] = {}  # every alarm active since the start
         self.load()
 
     def load(self) -> None:
-        """As the database has them: at the start, or when another one has taken its place."""
+        """Load the alarms from the database, at the start or after it has been replaced."""
         self._active.clear()
         for key, _ in self._backend.scan(BUCKET, b""):
             member = AlarmMember.FromString(key)
@@ -42,7 +42,7 @@ class Alarms:
         self.corrupt = CORRUPT in kinds
 
     def activate(self, member_id: int, kind: int) -> AlarmMember:
-        """Raise an alarm, or find it raised."""
+        """Raise an alarm unless it is already active, and return it."""
         existing = self._active.get((kind, member_id))
         if existing is not None:
             return existing
@@ -54,7 +54,7 @@ class Alarms:
         return alarm
 
     def deactivate(self, member_id: int, kind: int) -> AlarmMember | None:
-        """Clear an alarm; None when it was not raised."""
+        """Clear an alarm and return it, or None if it was not active."""
         alarm = self._active.pop((kind, member_id), None)
         if alarm is not None:
             self._backend.delete(BUCKET, alarm.SerializeToString())

@@ -1,19 +1,19 @@
-"""Whether this member still has what it has acknowledged.
+"""Detects that this member has lost entries it once acknowledged, and keeps it from voting.
 
-What is committed is safe because any two quorums have a member in common, which remembers it. A member that
-has forgotten (its disk was replaced, or its machine put back to an older image) would vote for a candidate
-that lacks what only this member and one that is down had. So it must not take part, and has to be removed and
-added again, which begins with nothing that anybody counts on. Rules that hold here:
+Committed entries are safe because any two quorums share a member that remembers them. A member that has
+forgotten (its disk was replaced, or its machine restored from an older image) could vote for a candidate that
+lacks a committed entry. It must stay out until it is removed and added again, as a new member that has
+acknowledged nothing. Rules that hold here:
 
-* A member that begins with an empty directory asks the others whether they know it as one that has served:
-  `joining` does before there is anything of it. Where nobody answered then, that is noted in the data
-  directory, and it asks again here, being deaf and dumb until somebody answers.
-* A leader's heartbeat never commits more than this member has acknowledged to that leader, so one that
-  commits more than the log has proves a loss. A single message proves nothing, though: from the first one on
-  this member neither votes nor stands for election, and once the same leader has said so for
-  `CERTAIN_SECONDS`, or another one leads in a later term, the loss is certain. It was no leader who said so
-  if one of the same or an earlier term is heard.
-* A loss that is certain is noted in the data directory before the member ends, and no start goes past that.
+* A member that starts with an empty directory asks the others whether it has served before. `joining` asks
+  before anything is written. If nobody answered, that is recorded in the data directory, and the member keeps
+  asking. It neither sends nor accepts raft messages until it has an answer.
+* A heartbeat's commit index never exceeds what this member has acknowledged to that leader, so an index
+  beyond the log indicates a loss. One message is not proof, but from the first one on the member neither
+  votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,
+  or another member leads in a later term. If another leader of the same or an earlier term appears, the claim
+  did not come from a real leader and is dismissed.
+* A certain loss is recorded in the data directory before the member exits, and later starts are refused.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ _log = logs.get("member")
 
 
 class Amnesia:
-    """`has_only_begun`: the log has nothing from any leader. Methods that find a loss return what the member
-    has to end with."""
+    """Tracks a suspected loss. `has_only_begun` means that the log has no entry from any leader. A method
+    that confirms a loss returns the error that the member must exit with."""
 
     def __init__(self, files: Files, place: DataDir, local_id: int, has_only_begun: bool) -> None:
         self._files = files
@@ -43,18 +43,18 @@ class Amnesia:
         self._local_id = local_id
         # Nobody has said yet whether this member has served before.
         self.is_unknown = has_only_begun and files.exists(place.unanswered)
-        self.is_in_doubt = self.is_unknown  # `holds_back` is to be asked of each message
+        self.is_in_doubt = self.is_unknown  # while set, check each message with `holds_back`
         self._accuser = 0
         self._term = 0  # in which the accuser leads
         self._since = 0.0
         self._why = ""
 
     def holds_back(self, message: Message) -> bool:
-        """Whether this is not to be said, or heard, as long as things are as they are."""
+        """Return whether this message, incoming or outgoing, must be dropped during the doubt."""
         return self.is_unknown or message.type in _VOTES
 
     def told(self, has_served: bool) -> Forgotten | None:
-        """Another member has said whether this one has served before."""
+        """Handle another member's answer on whether this one has served before."""
         if has_served:
             return self._certain("the cluster knows it as one that has served, and its log has only begun")
         self.is_unknown = self.is_in_doubt = False
@@ -62,7 +62,7 @@ class Amnesia:
         return None
 
     def accused(self, heartbeat: Message, last_index: int, now: float) -> Forgotten | None:
-        """A leader counts on more than there is."""
+        """Handle a heartbeat whose commit index is beyond the end of the log."""
         leader, term = heartbeat.from_, heartbeat.term
         if (leader, term) != (self._accuser, self._term):
             self._accuser, self._term, self._since = leader, term, now
@@ -78,7 +78,7 @@ class Amnesia:
         return self._certain(self._why) if now - self._since >= CERTAIN_SECONDS else None
 
     def heard(self, message: Message) -> Forgotten | None:
-        """While there is doubt, raft has taken a message of whom it follows."""
+        """Handle a message that raft accepted from its current leader during the doubt."""
         if message.type not in _OF_LEADERS or not self._accuser or message.from_ == self._accuser:
             return None
         if message.term > self._term:
@@ -97,6 +97,6 @@ class Amnesia:
         )
         try:
             note(self._files, self._place, self._place.forgotten, text)
-        except OSError as error:  # it will be found again
+        except OSError as error:  # the loss will be detected again
             _log.error("failed to note that the data are not to be used", {"error": error})
         return Forgotten(text)

@@ -1,10 +1,10 @@
-"""How long entries take to be applied, and requests to be answered, without a look at the clock for each.
+"""Times the applying of entries, and the requests behind them, without reading the clock for each entry.
 
-Reading the clock costs 0.1 us, counting what it says 2 (15 where the caches are cold), a put 10. So entries
-that follow each other and are of one kind, mostly those of one batch, are timed as a group: each took its
-share of the whole. Count and sum are exact; only within a group is the distribution flat. Where warnings are
-wanted of times so short that a whole group may take as long, each entry is a group by itself. What goes wrong
-or takes several turns is always timed alone.
+Reading the clock costs 0.1 us and recording the result 2 us (15 with cold caches), while a put costs 10 us.
+Consecutive entries of one kind, usually from one batch, are therefore timed as a group, and each gets an
+equal share. Count and sum stay exact; only the distribution within a group is lost. If the warning threshold
+is so low that a healthy group could reach it, each entry is timed alone. So is any entry that fails or takes
+several turns.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyetcd.mvcc.answer import Answer
 from pyetcd.proto.plain_put import Request
 
 GROUP_MAX: Final = 256
-ALONE_BELOW_SECONDS: Final = 0.02  # a group may take so long without anything being wrong
+ALONE_BELOW_SECONDS: Final = 0.02  # a healthy group may take this long
 
 Last = tuple[int, Request, bytes, Answer]
 """The last entry of a group: kind, request, data, answer."""
@@ -27,9 +27,9 @@ Last = tuple[int, Request, bytes, Answer]
 class Groups:
     """Times the entries of one member.
 
-    `since`: when those of the group were proposed for which somebody waits; `unanswered`: how many others it
-    has. The applier adds to both, and calls `count` where an index has none of the bits of `mask`. `begun`:
-    when the group did. `applied_index`: of the entry that was looked at last.
+    `since` has the proposal times of the group's entries that a caller waits for, and `unanswered` counts its
+    other entries. The applier adds to both, and calls `count` when `index & mask` is 0. `begun` is the
+    group's start time. `applied_index` returns the index of the latest entry.
     """
 
     __slots__ = (
@@ -49,13 +49,13 @@ class Groups:
         self._applied_index = applied_index
         self.begun = 0.0
         self._kind = 0
-        self._applied = self._answered = Histogram(())  # of the kind
+        self._applied = self._answered = Histogram(())  # the current kind's histograms
         self.since: list[float] = []
         self.unanswered = 0
         self.mask = GROUP_MAX - 1 if times.warn_seconds >= ALONE_BELOW_SECONDS else 0
 
     def open(self, kind: int) -> None:
-        """The next entry is of this kind. Its time begins now."""
+        """Start a new group for entries of this kind."""
         if self.since or self.unanswered:
             self.count()
         else:
@@ -66,14 +66,14 @@ class Groups:
             self._answered = self._times.answered(kind, True)
 
     def leave(self) -> float:
-        """The entry that was looked at last goes its own way: when it began, about."""
+        """Take the latest entry out of the group, to be timed alone. Return its estimated start time."""
         now = self._times.clock()
         share = (now - self.begun) / (len(self.since) + self.unanswered + 1)
         self._count(now - share)
         return now - share
 
     def count(self, last: Last | None = None) -> None:
-        """Count the entries of the group, if there are any, and begin the next one. `last`: for a warning."""
+        """Record the group's entries, if any, and start the next group. A warning shows `last`."""
         self._count(self._times.clock(), last)
 
     def _count(self, now: float, last: Last | None = None) -> None:

@@ -1,12 +1,11 @@
-"""What a member does unasked, where the operator wants it so: `--auto-disarm` and `--auto-promote-learners`.
-etcd leaves both to people.
+"""Automates two tasks that etcd leaves to the operator: `--auto-disarm` and `--auto-promote-learners`.
 
-The alarm NOSPACE outlives the lack of space: somebody compacts, defragments and disarms. With `--auto-disarm`
-every member gives the space of free pages back while the alarm is raised, once compactions have made room,
-lest it be the next to raise it; and who has raised it clears it. The alarms of others are theirs.
+A NOSPACE alarm normally stays until an operator compacts, defragments and disarms. With `--auto-disarm`,
+every member defragments during the alarm once compactions have freed enough pages, so that it does not raise
+the next alarm. Each member then clears its own alarm, and never that of another.
 
-A learner stays one until somebody promotes it. With `--auto-promote-learners` the leader does, as soon as it
-may by the rules that hold for anybody's request.
+With `--auto-promote-learners`, the leader promotes a learner as soon as a client's request to do so would
+pass the usual checks.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from pyetcd.storage.bolt import DatabaseError
 
 DISARM_CHECK_SECONDS = 1.0
 ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
-DEFRAGMENT_SECONDS = 300.0  # between two defragmentations at least
+DEFRAGMENT_SECONDS = 300.0  # minimum time between defragmentations
 PROMOTE_CHECK_SECONDS = 1.0
 
 _log = logs.get("member")
@@ -52,7 +51,7 @@ class Disarming:
         send: Callable[[AlarmRequest], Awaitable[object]],
         clock: Callable[[], float],
     ) -> None:
-        """`send`: a request through the log."""
+        """`send` puts a request through the log."""
         self._member_id = member_id
         self._room_bytes = quota_bytes * ROOM_SHARE
         self._alarms = alarms
@@ -96,7 +95,7 @@ class Disarming:
 async def promote_learners(
     ready: Callable[[], Sequence[int]], promote: Callable[[int], Awaitable[object]]
 ) -> None:
-    """For ever: promote the learners that are `ready` as the leader sees it, which is nobody elsewhere."""
+    """Keep promoting the learners that `ready` returns. It returns none unless this member leads."""
     while True:
         await asyncio.sleep(PROMOTE_CHECK_SECONDS)
         for id in ready():

@@ -1,9 +1,8 @@
 """Auto-compaction: `periodic` keeps a span of time, `revision` keeps a number of revisions.
 
-Runs on the leader only. The periods are etcd's: in periodic mode the revision is noted ten times an
-interval (an hour at most), and
-what is older than the retention is compacted once an interval; in revision mode it is looked at every five
-minutes.
+Only the leader compacts, on etcd's schedule. In periodic mode the interval is the retention, but at most an
+hour. The revision is sampled ten times per interval, and history older than the retention is compacted once
+per interval. Revision mode checks every five minutes.
 """
 
 from __future__ import annotations

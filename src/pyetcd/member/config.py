@@ -1,10 +1,9 @@
-"""What one member is told at its start: every setting of etcd's command line, parsed and typed.
+"""A member's configuration: every setting of etcd's command line, parsed and typed.
 
-A `ServerConfig` is made by `cli.etcd` from flags, environment or file, or by hand in tests and by embedders;
-its defaults are etcd 3.7.4's. It is frozen: nothing changes it while the member runs. Names are the flags'
-with underscores; times carry their unit. Where etcd reads zero as "take the default", the field keeps the
-zero that was given, as it shows in the log, and a property named `effective_…` or `…_limit` gives the value
-to work with. Whether the whole makes sense is checked by `config_check`.
+`cli.etcd` builds a `ServerConfig` from flags, the environment or a file. Tests and embedders build one
+directly. It is frozen, and its defaults are those of etcd 3.7.4. Fields are named after the flags, and times
+carry their unit. Where etcd reads zero as "use the default", the field keeps the zero, which the log shows,
+and a property named `effective_…` or `…_limit` gives the value to use. `config_check` validates the whole.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ DEFAULT_FEATURES: Final = FeatureGates()
 
 @dataclass(frozen=True, slots=True)
 class TlsConfig:
-    """TLS of one side, clients' or peers'. File names as given; empty means not set."""
+    """TLS settings for clients or for peers. File names are kept as given; empty means not set."""
 
     cert_file: str = ""
     key_file: str = ""
@@ -49,7 +48,7 @@ class TlsConfig:
     crl_file: str = ""
     trusted_ca_file: str = ""
     auto_tls: bool = False
-    self_signed: bool = False  # the files above were generated: whom we dial need not prove who it is
+    self_signed: bool = False  # the files were generated, so dialled peers are not verified
     allowed_cns: tuple[str, ...] = ()
     allowed_hostnames: tuple[str, ...] = ()
     skip_client_san_verify: bool = False
@@ -74,7 +73,7 @@ class LogConfig:
 
 @dataclass(frozen=True, slots=True)
 class AuditConfig:
-    """Where it is noted who asks for what; an empty path: nowhere."""
+    """Settings of the audit log. An empty path disables it."""
 
     path: str = ""
     rotation_json: str = DEFAULT_AUDIT_ROTATION
@@ -120,7 +119,7 @@ class ServerConfig:
     data_dir: str = ""
     wal_dir: str = ""
 
-    # where to listen, and what to tell others
+    # listen and advertise URLs
     listen_peer_urls: tuple[Url, ...] = parse_urls([DEFAULT_PEER_URL])
     listen_client_urls: tuple[Url, ...] = parse_urls([DEFAULT_CLIENT_URL])
     listen_client_http_urls: tuple[Url, ...] = NO_URLS
@@ -164,7 +163,7 @@ class ServerConfig:
     corrupt_check_time_seconds: float = 12 * 3600.0
     compact_hash_check_time_seconds: float = 60.0
 
-    # what clients may ask for
+    # client requests
     max_txn_ops: int = 128
     max_request_bytes: int = 1_572_864
     max_concurrent_streams: int = MAX_UINT32
@@ -220,10 +219,6 @@ class ServerConfig:
         return f"{self.member_dir}/snap"
 
     @property
-    def backend_path(self) -> str:
-        return f"{self.snap_dir}/db"
-
-    @property
     def election_ticks(self) -> int:
         """Heartbeat intervals without a leader until a member stands for election."""
         return self.election_timeout_ms // self.heartbeat_interval_ms
@@ -234,12 +229,12 @@ class ServerConfig:
 
     @property
     def request_timeout_seconds(self) -> float:
-        """How long a proposal may take: 5 s of queue, disk and computing, and two elections."""
+        """The timeout of a proposal: 5 s for queueing, disk and computation, plus two elections."""
         return 5.0 + 2 * self.effective_election_timeout_seconds
 
     @property
     def _chose_comparison(self) -> bool:
-        """Whether the operator wants members compared while they run, beyond what is the default."""
+        """Whether the operator has explicitly enabled a periodic corruption check."""
         return (
             "compact-hash-check-time" in self.explicit
             or ("corrupt-check-time" in self.explicit and self.corrupt_check_time_seconds > 0)
@@ -248,14 +243,14 @@ class ServerConfig:
 
     @property
     def initial_check_timeout_seconds(self) -> float:
-        """How long a start waits for the others' hashes. Where nobody has asked for the comparison, a dead
-        member does not hold the start up for long."""
+        """How long a start waits for the peers' hashes. Unless the check was explicitly configured, the wait
+        is short, so that a dead member hardly delays the start."""
         asked_for = "InitialCorruptCheck" in self.features.explicit
         return self.request_timeout_seconds if asked_for else min(2.0, self.request_timeout_seconds)
 
     @property
     def peer_dial_timeout_seconds(self) -> float:
-        """How long connecting to another member may take: 1 s of queue, and an election."""
+        """The timeout for connecting to another member: 1 s for queueing, plus one election."""
         return 1.0 + self.effective_election_timeout_seconds
 
     @property
@@ -302,16 +297,11 @@ class ServerConfig:
     def effective_watch_progress_notify_interval_seconds(self) -> float:
         return self.watch_progress_notify_interval_seconds or 600.0
 
-    @property
-    def splits_http(self) -> bool:
-        """Plain HTTP has listeners of its own, and the client URLs serve gRPC alone."""
-        return bool(self.listen_client_http_urls)
-
     def feature(self, name: str) -> bool:
-        """Whether a feature gate is on. KeyError when there is none of this name.
+        """Return whether a feature gate is on. Raise KeyError for an unknown name.
 
-        InitialCorruptCheck, unless set, is off where a later comparison of members has been chosen: a
-        damaged member then starts, as with etcd, and that comparison is to find it.
+        InitialCorruptCheck defaults to off if the operator has explicitly enabled a periodic check. A damaged
+        member then starts, as in etcd, and the periodic check finds it.
         """
         if name == "InitialCorruptCheck" and name not in self.features.explicit and self._chose_comparison:
             return False

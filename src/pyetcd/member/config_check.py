@@ -1,9 +1,8 @@
-"""Whether a configuration makes sense, in etcd's order and etcd's words.
+"""Validates a configuration, with etcd's order of checks and error texts.
 
-The first thing wrong ends the start with exit code 1; what is merely unwise is logged as a warning. The order
-is that of etcd's embed.Config.Validate, since of two mistakes the same one should be named. What is checked
-later in etcd's start, when listeners and the compactor are made, is checked by `check_start` and
-`compaction_retention`.
+The first error ends the start with exit code 1. Settings that are merely unwise get a warning. The order
+follows etcd's embed.Config.Validate, so that both report the same one of several mistakes. `check_start` and
+`compaction_retention_ns` make the checks that etcd makes later, when it creates its listeners and compactor.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class ConfigError(Exception):
 
 
 class UnsetAdvertiseClientUrls(ConfigError):
-    """Listening was set, advertising was not. etcd says so twice."""
+    """Client listen URLs are set but advertise URLs are not. etcd reports this twice."""
 
     def __init__(self) -> None:
         super().__init__("--advertise-client-urls is required when --listen-client-urls is set explicitly")
@@ -57,7 +56,7 @@ def validate(config: ServerConfig) -> None:
 
 
 def check_start(config: ServerConfig) -> None:
-    """What etcd finds only when it makes its listeners: https without certificates, an address used twice."""
+    """Make etcd's listener checks: raise ConfigError for https without certificates or a reused address."""
     served = (*config.listen_client_urls, *config.listen_client_http_urls)
     has_tls = config.client_tls.auto_tls or not config.client_tls.is_empty
     for url in served:
@@ -83,7 +82,7 @@ def check_start(config: ServerConfig) -> None:
 def compaction_retention_ns(config: ServerConfig) -> int:
     """`--auto-compaction-retention` as a number: nanoseconds (`periodic`) or revisions (`revision`); 0 off.
 
-    A bare number means hours, or revisions. ConfigError when it is neither a number nor a Go duration.
+    A bare number means hours, or revisions. Raises ConfigError unless it is a number or a Go duration.
     """
     retention = config.auto_compaction_retention or "0"
     if re.fullmatch(r"\+?[0-9]+", retention) and int(retention) < 2**63:

@@ -1,4 +1,4 @@
-"""The line that says at every start what a member runs with: `starting an etcd server`.
+"""Logs the member's configuration at every start, in the line `starting an etcd server`.
 
 Tools and people compare configurations by it, so it has etcd's keys in etcd's order. It holds no secrets:
 neither the discovery password nor the options of the token provider are among the keys.
@@ -31,9 +31,11 @@ def log_start(
     initial: Initial | None = None,
     local_address: str | None = None,
 ) -> None:
-    """Write the line. `member_initialized`: the data directory already holds a member. `initial`: the first
-    members, where DNS was asked for them. `local_address`: where others are dialled from, where that is set.
-    BadCluster where the flags name none."""
+    """Write the line. Raise BadCluster if the flags describe no valid initial cluster.
+
+    `member_initialized` means that the data directory already holds a member. `initial` has the initial
+    members if they came from DNS. `local_address` is the source address for dialling peers, if one is set.
+    """
     fields = start_fields(config, member_initialized, initial)
     fields["local-address"] = local_address or ""
     _log.info("starting an etcd server", fields)

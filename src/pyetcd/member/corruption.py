@@ -1,22 +1,21 @@
-"""Members compare what they hold, by hash, so that damage which nothing else has noticed is found and not
-served.
+"""Compares the members' data by hash, so that otherwise unnoticed corruption is found and not served.
 
-There are three occasions, and etcd's rules for each (server/etcdserver/corrupt.go):
+There are three checks, each following etcd's rules (server/etcdserver/corrupt.go):
 
-* Before a member that has data takes part again, it compares itself with the others, and does not start when
-  one that has compacted as far holds something else. Where nobody can be compared with, it starts, and does
-  so later.
+* A member that restarts with data compares itself with the others. It refuses to start if a peer with the
+  same compact revision has a different hash. If no peer can be compared, it starts and checks later.
 * Every few hours the leader compares all members with itself.
-* Every minute or so the leader compares the hashes that compactions have left on every member, which costs
-  next to nothing, since they are kept.
+* About once a minute the leader compares the hashes that compactions computed on each member. These are
+  cached, so the check is nearly free.
 
-What is found raises the CORRUPT alarm, upon which hardly anything is served. So it needs proof: a difference
-counts when it is seen twice, some time apart, and between hashes of which there can be but one (see
-`pyetcd.mvcc.hash`). The comparison of
-compactions can tell who is wrong, as the minority is; the other one blames the member that differs from the
-leader, which is one of two. etcd has all this off unless asked for; here it is on, at little cost: hashing
-takes turns with everything else, and a cluster of one has nobody to compare with. Who chooses a later
-comparison and says nothing of the first has the first off, as in etcd (ServerConfig.feature).
+A mismatch raises the CORRUPT alarm, which stops almost all service, so it needs proof. It counts only if it
+is seen twice, some time apart, and only where a single hash can be correct (see `pyetcd.mvcc.hash`). The
+compaction check blames the minority. The periodic check blames the member that differs from the leader,
+although either of the two may be wrong.
+
+In etcd these checks are off by default. Here they are on, because they cost little: hashing runs in slices,
+and a single member has nobody to compare with. Explicitly enabling a later check turns the initial one off,
+as in etcd, unless that is configured too (`ServerConfig.feature`).
 """
 
 from __future__ import annotations
@@ -38,9 +37,9 @@ from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
 
-UNREADABLE = (DatabaseError, BackendFailed, OSError)  # what reading this member's own data may end in
-AGAIN_SECONDS = 1.0  # until a difference is looked at for the second time
-LATE_SECONDS = 30.0  # between attempts of a member that found nobody to compare itself with at its start
+UNREADABLE = (DatabaseError, BackendFailed, OSError)  # errors from reading this member's own data
+AGAIN_SECONDS = 1.0  # delay before a mismatch is checked again
+LATE_SECONDS = 30.0  # retry interval if the initial check found no peer to compare with
 
 _log = logs.get("member")
 
@@ -48,11 +47,11 @@ Fields = dict[str, object]
 
 
 class Inconsistent(Exception):
-    """This member does not hold what the others hold, or cannot read what it holds."""
+    """This member's data differs from that of its peers, or cannot be read."""
 
 
 class Answer(NamedTuple):
-    """What one of the others has told: its hash, or else why not."""
+    """A peer's hash, or the error that the request for it ended in."""
 
     member: Member
     hash: PeerHash | None
@@ -60,7 +59,7 @@ class Answer(NamedTuple):
 
 
 class Corruption:
-    """The comparisons of one member. Every method from the loop."""
+    """One member's corruption checks. Use it only on the loop."""
 
     def __init__(
         self,
@@ -74,9 +73,10 @@ class Corruption:
         raise_alarm: Callable[[int], None],
         timeout_seconds: float,
     ) -> None:
-        """`hash_kv`: of this member at a revision, 0 for now. `hashes`: those that compactions have left.
-        `current`: returns when this member has applied what the cluster had committed. `raise_alarm`: for
-        a member, 0 for nobody in particular. `timeout_seconds`: for each answer of another member."""
+        """`hash_kv` hashes this member's store at a revision (0 for the latest). `hashes` returns the cached
+        hashes of compactions. `current` waits until this member has applied all that the cluster had
+        committed. `raise_alarm` takes a member ID, or 0 if the culprit is unknown. `timeout_seconds` applies
+        to each request to a peer."""
         self._cluster = cluster
         self._calls = calls
         self._hash_kv = hash_kv
@@ -96,7 +96,7 @@ class Corruption:
     # Before the start
 
     async def check_initially(self, timeout_seconds: float) -> None:
-        """Inconsistent when others hold something else. Who does not answer in time is not waited for."""
+        """Raise Inconsistent if a peer has different data. Peers that time out are skipped."""
         if not self._others():
             return
         _log.info(
@@ -117,13 +117,12 @@ class Corruption:
             _log.warn(reason, {"local-member-id": self._id})
 
     async def check_late(self) -> None:
-        """What `check_initially` could not do, once it can be done. This member has started: it raises the
-        alarm for itself."""
+        """Retry an initial check that found no peer. On a mismatch, raise the alarm for this member."""
         while self._is_late:
             await asyncio.sleep(LATE_SECONDS)
             try:
                 agrees = await self._agrees(self._timeout_seconds)
-            except UNREADABLE as error:  # whoever needs the same data says so louder
+            except UNREADABLE as error:  # a request that needs the same data will fail visibly
                 _log.warn("failed to check hash KV", {"error": str(error)})
                 continue
             self._is_late = agrees is None
@@ -131,7 +130,7 @@ class Corruption:
                 self._raise_alarm(self._cluster.local_id)
 
     async def _agrees(self, timeout_seconds: float) -> bool | None:
-        """Whether this member holds what the others hold; None where nobody can tell now."""
+        """Return whether this member's data matches its peers', or None if none can be compared now."""
         agrees = await self._agrees_now(timeout_seconds)
         if agrees is False:
             await asyncio.sleep(AGAIN_SECONDS)
@@ -139,11 +138,11 @@ class Corruption:
         return agrees
 
     async def _agrees_now(self, timeout_seconds: float) -> bool | None:
-        revision = self._revision()  # the same one for all: entries of the log are applied meanwhile
+        revision = self._revision()  # fixed once, because entries keep being applied
         answers = await self._ask_all(revision, timeout_seconds)
         own = None
         if any(answer.hash is not None for answer in answers):
-            with suppress(errors.COMPACTED):  # an entry of the log says so: nothing is left to compare
+            with suppress(errors.COMPACTED):  # compacted meanwhile, so nothing is left to compare
                 own = await self._hash_kv(revision)
         found = [self._agrees_with(own, answer) for answer in answers]
         return False if False in found else True if True in found else None
@@ -154,7 +153,7 @@ class Corruption:
         return failure
 
     def _agrees_with(self, own: KeyValueHash | None, answer: Answer) -> bool | None:
-        """Whether a member holds the same; None where the two cannot be compared. Logged unless it does."""
+        """Return whether a peer's hash matches, or None if it is not comparable. Log any difference."""
         theirs = answer.hash
         if theirs is None:
             self._tell_why_not(answer)
@@ -189,7 +188,7 @@ class Corruption:
                 fields: Fields = {"local-member-id": self._id, **_told_of(answer.member)}
                 _log.warn(reason, {**fields, "local-member-revision": self._revision()})
 
-    # Now and then, as leader
+    # Periodic checks by the leader
 
     async def check_for_ever(self, every_seconds: float) -> None:
         fields = {"local-member-id": self._id, "interval": duration(every_seconds)}
@@ -206,7 +205,7 @@ class Corruption:
     async def check(self) -> None:
         """Compare all members with this one, the leader. At most one alarm is raised."""
         blamed = await self._blamed()
-        if blamed and blamed[0] != self._cluster.local_id:  # which has told two hashes already
+        if blamed and blamed[0] != self._cluster.local_id:  # our own mismatch already took two hashes
             await asyncio.sleep(AGAIN_SECONDS)
             again = await self._blamed()
             blamed = [id for id in blamed if id in again]
@@ -214,7 +213,7 @@ class Corruption:
             self._raise_alarm(blamed[0])
 
     async def _blamed(self) -> list[int]:
-        """Who holds something else than the leader."""
+        """Return the IDs of the members that look corrupt."""
         before = await self._hash_kv(0)
         answers = await self._ask_all(before.revision, self._timeout_seconds)
         await self._current()
@@ -230,7 +229,7 @@ class Corruption:
     def _is_impossible(
         self, member: Member, theirs: PeerHash, before: KeyValueHash, now: KeyValueHash
     ) -> bool:
-        """Whether a follower tells what it could not tell if all were well. Logged."""
+        """Return whether a follower's response is impossible in a healthy cluster, and log why."""
         follower = {"follower-peer-id": member.hex_id}
         found = False
         if theirs.revision > self._revision():
@@ -278,7 +277,7 @@ class Corruption:
         _log.info("finished compaction hash check", {"number-of-hashes-checked": count})
 
     async def _holders(self, own: KeyValueHash) -> dict[int, list[int]]:
-        """The members by what they hold as of a compaction, as far as they tell."""
+        """Group the members that respond by their hash for one compaction."""
         holders: dict[int, list[int]] = {own.hash: [self._cluster.local_id]}
         answers = await self._ask_all(own.revision, self._timeout_seconds)
         for answer in answers:
@@ -290,7 +289,7 @@ class Corruption:
         return holders
 
     def _is_settled(self, own: KeyValueHash, holders: dict[int, list[int]]) -> bool:
-        """Whether older compactions need not be looked at: all members agree on this one, or they do not."""
+        """Return whether older compactions can be skipped: all members agree, or an alarm was raised."""
         peers = len(self._others())
         if len(holders) > 1 and own.certain:
             self._blame(own, holders, peers + 1)
@@ -325,8 +324,7 @@ class Corruption:
         _log.warn("Skipped peer's hash", fields)
 
     def _blame(self, own: KeyValueHash, holders: dict[int, list[int]], members: int) -> None:
-        """Raise an alarm for every member of the minority, or without a majority for nobody in
-        particular."""
+        """Raise an alarm for each member outside the majority, or for ID 0 if there is no majority."""
         leader: Fields = {
             "leader-id": self._id,
             "leader-revision": own.revision,
@@ -350,7 +348,7 @@ class Corruption:
             }
             _log.error("Detected compaction hash mismatch", {**leader, **fields})
 
-    # The others
+    # Requests to peers
 
     def _others(self) -> list[Member]:
         cluster = self._cluster
@@ -361,7 +359,7 @@ class Corruption:
         return await asyncio.gather(*asks)
 
     async def _ask(self, member: Member, revision: int, timeout_seconds: float) -> Answer:
-        """At whichever of its URLs."""
+        """Request a peer's hash, trying each of its URLs."""
         failure: Exception = CallFailed("no peer URLs")
         for text in member.peer_urls or ():
             try:
@@ -394,7 +392,7 @@ def _text_of(error: Exception) -> str:
 
 
 def _changed(before: KeyValueHash, now: KeyValueHash) -> bool:
-    """Whether the same history has another hash than a moment before. Logged."""
+    """Return whether the same history has hashed differently twice, and log it if so."""
     same = (before.revision, before.compact_revision) == (now.revision, now.compact_revision)
     if not same or before.hash == now.hash:
         return False

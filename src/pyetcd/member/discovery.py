@@ -1,10 +1,10 @@
-"""How the first members of a cluster find each other through another etcd cluster: `--discovery-token`.
+"""Finds a new cluster's initial members through another etcd cluster: `--discovery-token`.
 
-Somebody has put how many they are under `/_etcd/registry/<token>/_config/size`. Each member puts its URLs
-under `/_etcd/registry/<token>/members/<id>` and waits until so many have; who came first counts, by the
-revision at which a key was made. Keys, retries, log lines and texts are those of etcd's api/v3discovery.
+The operator stores the cluster size under `/_etcd/registry/<token>/_config/size`. Each member registers its
+URLs under `/_etcd/registry/<token>/members/<id>` and waits until that many have registered. The earliest
+ones, by create revision, form the cluster. Keys, retries, log lines and texts follow etcd's api/v3discovery.
 
-The registry may be away for a while: everything is tried again, with pauses that grow to about four minutes.
+The registry may be down for a while. Every step is retried, with a backoff that grows to about four minutes.
 """
 
 from __future__ import annotations
@@ -27,26 +27,26 @@ _log = logs.get("discovery")
 
 
 class RegistryError(Exception):
-    """The registry could not be asked, or said no. The text is clientv3's."""
+    """The registry was unreachable or refused a request. The text is clientv3's."""
 
 
 class Compacted(RegistryError):
-    """What was to be watched is gone; it must be read again."""
+    """The revision to watch from has been compacted, so the keys must be read again."""
 
 
 class DiscoveryFailed(BadCluster):
-    """The cluster cannot begin so. The text is etcd's."""
+    """Discovery cannot form a cluster. The text is etcd's."""
 
     def __init__(self, why: str) -> None:
         super().__init__(f"failed to join discovery cluster ({why})")
 
 
 class _Failed(Exception):
-    """Why, in etcd's words."""
+    """Carries etcd's reason for a failure until it is wrapped in DiscoveryFailed."""
 
 
 class Registered(NamedTuple):
-    """A key of the registry, with the revision at which it was made."""
+    """A key of the registry, with its value and create revision."""
 
     key: str
     value: str
@@ -54,7 +54,7 @@ class Registered(NamedTuple):
 
 
 class Registry(Protocol):
-    """The cluster that is asked. Every method raises RegistryError."""
+    """A client of the discovery cluster. Every method may raise RegistryError."""
 
     async def get(self, key: str) -> str | None: ...
 
@@ -64,14 +64,14 @@ class Registry(Protocol):
     async def put(self, key: str, value: str) -> None: ...
 
     def watch(self, prefix: str, revision: int) -> AsyncGenerator[Sequence[Registered], None]:
-        """What changes from `revision` on; goes on for ever. Compacted."""
+        """Yield the changes from `revision` on, without end. Raises Compacted."""
 
 
 Sleep = Callable[[float], Awaitable[None]]
 
 
 class Discovery:
-    """One member's way to its cluster. `endpoints` is for log lines."""
+    """Runs discovery for one member. `endpoints` is only used in log lines."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class Discovery:
         self._found: list[Registered] = []
 
     async def join(self, own: str) -> str:
-        """Register as `own`, in the form of `--initial-cluster`; the whole cluster in that form.
+        """Register as `own` and return the whole cluster, both in the format of `--initial-cluster`. Raises
         DiscoveryFailed."""
         try:
             cluster = await self._join(own)
@@ -121,7 +121,7 @@ class Discovery:
         return cluster
 
     async def _check(self) -> tuple[int, int]:
-        """Read who is there. How many there should be, and as of which revision."""
+        """Read the registered members. Return the expected cluster size and the revision of the read."""
         while True:
             try:
                 size = await self._size()

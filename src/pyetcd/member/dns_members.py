@@ -1,9 +1,9 @@
-"""The first members as DNS names them: `--discovery-srv` and `--discovery-srv-name`.
+"""Finds a cluster's initial members in DNS: `--discovery-srv` and `--discovery-srv-name`.
 
-The records of `_etcd-server-ssl._tcp.<domain>` and `_etcd-server._tcp.<domain>` say where members are, not
-how they are called. This member finds itself among them by the addresses of what it advertises; others are
-called `0`, `1`, … Names matter to nobody else: IDs follow from URLs. Rules and texts are those of etcd's
-client/pkg/srv and server/embed. Everything here blocks for name servers.
+The records `_etcd-server-ssl._tcp.<domain>` and `_etcd-server._tcp.<domain>` give the members' addresses but
+not their names. This member recognizes itself by the addresses of its advertised URLs, and names the others
+`0`, `1`, … The names do not matter, because IDs are derived from URLs. Rules and texts follow etcd's
+client/pkg/srv and server/embed. Every function here blocks on DNS.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from pyetcd.cluster.dns import LookupFailed, Record
 from pyetcd.cluster.same_urls import address_text
 from pyetcd.cluster.urls import Url
 
-Lookup = Callable[[str], list[Record]]  # the SRV records of a name; LookupFailed
+Lookup = Callable[[str], list[Record]]  # returns a name's SRV records; raises LookupFailed
 
 _log = logs.get("embed")
 
 
 class Found(NamedTuple):
-    """Pairs `name=url`, and what failed meanwhile; without any pair that is why."""
+    """The `name=url` pairs found, and the text of any lookup failures."""
 
     pairs: Sequence[str]
     failure: str
 
 
 def members(domain: str, service_name: str, name: str, own: Sequence[Url], lookup: Lookup) -> Found:
-    """The members a domain names; those that are reached over TLS first."""
+    """Look up the members of a domain. Those that use TLS come first."""
     suffix = f"-{service_name}" if service_name else ""
     pairs: list[str] = []
     failures: list[str] = []
@@ -58,7 +58,7 @@ def members(domain: str, service_name: str, name: str, own: Sequence[Url], looku
 def _pairs(
     scheme: str, service: str, domain: str, name: str, own: Iterable[Url], lookup: Lookup
 ) -> list[str]:
-    """LookupFailed when there is none, or OSError when our own addresses cannot be found."""
+    """Return one service's pairs. Raises LookupFailed, or OSError if our own URLs do not resolve."""
     ours = {_address(url.hostname, url.port): url for url in own}
     querying = f"error querying DNS SRV records for _{service} "
     try:

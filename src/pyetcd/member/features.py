@@ -1,4 +1,4 @@
-"""Feature gates: named switches for what is not yet, or no longer, the default, by etcd's names.
+"""Feature gates: named switches for optional behaviour, with etcd's names.
 
 `--feature-gates=CompactHashCheck=true,AllBeta=false` sets single gates; `AllAlpha` and `AllBeta` set all
 gates of a stage that are not set by name. Refusals are worded as etcd's (pkg/featuregate).
@@ -18,7 +18,7 @@ BETA: Final = "BETA"
 
 
 class Feature(NamedTuple):
-    """What is known of a gate: whether it is on unless set, and how ripe it is."""
+    """A gate's default and maturity."""
 
     default: bool
     stage: str
@@ -43,7 +43,7 @@ _STAGES: Final = {"AllAlpha": ALPHA, "AllBeta": BETA}
 
 
 class FeatureError(ValueError):
-    """A feature gate that does not exist or a value that is none; the text is etcd's."""
+    """An unknown feature gate or an invalid value. The text is etcd's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +53,12 @@ class FeatureGates:
     explicit: Mapping[str, bool] = field(default_factory=lambda: MappingProxyType({}))
 
     def enabled(self, name: str) -> bool:
-        """Whether a gate is on. KeyError when there is no such gate."""
+        """Return whether a gate is on. Raise KeyError for an unknown name."""
         value = self.explicit.get(name)
         return FEATURES[name].default if value is None else value
 
     def with_text(self, text: str) -> FeatureGates:
-        """These gates with the settings of `name=bool,name=bool` added. FeatureError with etcd's wording."""
+        """Return a copy with the settings `name=bool,name=bool` added. Raises FeatureError."""
         explicit = dict(self.explicit)
         settings = _parse(text)
         for name, value in settings.items():

@@ -1,12 +1,12 @@
-"""`--force-new-cluster`: one member goes on alone with what it has, when the others are lost for good.
+"""Implements `--force-new-cluster`: one member continues alone after the others are permanently lost.
 
 Rules that hold here, as etcd has them (server/storage/util.go, server/etcdserver/bootstrap.go):
 
-* What the log does not call committed is dropped, unless the database has applied it.
-* Behind it come changes of the configuration that remove all others, in order of their IDs. They count as
-  committed, and are applied like any other.
-* There must always be a voter, or raft ends. So a member that is not in the configuration is added first,
-  with etcd's default peer URL. A learner is promoted first; etcd itself fails there.
+* Uncommitted entries are dropped, unless the database has applied them.
+* Configuration changes that remove all other members are appended, in order of ID. They count as committed
+  and are applied like any other.
+* Raft needs at least one voter at all times. A member that is not in the configuration is therefore added
+  first, with etcd's default peer URL. A learner is promoted first; etcd fails in that case.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def committed(entries: Sequence[Entry], commit: int) -> Sequence[Entry]:
 
 
 def is_removed(entries: Iterable[Entry], id: int) -> bool:
-    """Whether these entries remove a member."""
+    """Whether these entries remove the member `id`."""
     return any(
         single.type is ConfChangeType.ConfChangeRemoveNode and single.node_id == id
         for entry in entries
@@ -54,8 +54,8 @@ def is_removed(entries: Iterable[Entry], id: int) -> bool:
 def entries_for_one(
     members: Iterable[Member], unapplied: Iterable[Entry], id: int, term: int, after: int
 ) -> list[Entry]:
-    """The entries behind index `after` that leave member `id` alone, once `unapplied` has been applied to
-    `members`."""
+    """Return the entries, following index `after`, that make `id` the only member. They start from the
+    configuration that results from applying `unapplied` to `members`."""
     is_learner = _configuration(members, unapplied)
     data: list[bytes] = []
     if id not in is_learner:
@@ -67,7 +67,7 @@ def entries_for_one(
 
 
 def _configuration(members: Iterable[Member], unapplied: Iterable[Entry]) -> Mapping[int, bool]:
-    """Who is in the configuration in the end, and whether as a learner."""
+    """Map each member of the resulting configuration to whether it is a learner."""
     is_learner = {member.id: member.is_learner for member in members}
     for entry in unapplied:
         for single in _changes(entry):

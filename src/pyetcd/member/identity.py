@@ -1,7 +1,7 @@
-"""Who makes a request: its token, else the name in the client's certificate.
+"""Identifies the caller of a request by its token or, without one, by the name in its certificate.
 
-Nobody is asked for while authentication is off. A certificate counts only with --client-cert-auth, and never
-behind the JSON gateway, where it is not the caller's.
+Callers are not identified while authentication is off. A certificate counts only with --client-cert-auth, and
+never through the JSON gateway, where it is not the caller's.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ _log = logs.get("auth")
 
 
 class Identity:
-    """Each method raises INVALID_AUTH_TOKEN for a token that stands for nobody."""
+    """Identifies callers. Its checks raise INVALID_AUTH_TOKEN for an invalid token."""
 
     def __init__(self, auth: AuthStore, trusts_certificates: bool) -> None:
         self._auth = auth
         self._trusts_certificates = trusts_certificates
-        self.on_named: Callable[[str, str], None] | None = None  # told of each token that was good, and whose
+        self.on_named: Callable[[str, str], None] | None = None  # called with each valid token and its user
 
     def caller(self, meta: Meta) -> Caller | None:
-        """None: nobody says who it is, or authentication is off."""
+        """Return the caller, or None if the request has no credentials or authentication is off."""
         auth = self._auth
         if not auth.enabled:
             return None
@@ -50,22 +50,22 @@ class Identity:
         return caller
 
     def require(self, meta: Meta) -> None:
-        """Anybody with a name. USER_EMPTY."""
+        """Raise USER_EMPTY if authentication is on and the caller is anonymous."""
         if self._auth.enabled and self.caller(meta) is None:
             raise errors.USER_EMPTY
 
     def require_admin(self, meta: Meta) -> None:
-        """A root. USER_EMPTY, USER_NOT_FOUND or PERMISSION_DENIED."""
+        """Require the root role. Raises USER_EMPTY, USER_NOT_FOUND or PERMISSION_DENIED."""
         if self._auth.enabled:
             self._auth.check_admin(self.caller(meta) or NOBODY)
 
     def require_admin_token(self, token: str | None) -> None:
-        """The same, of a client whose token another member hands on."""
+        """Like `require_admin`, for a client's token that another member has forwarded."""
         if self._auth.enabled:
             self._auth.check_admin(NOBODY if token is None else self._named_by_token(token))
 
     def awaited_index(self, meta: Meta) -> int:
-        """The entry that must be applied before one can say who it is; 0: none."""
+        """Return the index that must be applied before the token can be checked, or 0."""
         token = meta.token if self._auth.enabled else None
         return 0 if token is None else self._auth.tokens.index_of(token.removeprefix(BEARER))
 

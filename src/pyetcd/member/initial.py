@@ -1,4 +1,5 @@
-"""Which first members the flags describe: `--initial-cluster`, DNS, or with discovery this member alone.
+"""Derives the initial members from the flags, and validates them. They come from `--initial-cluster` or DNS.
+With discovery, the flags describe only this member.
 
 Checks and texts are those of etcd's server/config (`VerifyBootstrap`, `VerifyJoinExisting`) and server/embed.
 """
@@ -28,12 +29,12 @@ RETRY_SECONDS: Final = 1.0
 
 _log = logs.get("member")
 
-Resolve = Callable[[Url], Awaitable[str]]  # the text `address:port`; OSError
+Resolve = Callable[[Url], Awaitable[str]]  # returns `address:port`; raises OSError
 
 
 class Initial(NamedTuple):
-    """The first members by name, and the token. `server_name`: the name that peers' certificates are for,
-    where it is not that of their URLs."""
+    """The initial members by name, and the cluster token. If `server_name` is set, the peers' certificates
+    must carry it instead of the hosts in their URLs."""
 
     urls: Mapping[str, Sequence[Url]]
     token: str
@@ -46,7 +47,7 @@ def discovers(config: ServerConfig) -> bool:
 
 
 def from_flags(config: ServerConfig) -> Initial | None:
-    """As the flags alone describe it; None where DNS is to be asked. BadCluster."""
+    """Return the initial members from the flags, or None if they come from DNS. Raises BadCluster."""
     if discovers(config):
         own = {config.name: config.initial_advertise_peer_urls}
         return Initial(own, config.discovery.token)
@@ -59,7 +60,7 @@ def from_flags(config: ServerConfig) -> Initial | None:
 
 
 async def check_new(config: ServerConfig, initial: Initial, resolve: Resolve) -> None:
-    """Whether a new cluster can begin so. BadCluster."""
+    """Raise BadCluster unless these members can form a new cluster."""
     _check_has_local(config, initial)
     own, known = config.initial_advertise_peer_urls, initial.urls[config.name]
     why = await Comparison(resolve).difference(own, known)
@@ -70,7 +71,7 @@ async def check_new(config: ServerConfig, initial: Initial, resolve: Resolve) ->
 
 
 def check_existing(config: ServerConfig, initial: Initial) -> None:
-    """Whether a member can join so; its cluster knows its URLs already. BadCluster."""
+    """Raise BadCluster unless these settings can join a running cluster, which already knows our URLs."""
     _check_has_local(config, initial)
     if duplicate(initial.urls):
         raise BadCluster(f"initial cluster {cluster_text(initial.urls)} has duplicate url")
@@ -85,7 +86,7 @@ def _check_has_local(config: ServerConfig, initial: Initial) -> None:
 
 
 class Comparison:
-    """Compares lists of URLs. Names that cannot be resolved are asked for again, for half a minute in all."""
+    """Compares lists of URLs. Failed name lookups are retried for half a minute in total."""
 
     def __init__(self, resolve: Resolve) -> None:
         self._resolve = resolve
@@ -93,7 +94,7 @@ class Comparison:
         self._known: dict[str, str] = {}
 
     async def difference(self, ours: Sequence[Url], theirs: Sequence[Url]) -> str | None:
-        """How they differ, in etcd's words; None where they are the same places."""
+        """Return etcd's text for the difference, or None if both resolve to the same addresses."""
         if same(ours, theirs):
             return None
         why = lengths_differ(ours, theirs)

@@ -1,15 +1,12 @@
-"""Long work on the loop, a slice at a time.
+"""Runs long work on the loop, one slice at a time.
 
-A `Job` (see `mvcc`) is a generator that yields at least every 2 ms or so. The runner gives each running job
-one slice a turn of the
-loop, so that requests are answered in between however many jobs there are. Rules that hold here:
+A `Job` (see `mvcc`) is a generator that yields about every 2 ms or sooner. Each running job gets at most one
+slice per turn of the loop, so requests are still served however many jobs there are. Rules that hold here:
 
-* At most `MAX_RUNNING` jobs run at once, the others wait in order; a turn spends about `TURN_SECONDS` on
-  jobs.
-* A job that the log waits for does not wait for those of clients: it runs at once, and gets a slice in every
-  turn.
+* At most `MAX_RUNNING` jobs run at once, and the others queue. A turn spends about `TURN_SECONDS` on jobs.
+* A job that holds up the log never queues behind clients' jobs. It gets a slice in every turn.
 * A job ends exactly once: its result or its error goes to the callbacks it was started with.
-* A job whose slice ended because it needs a page from the disk gets no turn before that is there.
+* A job that yielded because it needs a page from the disk sleeps until the page has been read.
 """
 
 from __future__ import annotations
@@ -57,7 +54,7 @@ class Handle:
 
 
 class Jobs:
-    """The runner; one for each member. `awaited`: what the slice that has just ended is waiting for."""
+    """A member's job runner. `awaited` returns the page read that the last slice waits for, if any."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.awaited: Callable[[], Future[None] | None] = lambda: None
@@ -79,8 +76,8 @@ class Jobs:
         *,
         goes_first: bool = False,
     ) -> Handle:
-        """Run `job` in slices; then call `done(result)` or `failed(error)`, unless it was cancelled.
-        `goes_first`: the log waits for it."""
+        """Run `job` in slices, then call `done(result)` or `failed(error)`, unless it was cancelled. Set
+        `goes_first` for a job that holds up the log."""
         running = _Running(job, done, failed, goes_first)
         if goes_first:
             self._first.append(running)
@@ -123,7 +120,7 @@ class Jobs:
                 self._slice(self._running.popleft())
                 if self._loop.time() >= until:
                     break
-        finally:  # a callback that fails keeps no other job from going on
+        finally:  # a failing callback must not stall the other jobs
             while self._waiting and len(self._running) < MAX_RUNNING:
                 self._running.append(self._waiting.popleft())
             if self._first or self._running:
@@ -133,7 +130,7 @@ class Jobs:
         if running.cancelled:
             running.job.close()
             return
-        self.awaited()  # by somebody else
+        self.awaited()  # discard a wait left over from other code
         try:
             next(running.job)
         except StopIteration as stop:
@@ -169,7 +166,7 @@ class Jobs:
                 running.failed(error)
 
     def close(self) -> None:
-        """Drop all jobs; nobody is told."""
+        """Drop all jobs without calling their callbacks."""
         for running in self._all():
             running.job.close()
         self._first.clear()

@@ -1,12 +1,12 @@
-"""What a member has to ask of others before it can begin: the members of a cluster that runs already, or
-whether a new one has begun without it.
+"""Queries the peers before a member's first start: for the members of a running cluster, or for whether this
+member has served before.
 
 Rules that hold here:
 
-* Nothing is written here; the data directory is only looked at. `opening` makes the member of what is found.
-* A member whose log has begun asks nobody: all that counts is in its log.
-* One whose log has not, and whom the cluster knows as a member that has served clients, has lost its data,
-  and is refused: see `amnesia`. One that was added and never got so far is not.
+* This module only reads the data directory. `opening` creates the member from the result.
+* A member whose log has begun asks nobody, because the log has all it needs.
+* A member without a log that the cluster knows to have served clients has lost its data, and is refused (see
+  `amnesia`). One that was added but never served is accepted.
 * Order, checks, log lines and texts are those of etcd's server/etcdserver/{bootstrap,cluster_util}.go.
 """
 
@@ -45,8 +45,8 @@ from pyetcd.raft import Entry
 from pyetcd.storage import wal
 from pyetcd.storage.files import Files
 
-MEMBERS_SECONDS: Final = 10.0  # for one member to list the others
-BOOTSTRAPPED_SECONDS: Final = 1.0  # the same, where nobody need answer
+MEMBERS_SECONDS: Final = 10.0  # timeout for fetching a peer's member list
+BOOTSTRAPPED_SECONDS: Final = 1.0  # the same timeout when an answer is optional
 FIRST_RECORDS_BYTES: Final = 256 << 10  # a log that goes further has begun
 
 _log = logs.get("member")
@@ -60,9 +60,9 @@ async def find_cluster(
     *,
     initial: Initial | None = None,
 ) -> Beginning | None:
-    """How this member begins; None where its log knows. BadCluster, WalError, OSError.
+    """Return how this member begins, or None if its log has begun. Raises BadCluster, WalError, OSError.
 
-    `initial` is what `find_initial` said, where that had to be known earlier."""
+    Pass `initial` if `find_initial` has already been called."""
     if has_begun(files, config):
         if discovers(config):
             _log.warn(
@@ -79,7 +79,7 @@ async def find_cluster(
 
 
 async def find_initial(config: ServerConfig, executor: Executor) -> Initial:
-    """The first members, as the flags or DNS name them. BadCluster."""
+    """Return the initial members from the flags or DNS. Raises BadCluster."""
     initial = from_flags(config)
     if initial is not None:
         return initial
@@ -116,7 +116,7 @@ async def _ask_dns(config: ServerConfig, executor: Executor) -> Sequence[str]:
 
 
 def has_begun(files: Files, config: ServerConfig) -> bool:
-    """Whether there is a log with a hard state: see `opening`. WalError where it cannot be read."""
+    """Return whether there is a log with a hard state (see `opening`). Raises WalError."""
     directory = DataDir(config.data_dir, config.wal_dir).wal
     if not wal.exists(files, directory):
         return False
@@ -136,7 +136,7 @@ def _goes_on(files: Files, path: str) -> bool:
 
 
 class _Joining:
-    """One member's way into its cluster."""
+    """One member's attempt to form or join a cluster."""
 
     def __init__(self, config: ServerConfig, calls: Calls, files: Files, executor: Executor) -> None:
         self._config = config
@@ -161,7 +161,7 @@ class _Joining:
         return Beginning(cluster, local.id, is_unanswered=bool(others) and has_served is None)
 
     async def _discover(self, member_id: int, own: str) -> Mapping[str, Sequence[Url]]:
-        """The members that have found each other. BadCluster."""
+        """Run discovery and return the members found. Raises BadCluster."""
         _log.info("Bootstrapping cluster using v3 discovery.")
         discovery = self._config.discovery
         registry = EtcdRegistry(discovery, self._files, self._executor)
@@ -191,8 +191,8 @@ class _Joining:
         return urls
 
     async def _has_served(self, local: Member, others: Iterable[str]) -> bool | None:
-        """Whether others know this member as one that has served already: then its data is lost. None where
-        nobody answers."""
+        """Return whether the peers know that this member has served before, which means that its data is
+        lost. Return None if nobody answers."""
         return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS)
 
     def _remedy(self, local: Member) -> str:
@@ -202,7 +202,7 @@ class _Joining:
             f"{local.hex_id}) and add it again (etcdctl member add)"
         )
 
-    # A cluster that runs
+    # A running cluster
 
     async def existing(self, initial: Initial) -> Beginning:
         config = self._config
@@ -222,7 +222,7 @@ class _Joining:
         return Beginning(cluster, local.id, is_new=False, remotes=sorted(info.members, key=_id))
 
     async def _ask_members(self, urls: Iterable[str]) -> ClusterInfo:
-        """The first answer there is."""
+        """Return the member list of the first peer that responds."""
         failed = "cannot fetch cluster info from peer urls: "
         for url in urls:
             address = url + MEMBERS
@@ -240,7 +240,7 @@ class _Joining:
         raise BadCluster(failed + "could not retrieve cluster information from the given URLs")
 
     async def _assign_ids(self, flagged: Sequence[Member], info: ClusterInfo) -> Sequence[Member]:
-        """The members of the flags, each with the ID that the running cluster knows its URLs by."""
+        """Give each member from the flags the ID that the running cluster has for its URLs."""
         existing = sorted(info.members, key=_id)
         problem = f"error validating peerURLs {_shown(info.id, existing)}: "
         if len(existing) != len(flagged):
@@ -279,7 +279,7 @@ class _Joining:
         if not _are_compatible(versions, lowest, highest):
             raise BadCluster("incompatible with current running cluster")
 
-    # Names
+    # Name resolution
 
     async def _resolve(self, url: Url) -> str:
         loop = asyncio.get_running_loop()
@@ -295,7 +295,7 @@ def _remote_urls(members: Iterable[Member], local: Member) -> list[str]:
 
 
 def _are_compatible(versions: Mapping[int, Versions | None], lowest: Version, highest: Version) -> bool:
-    """Whether somebody's cluster version is within the bounds, and nobody's is not."""
+    """Whether at least one peer reports a cluster version, and all reported ones are within the bounds."""
     found = False
     for id, theirs in versions.items():
         if theirs is None:

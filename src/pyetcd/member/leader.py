@@ -1,4 +1,4 @@
-"""What only the leader can answer, and does not go through the log: it is asked over HTTP, as etcd does."""
+"""Forwards requests that need the leader but bypass the log. As in etcd, they travel over peer HTTP."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ T = TypeVar("T")
 
 
 class WeLead(Exception):
-    """This member has become the leader: the answer is here."""
+    """This member has become the leader, so the request must be served locally."""
 
 
 class Leader:
-    """Asks whoever leads. Every method from the loop."""
+    """Sends requests to the current leader. Use it only on the loop."""
 
     def __init__(self, cluster: Membership, node: Node, timeout_seconds: float) -> None:
         self._cluster = cluster
@@ -33,13 +33,15 @@ class Leader:
         self._room = asyncio.Semaphore(ASKED_AT_ONCE)
 
     def changed(self) -> None:
-        """Another leader is known."""
+        """Wake the requests that wait for a leader."""
         self._changed.set()
 
     async def ask(self, question: Callable[[Url], Awaitable[T]]) -> T:
-        """Put the question to the leader, again and again until it answers, so CallFailed has to mean that
-        this does no harm. WeLead, NO_LEADER or TIMEOUT when time is over, or what the question raises beside
-        it."""
+        """Call `question` with the leader's URLs until it succeeds.
+
+        CallFailed causes a retry, so `question` may raise it only if a retry is safe. Its other errors
+        propagate. Raises WeLead, or NO_LEADER or TIMEOUT when the time is up.
+        """
         try:
             async with asyncio.timeout(self._timeout_seconds), self._room:
                 while True:

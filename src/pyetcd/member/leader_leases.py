@@ -1,4 +1,4 @@
-"""Leases on a member that does not lead: the leader is asked how long they live, and to let them live on."""
+"""Forwards lease renewals and time-to-live requests from a follower to the leader."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ T = TypeVar("T")
 
 
 class LeaderLeases:
-    """Every method from the loop. Each calls exactly one of what it is given: `answered` with what the leader
-    says, `again` where this member has become the one to know, or `fail`."""
+    """Forwards lease requests. Use it only on the loop. Each method calls exactly one of its callbacks:
+    `answered` with the leader's response, `again` if this member has become the leader, or `fail`."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class LeaderLeases:
         self._spawn = spawn
 
     def renew(self, lease_id: int, again: Run, answered: Callable[[int], object], fail: Fail) -> None:
-        """`answered` with the time to live in seconds; `fail` with LEASE_NOT_FOUND, too."""
+        """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND."""
         self._ask(lambda url: self._calls.renew(url, lease_id, ASK_SECONDS), again, answered, fail)
 
     def time_to_live(
@@ -47,7 +47,7 @@ class LeaderLeases:
         answered: Callable[[LeaseTimeToLiveResponse], object],
         fail: Fail,
     ) -> None:
-        """The answer has no header."""
+        """Fetch a lease's time to live. The response has no header."""
         self._ask(
             lambda url: self._calls.time_to_live(url, lease_id, keys, ASK_SECONDS), again, answered, fail
         )
@@ -75,7 +75,7 @@ class LeaderLeases:
             answer = await self._leader.ask(question)
         except WeLead:
             self._leases.when_primary(again, fail)
-        except Exception as error:  # whatever it is, somebody waits for an answer
+        except Exception as error:  # a caller is waiting, so every error must reach it
             fail(error)
         else:
             answered(answer)

@@ -1,11 +1,12 @@
-"""A log that ends before what its database has applied: what an ordinary crash leaves of Go etcd, or damage.
+"""Handles a log that ends before the database's applied index. After a crash of Go etcd this is normal;
+otherwise it is damage.
 
-A member of ours applies nothing that is not on disk in its own log. Go's members apply what a quorum has
-while they still write it, so a crash may leave their database some entries ahead. Which of the two has
-written a database last is told by its checksums: Go's bbolt keeps none.
+pyetcd applies only entries that are durable in its own log. A Go member applies committed entries while it is
+still writing them, so a crash may leave its database a few entries ahead. Checksums reveal which of the two
+wrote a database last, because Go's bbolt keeps none.
 
-Where it is no damage, the log begins anew behind what is applied, as after a snapshot: the entries that it
-ends with need not be those that were applied.
+If it is not damage, the log restarts after the applied index, as after a snapshot. Its last entries cannot be
+kept, because they may differ from those that were applied.
 """
 
 from __future__ import annotations
@@ -23,10 +24,10 @@ _log = logs.get("member")
 
 
 def must_reach(backend: Backend, applied: int, *, is_alone: bool, is_forced: bool) -> int:
-    """The index that the log must reach, or it has lost something; 0 where nothing can be told.
+    """Return the index that an undamaged log must reach, or 0 if that is unknown.
 
-    Also Go's members have in the log what they apply while nobody else does (`is_alone`). Who goes on alone
-    with what there is (`is_forced`) is not refused for what others have."""
+    A sole member (`is_alone`) logs entries before applying them, even in Go. With `--force-new-cluster`
+    (`is_forced`), a member is not refused for lacking entries that other members have."""
     is_ours = backend.database.checked_sums
     return applied if is_alone or (is_ours and not is_forced) else 0
 
@@ -39,7 +40,7 @@ def begin_anew(
     position: Position,
     conf_state: bytes,
 ) -> None:
-    """Have the log go on behind the position of the database; `replay` becomes what it says then."""
+    """Restart the log after the database's position, and update `replay` to match."""
     hard, marker = replay.hard_state, Marker(position.index, position.term, conf_state)
     assert hard is not None, "a log without one is begun again"
     _log.info(

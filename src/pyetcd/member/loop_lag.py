@@ -1,8 +1,7 @@
-"""How late the event loop is: a timer ten times a second, and the time it is overdue.
+"""Measures the event loop's lag: how late a timer fires, ten times a second.
 
-Whatever holds the loop shows here, whoever it was: `pyetcd_loop_lag_seconds` is the first metric to look at
-when requests are slow and the disk is not. A delay of more than `WARN_SECONDS` is logged, since heartbeats
-wait with it.
+Anything that blocks the loop shows up in `pyetcd_loop_lag_seconds`. Look there first when requests are slow
+and the disk is not. A delay above `WARN_SECONDS` is logged, because it delays heartbeats too.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _log = logs.get("member")
 class LoopLag:
     """Observes into `histogram` from `start` to `stop`. `worst_seconds` is the longest delay so far.
 
-    `also` is called each time, for what has to be done now and then.
+    `also` is called after each measurement, for other periodic work.
     """
 
     def __init__(

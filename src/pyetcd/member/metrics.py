@@ -1,10 +1,9 @@
-"""The metric families of one member: etcd 3.7.4's names, types, labels and bucket bounds, in our words.
+"""Defines a member's metric families, with the names, types, labels and buckets of etcd 3.7.4.
 
-What a room counts in plain attributes anyway is bound by callable with `MemberMetrics.bind` where the
-member is put together; times are observed through the histograms below. A family that nothing feeds yet
-stays at zero, as it does in etcd, so that dashboards find every name. Families of requests are in
-`request_times`, those of gRPC calls in `api.grpc_metrics`, those of the process in `process_metrics`, those
-of traffic with other members in `peer_metrics`.
+Counts that the rooms keep in plain attributes are attached with `MemberMetrics.bind` when the member is
+assembled. Durations go into the histograms below. A family without a source stays at zero, as in etcd, so
+that dashboards find every name. Other families are in `request_times` (requests), `api.grpc_metrics` (gRPC
+calls), `process_metrics` (the process) and `peer_metrics` (peer traffic).
 """
 
 from __future__ import annotations
@@ -138,7 +137,7 @@ _HISTOGRAMS: Final = {
         exponential(0.1, 2, 10),
     ),
     "etcd_snap_fsync_duration_seconds": ("Time to sync a snapshot file.", MILLISECONDS_UP),
-    # ours: how late the loop comes to what was due; nothing may hold it for long
+    # Not in etcd: see `loop_lag`.
     "pyetcd_loop_lag_seconds": (
         "How late the event loop ran a timer that was due.",
         exponential(0.0005, 2, 15),
@@ -151,7 +150,7 @@ class MemberMetrics:
 
     def __init__(self, registry: Registry) -> None:
         self.registry = registry
-        self.gatherers: list[Callable[[], None]] = []  # fetch what rooms keep in lists; see `gather`
+        self.gatherers: list[Callable[[], None]] = []  # drain the rooms' sample lists; see `gather`
         registry.on_scrape(self.gather)
         self._counters = {name: registry.counter(name, text) for name, text in _COUNTERS.items()}
         self._gauges = {name: registry.gauge(name, text) for name, text in _GAUGES.items()}
@@ -161,30 +160,30 @@ class MemberMetrics:
         self._gauges["etcd_debugging_mvcc_compact_revision"].value = -1
 
     def counter(self, name: str) -> Counter:
-        """KeyError when there is none."""
+        """Return the named counter, or raise KeyError."""
         return self._counters[name]
 
     def gauge(self, name: str) -> Gauge:
-        """KeyError when there is none."""
+        """Return the named gauge, or raise KeyError."""
         return self._gauges[name]
 
     def histogram(self, name: str) -> Histogram:
-        """KeyError when there is none."""
+        """Return the named histogram, or raise KeyError."""
         return self._histograms[name]
 
     def gather(self) -> None:
-        """Bring histograms up to date. To be called now and then too, since lists are bounded."""
+        """Update the histograms. Call it between scrapes too, because the sample lists are bounded."""
         for gather in self.gatherers:
             gather()
 
     def bind(self, reads: Mapping[str, Callable[[], int | float]]) -> None:
-        """Let counters and gauges read what the rooms count themselves. KeyError for an unknown name."""
+        """Make counters and gauges read their values from callables. Raise KeyError for an unknown name."""
         self.registry.bind(reads)
 
     def identify(
         self, server_id: int, cluster_version: Callable[[], str], enabled: Callable[[str], bool]
     ) -> None:
-        """The families that tell who this is: versions, ID and features, each a 1 with labels.
+        """Register the families whose labels describe this member: versions, ID and features.
 
         `cluster_version`: "3.7.0" or empty while not decided; `enabled`: whether a feature gate is on.
         """

@@ -1,7 +1,7 @@
-"""Entries that no request can be read from, told by what they are. Nothing is done for them.
+"""Identifies and logs entries that cannot be parsed as a request. Applying them has no effect.
 
-Until 3.5 etcd wrote its members' attributes and the cluster's version as requests of the v2 API, and the keys
-that users kept there, which no etcd serves since. A log may hold such entries until the first raft snapshots.
+Until 3.5, etcd logged member attributes and the cluster version as v2 API requests, along with users' v2
+keys, which later versions do not serve. A log may hold such entries until its first raft snapshots.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class V2Request(NamedTuple):
 
     @property
     def is_of_etcd(self) -> bool:
-        """Not of a user: what the members of a cluster told each other."""
+        """Whether etcd itself wrote this request, rather than a user."""
         is_version = self.path.endswith("/version") and "/members/" not in self.path
         return self.method == "PUT" and (
             is_version or (self.path.endswith("/attributes") and "/members/" in self.path)
@@ -28,7 +28,7 @@ class V2Request(NamedTuple):
 
 
 def v2_request(data: bytes) -> V2Request | None:
-    """What an entry's data says when it is read in that form."""
+    """Parse an entry's data as a v2 request, or return None if it is not one."""
     texts: dict[int, str] = {}
     try:
         for number, kind, begin, end in fields(data):

@@ -1,21 +1,20 @@
-"""From a data directory to the parts of a member: new, or as it was when it last stopped.
+"""Opens or creates a data directory and builds the parts of a member from it.
 
 Rules that hold here:
 
-* A directory that is refused is left as it was found: whatever can refuse it (locks, damage, a database older
-  than the log's marker, members that cannot be read) is looked at before a torn end of the log is cut, and
-  before anything is written to the database.
-* A new member's log is made before its database. So a database without a log is one that has lost it, and is
-  refused; a log without a database is replayed from its beginning, if it reaches back to it.
-* A member counts as begun once its first hard state is durable. A log without one, as a crash during the very
-  first start leaves it, is begun again, by the same configuration; where that is to join a running cluster,
-  with nothing, as the leader brings everything.
-* A directory in which a loss of acknowledged entries was noted is refused, but to begin a cluster of this
-  member alone.
-* A database that a leader sent, which the log counts on and which is not in its place yet, is proved before
-  it takes the place of the present one.
-* The log is replayed from its newest marker; what the database has applied already (up to its consistent
-  index) is not applied again. Configuration and members are the database's, as of that index.
+* A refused directory is left unchanged. Every reason for refusal (locks, damage, a database older than the
+  log's marker, an unreadable membership) is checked before a torn tail is cut from the log, and before
+  anything is written to the database.
+* A new member's log is created before its database. A database without a log has therefore lost it, and is
+  refused. A log without a database is replayed, provided it reaches back to the first entry.
+* A member has begun once its first hard state is durable. A crash during the very first start leaves a log
+  without one. That log is begun again with the same configuration. A member that joins a running cluster
+  begins with no entries, because the leader sends them all.
+* A directory marked as having lost acknowledged entries is refused, except with `--force-new-cluster`.
+* If the log depends on a database received from a leader that has not been installed yet, that database is
+  verified before it replaces the current one.
+* The log is replayed from its newest marker. Entries up to the database's consistent index are not applied
+  again. The configuration and the members come from the database, as of that index.
 """
 
 from __future__ import annotations
@@ -95,7 +94,7 @@ class CannotOpen(Exception):
 
 
 class Opened(NamedTuple):
-    """What a member is made of."""
+    """The parts from which a `Member` is built."""
 
     member_id: int
     cluster_id: int
@@ -109,13 +108,13 @@ class Opened(NamedTuple):
     files: Files
     place: DataDir
     executor: Executor
-    peers: Sequence[Member]  # the others, as far as they are known before anything is applied
-    remotes: Sequence[Member]  # a running cluster's members, to be dialled until the log brings them
+    peers: Sequence[Member]  # the other members known before any entry is applied
+    remotes: Sequence[Member]  # a running cluster's members, dialled until the log adds them
     amnesia: Amnesia
 
     async def discard(self) -> None:
-        """Close everything as it is: the start is refused after all. The database's commits have been held
-        back from the beginning."""
+        """Close everything after a start that was refused late. The database is unchanged, because its
+        commits have been paused from the beginning."""
         await self.backend.close()
         self.wal.close()
 
@@ -130,11 +129,12 @@ def open_member(
     cluster: Beginning | None = None,
     segment_bytes: int = SEGMENT_BYTES,
 ) -> Opened:
-    """Open or make the member in `config.data_dir`. CannotOpen, or the errors of its parts: DataDirError,
-    WalError, DatabaseError, NewerCluster, OSError.
+    """Open or create the member in `config.data_dir`.
 
-    `cluster` is how a member without a log begins, which `joining.find_cluster` finds out; without it, as
-    the flags alone describe a new cluster."""
+    Raises CannotOpen, DataDirError, WalError, DatabaseError, NewerCluster or OSError.
+
+    `cluster`, from `joining.find_cluster`, says how a member without a log begins. By default the member
+    forms the new cluster that the flags describe."""
     place = DataDir(config.data_dir, config.wal_dir)
     found = prepare(files, place)
     if not config.force_new_cluster:
@@ -160,7 +160,7 @@ class _Opening:
     storage: MemoryStorage = field(default_factory=MemoryStorage)
 
     def anew(self) -> Opened:
-        """A member without a log."""
+        """Create a member that has no log yet."""
         beginning = self._beginning()
         wal = Wal.create(
             self.files,
@@ -175,7 +175,7 @@ class _Opening:
         return self._begin(beginning, wal, self._database(self.place.database))
 
     def again(self, found: Found) -> Opened:
-        """The member whose log is there."""
+        """Reopen a member from its log."""
         backend = self._defragmented(self._found_database(found))
         try:
             return self._continue(found, backend)
@@ -184,15 +184,14 @@ class _Opening:
             raise
 
     def _found_database(self, found: Found) -> Backend:
-        """The database that is there, or the one a leader sent, where the log counts on it and it is not in
-        its place."""
-        if not found.has_database:  # and none is made for a log that needs the one that is gone
+        """Open the database. If the log depends on one received from a leader, install that first."""
+        if not found.has_database:  # never create an empty one for a log that needs the lost one
             received = self._received(found, 0)
             return self._database(self.place.database) if received is None else self._take_over(received)
         backend = self._database(self.place.database)
         try:
             applied = Position(backend).index
-            # Nearly always there is none, and the log need not be read for it.
+            # Received databases are rare, and without one the log need not be read here.
             is_waiting = any(index > applied for index in received_databases(self.files, self.place))
             received = self._received(found, applied) if is_waiting else None
         except BaseException:
@@ -204,7 +203,7 @@ class _Opening:
         return self._take_over(received)
 
     def _defragmented(self, backend: Backend) -> Backend:
-        """The database, without its free pages if there are as many as the flag says."""
+        """Defragment the database if its free space reaches the bootstrap threshold, and return it."""
         threshold = self.config.bootstrap_defrag_threshold_megabytes << 20
         size, in_use = backend.size_bytes, backend.size_in_use_bytes
         if not threshold:
@@ -234,7 +233,7 @@ class _Opening:
         return check_database(self.files, self.place, found, marker.index, applied)
 
     def _take_over(self, received: str) -> Backend:
-        """Put a received database in its place, once it has been read."""
+        """Check that a received database is readable, then install it."""
         backend = self._database(received)
         try:
             Membership(backend, 0, 0).load()
@@ -267,7 +266,7 @@ class _Opening:
         return backend
 
     def _beginning(self) -> Beginning:
-        """How a member begins: as was found out before, or as the flags describe it."""
+        """Return the beginning that was passed in, or the new cluster that the flags describe."""
         if self.cluster is not None:
             return self.cluster
         config = self.config
@@ -283,7 +282,7 @@ class _Opening:
             note(self.files, self.place, self.place.unanswered, "no other member has answered yet")
         node = self._node(local_id, 0)
         if beginning.is_new:
-            # Every member begins with the same entries, which its peers' IDs and JSON make up.
+            # All members derive the same first entries from the members' IDs and JSON.
             node.bootstrap([(member.id, to_json(member)) for member in members])
         cluster = Membership(backend, local_id, beginning.cluster.id, self.config.max_learners)
         fields = {"local-member-id": f"{local_id:x}", "cluster-id": f"{beginning.cluster.id:x}"}
@@ -348,7 +347,7 @@ class _Opening:
         return self._opened(wal, node, backend, cluster, position, cluster.list(), ())
 
     def _force(self, wal: Wal, replay: Replay[Entry], cluster: Membership, position: Position) -> None:
-        """Let the log end with what leaves this member alone: see `forcing`."""
+        """Append the entries that remove all other members (see `forcing`)."""
         hard = replay.hard_state
         assert hard is not None, "a log without one is begun again"
         applied, marker, members = position.index, replay.marker, _conf_state(cluster)
@@ -366,8 +365,8 @@ class _Opening:
         _log.info("forcing restart member", {**_ids(cluster), **fields})
 
     def _check_owner(self, cluster: Membership, replay: Replay[Entry], applied: int) -> None:
-        """That the database is the log's, not one of another member: with members, but not this one, neither
-        now nor later in the log."""
+        """Raise CannotOpen if the database does not belong to this log: it lists members, but not this one,
+        and no later entry adds this one."""
         id = cluster.local_id
         if not cluster.members or id in cluster.members or id in cluster.removed:
             return
@@ -406,12 +405,12 @@ class _Opening:
         return beginning
 
     def _fill_storage(self, replay: Replay[Entry], cluster: Membership, applied: int) -> int:
-        """The log as raft is to see it. Returns up to where it is committed."""
+        """Load the replayed log into raft's storage, and return the commit index."""
         marker, hard = replay.marker, replay.hard_state
         assert hard is not None, "a log without one is begun again"
         metadata = SnapshotMetadata(marker.index, marker.term, _conf_state(cluster))
         self.storage.apply_snapshot(Snapshot(metadata))
-        # That something is committed is not always synced at once; what is applied is committed.
+        # The commit index is not always synced at once, but every applied entry is committed.
         commit = max(hard.commit, min(applied, replay.last_index))
         self.storage.set_hard_state(HardState(hard.term, hard.vote, commit))
         self.storage.append(replay.entries)
@@ -481,7 +480,7 @@ def _conf_state(cluster: Membership) -> ConfState:
 
 
 def check_contents(backend: Backend) -> None:
-    """CannotOpen where this version does not know what to do with what is in the database."""
+    """Raise CannotOpen if the database's storage version is not supported."""
     stored = storage_version(backend)
     try:
         if stored is not None:

@@ -1,8 +1,8 @@
-"""Whoever has stood still listens before it speaks.
+"""Delays proposals briefly after the process has been paused.
 
-A process that was paused wakes up with requests that its clients have given up meanwhile. That they have
-lies in its sockets, behind the requests, and is read by another thread. So nothing that clients ask for is
-proposed until there has been time to hear of it.
+A paused process wakes up to requests that their clients have since cancelled. The cancellations are in its
+sockets behind the requests, and another thread reads them. No client request is proposed until there has been
+time to receive them.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-STILL_SECONDS: Final = 0.3  # without a tick; clients are hardly less patient
+STILL_SECONDS: Final = 0.3  # this long without a tick is a pause; few clients time out sooner
 STILL_TICKS: Final = 3
 LISTEN_SECONDS: Final = 0.1
 TURN_SECONDS: Final = 0.001
 
 
 class PauseGuard:
-    """`tick_seconds`: how often `ticked` should be called. `go_on`: send out what was proposed meanwhile."""
+    """Detects pauses. Call `ticked` every `tick_seconds`. `go_on` sends the delayed proposals."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, tick_seconds: float, go_on: Callable[[], None]
@@ -27,11 +27,11 @@ class PauseGuard:
         self._loop = loop
         self._still_seconds = max(STILL_SECONDS, STILL_TICKS * tick_seconds)
         self._go_on = go_on
-        self._ticked_at = math.inf  # not yet
-        self._timer: asyncio.TimerHandle | None = None  # while it listens
+        self._ticked_at = math.inf  # no tick yet
+        self._timer: asyncio.TimerHandle | None = None  # set while proposals are delayed
 
     def is_needed(self) -> bool:
-        """Now. The first tick since this process woke up may still be to come."""
+        """Return whether proposals must wait. This works even before the first tick after a pause."""
         return self._timer is not None or self._loop.time() - self._ticked_at >= self._still_seconds
 
     def ticked(self) -> None:
@@ -44,7 +44,7 @@ class PauseGuard:
             self._timer.cancel()
 
     def _hear_the_last(self) -> None:
-        """Timers come before what has been read: another turn of the loop brings that."""
+        """Wait one more turn of the loop, because timers run before pending input is handled."""
         self._timer = self._loop.call_later(TURN_SECONDS, self._end)
 
     def _end(self) -> None:

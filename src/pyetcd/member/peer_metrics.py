@@ -1,6 +1,6 @@
-"""The families of traffic with other members: `etcd_network_peer_…`, `…_active_peers`, snapshots both ways.
+"""Defines the metrics of peer traffic: `etcd_network_peer_…`, `…_active_peers` and snapshot transfers.
 
-Rooms count in `peer.counters`; a series appears once there is something to count, as in Go.
+The numbers come from `peer.counters`. As in Go, a series appears once it has something to count.
 """
 
 from __future__ import annotations
@@ -82,8 +82,7 @@ _BY_PEER: Final[Mapping[str, tuple[str, str, str, _Count]]] = {
 
 
 class PeerMetrics:
-    """Binds the numbers of one member's traffic; `counters` by member ID. `gather` is to be called now and
-    then, since lists are bounded."""
+    """Exports `counters`, keyed by member ID. Call `gather` regularly: the sample lists are bounded."""
 
     def __init__(self, registry: Registry, local_id: int, counters: Mapping[int, Counters]) -> None:
         self._local = f"{local_id:x}"
@@ -117,7 +116,7 @@ class PeerMetrics:
         )
 
     def gather(self) -> None:
-        """Fetch what has gathered in lists."""
+        """Move the collected samples into the histograms."""
         for id, of in self._counters.items():
             label = f"{id:x}"
             _take(of.snapshot_send_seconds, self._sent, label)

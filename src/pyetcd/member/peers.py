@@ -1,20 +1,20 @@
-"""The other members, as this one sees them: whose word counts, and what is told them.
+"""Connects raft to the peer transport, and decides which messages are accepted and sent.
 
 Rules that hold here:
 
-* Raft hears members only, and what is addressed to this one. Those that were removed are refused for good,
-  with 403, at which they end. A stranger is not: it may be a member that only we do not know of yet.
-* A sender that is no member as far as this log is applied may have joined since. While there is a leader, it
-  is not taken at its word: a member that is known is asked who the members are, and if it names the stranger,
-  its messages are taken from then on. Etcd takes them from anybody, and some stop it for good.
-* Without a leader there may be nobody left who could name it, and no leader without it: it is heard then, and
-  answered where it says it is, until another leads. Votes and entries are judged by their terms and logs, not
-  by who is a member (Raft thesis, section 4.1), so this harms nothing.
-* While it is in doubt whether this member still has what it has acknowledged (`amnesia`), votes are neither
-  given nor asked for.
-* What cannot be processed costs the message, no more. So does a proposal that no member makes: some end real
-  etcd when they are applied, on every member and at every start.
-* A member whose peer URLs cannot be dialled keeps those it had, or is not connected until it has others.
+* Raft gets only messages that come from members and are addressed to this one. A removed member is refused
+  with 403, which makes it exit. An unknown sender never gets 403, since it may be a member that we have not
+  learned of yet.
+* While there is a leader, an unknown sender is verified first. A known member is asked for the member list,
+  and the sender's messages are accepted once it appears there. etcd accepts messages from anybody, and some
+  of them stop it permanently.
+* Without a leader, nobody may be left to vouch for the sender, and an election may need it. Its messages are
+  then accepted, and answered at the URLs it claims, until another member leads. This is safe, because votes
+  and entries are judged by terms and logs, not by membership (Raft thesis, section 4.1).
+* While this member may have lost acknowledged entries (`amnesia`), it neither grants nor requests votes.
+* A message that cannot be processed is dropped, with no other effect. So is a proposal that no correct member
+  would make: some of those crash etcd when applied, on every member and at every restart.
+* A member whose new peer URLs are unusable keeps its old ones, or stays unconnected until it has usable ones.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
 
-INTRODUCTION_SECONDS = 1.0  # between two questions about strangers
-ASK_AGAIN_SECONDS = 0.1  # between two questions whether we have served before
+INTRODUCTION_SECONDS = 1.0  # minimum time between lookups of unknown senders
+ASK_AGAIN_SECONDS = 0.1  # retry interval for asking whether we have served before
 FORBIDDEN = 403
 NOT_YET = 503
 
@@ -74,7 +74,7 @@ class Node(Protocol):
 
 
 class Peers:
-    """Fulfils `peer.seams.Raft`. Every method from the loop."""
+    """Implements `peer.seams.Raft`. Use it only on the loop."""
 
     def __init__(
         self,
@@ -99,20 +99,20 @@ class Peers:
         self._on_removed = on_removed
         self._on_failure = on_failure
         self._amnesia = amnesia
-        self._vouched: dict[int, Member] = {}  # no members yet, as far as is applied here
+        self._vouched: dict[int, Member] = {}  # members that the applied log does not list yet
         self._connected: set[int] = set()
         self._asked_at = -INTRODUCTION_SECONDS
 
     def connect(self, transport: Transport, outgoing: SnapshotSender) -> None:
-        """What messages and snapshots go out through; they in turn need this object."""
+        """Attach the transport and the snapshot sender, which need this object to exist first."""
         self._transport = transport
         self._outgoing = outgoing
 
-    # Who they are
+    # Membership
 
     def begin(self, first: Iterable[Member], remotes: Iterable[Member]) -> None:
-        """Connect to the members, and to those that are known before the log has brought them: the first of a
-        new cluster, those that a joining member was told of."""
+        """Connect to the members, including those not in the log yet: the initial members of a new cluster
+        (`first`), and those that a joining member has learned of (`remotes`)."""
         for member in remotes:
             self._vouch(member)
         members = (*first, *self._cluster.list())
@@ -122,7 +122,7 @@ class Peers:
             self._spawn(self._ask_about_ourselves(members))
 
     def replaced(self) -> None:
-        """A snapshot has brought another membership."""
+        """Update the connections after a snapshot has replaced the membership."""
         for id in self._connected - set(self._cluster.members):
             self._connected.discard(id)
             self._transport.remove_peer(id)
@@ -130,7 +130,7 @@ class Peers:
             self._connect(member)
 
     def _connect(self, member: Member) -> None:
-        """Or, if it is connected, have it dialled where it says now."""
+        """Add a member to the transport, or update its URLs there."""
         if member.id == self._cluster.local_id or not (urls := _urls(member)):
             return
         if member.id in self._connected:
@@ -140,7 +140,7 @@ class Peers:
             self._transport.add_peer(member.id, urls)
 
     def changed(self, applied: Applied) -> None:
-        """A change of the configuration has been applied."""
+        """Update the connections after a configuration change has been applied."""
         if applied.id == self._cluster.local_id:
             if applied.kind == "remove":
                 self._on_removed()
@@ -157,11 +157,11 @@ class Peers:
             self._vouched[member.id] = member
             self._transport.add_remote(member.id, urls)
 
-    # What goes out
+    # Outgoing messages
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Messages of raft's. What a later one to the same member says as well is left out: of several
-        acknowledgements or heartbeats the last says it all, and so do entries what an empty append says."""
+        """Send raft's messages, dropping redundant ones. Each member gets only the last acknowledgement and
+        the last heartbeat, and no empty append that another append follows."""
         if self._amnesia.is_in_doubt:
             messages = [message for message in messages if not self._amnesia.holds_back(message)]
         removed = self._cluster.removed
@@ -200,7 +200,7 @@ class Peers:
     # `peer.seams.Raft`
 
     def process(self, message: Message) -> None:
-        """Refused, InvalidMessage or ProposalDropped: nothing has changed then."""
+        """Pass a message to raft. Raises Refused, InvalidMessage or ProposalDropped without any effect."""
         self._check(message)
         if self._amnesia.is_in_doubt and self._amnesia.holds_back(message):
             return
@@ -235,7 +235,7 @@ class Peers:
         return self._node.lead == id
 
     def stranger(self, id: int, urls: Sequence[str]) -> None:
-        """Ask those that are known who this is, or believe it."""
+        """Ask the known members about an unknown sender, or accept it if there is no other leader."""
         if id in self._cluster.removed or id in self._cluster.members or id in self._vouched:
             return
         if self._may_be_needed(id) and (found := _urls(Member(id, tuple(urls)))):
@@ -285,7 +285,7 @@ class Peers:
             self._on_failure(loss)
 
     def _may_be_needed(self, id: int) -> bool:
-        """There is no leader but this stranger: none is known, or the one that is cannot be reached."""
+        """Whether an unknown sender must be accepted: it leads, or no leader is known and reachable."""
         lead = self._node.lead
         if lead in (NONE, id):
             return True
@@ -327,7 +327,7 @@ class Peers:
 
 
 def _check_proposed(entry: Entry) -> None:
-    """InvalidMessage for what no member proposes, and so none passes on."""
+    """Raise InvalidMessage for an entry that no correct member would propose or forward."""
     if entry.type == EntryType.EntryNormal:
         if not entry.data:
             raise InvalidMessage("MsgProp with an entry that says nothing")
@@ -341,7 +341,7 @@ def _check_proposed(entry: Entry) -> None:
 
 
 def _urls(member: Member) -> Sequence[Url]:
-    """Peer URLs come from the log: one that cannot be dialled is none."""
+    """Parse a member's peer URLs. They come from the log, so invalid ones are only logged and skipped."""
     found: list[Url] = []
     for text in member.peer_urls or ():
         try:

@@ -1,9 +1,8 @@
-"""Where the time of a write went: waiting to be proposed, agreement, the disk, or being applied.
+"""Splits the latency of a write into phases: queueing, raft agreement, fsync and apply.
 
-Consensus stamps batches, never requests: when proposals went to raft, when entries were handed to the log,
-when they were durable here, when they were known to be committed. From these moments the phases of a single
-entry are worked out when somebody asks, which is when it was slow. What a stamp costs is one look at the
-clock for each batch. The stamps of the last BATCHES_MAX batches are kept; of earlier ones nothing is known.
+Consensus timestamps batches, never single requests: when they are proposed, handed to the log, durable here,
+and known to be committed. Each timestamp costs one clock read per batch. The phases of an entry are computed
+from them only if it turns out to be slow. Only the last BATCHES_MAX batches are remembered.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ BATCHES_MAX: Final = 4096
 
 
 class Batch:
-    """Entries that were handed to the log together. `durable`: 0.0 until they are."""
+    """Entries handed to the log together. `durable` is the time they became durable, or 0.0."""
 
     __slots__ = ("appended", "durable", "first", "last")
 
@@ -31,10 +30,11 @@ class Batch:
 
 
 class Spent(NamedTuple):
-    """Seconds of each phase, one after the other.
+    """The seconds spent in each phase, in order.
 
-    `queue`: until proposed; `raft`: until the other members had it, and on the way from and to a leader;
-    `fsync`: in this member's log; `apply`: from being known to be committed on, turns of others included.
+    `queue` is the wait to be proposed. `raft` is replication, including the trip to and from the leader.
+    `fsync` is the write to this member's log. `apply` runs from the commit on, including waits for other
+    work.
     """
 
     queue: float
@@ -49,7 +49,7 @@ class Spent(NamedTuple):
 
 
 class Phases:
-    """The stamps of one member's log."""
+    """The timestamps of one member's log."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -59,26 +59,26 @@ class Phases:
         self._committed: deque[tuple[int, float]] = deque(maxlen=BATCHES_MAX)
 
     def proposed(self) -> None:
-        """All that waited has been proposed."""
+        """Record that all queued requests have been proposed."""
         self._proposed.append(self._clock())
 
     def appended(self, entries: Sequence[Entry]) -> None:
-        """These have been handed to the log; there is at least one."""
+        """Record that `entries`, which must not be empty, have been handed to the log."""
         batch = Batch(entries[0].index, entries[-1].index, self._clock())
         self._batches.append(batch)
         self._writing.append(batch)
 
     def durable(self) -> None:
-        """So are, in their order, the ones handed over next."""
+        """Record that the oldest batch being written is now durable."""
         self._writing.popleft().durable = self._clock()
 
     def committed(self, last: int) -> None:
-        """All up to this index is known to be committed, and durable here."""
+        """Record that all entries up to `last` are committed, and durable here."""
         self._committed.append((last, self._clock()))
 
     def of(self, index: int, since: float, ended: float) -> Spent | None:
-        """The phases of an entry that was applied at `ended`. `since`: when its request came, 0.0 for one
-        that nobody here has asked for. None when too much has happened since then.
+        """Return the phases of an entry applied at `ended`, or None if its timestamps are gone. `since` is
+        when its request arrived, or 0.0 if no local client made it.
         """
         batch = self._batch(index)
         if batch is None or not batch.durable:
@@ -100,7 +100,7 @@ class Phases:
         return Spent(max(queue, 0.0), max(raft, 0.0), fsync, apply)
 
     def _batch(self, index: int) -> Batch | None:
-        """The last one with this index: an entry may have been replaced by another leader's."""
+        """Return the newest batch with this index, since a new leader may have replaced the entry."""
         for batch in reversed(self._batches):
             if batch.first <= index <= batch.last:
                 return batch

@@ -1,8 +1,7 @@
-"""How far the database is: consistent index, term and configuration, kept in bucket `meta` beside the data.
+"""Keeps the database's applied position (consistent index, term, configuration) in the bucket `meta`.
 
-They are written into the buffer just before it is frozen for a commit, so they lie in one transaction with
-the entries
-they cover: a restart replays the log from exactly there.
+The position is written to the buffer just before the buffer is frozen for a commit. It therefore shares a
+transaction with the entries it covers, and a restart replays the log from exactly there.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ _INDEX: Final = b"consistent_index"
 _TERM: Final = b"term"
 _CONF_STATE: Final = b"confState"
 _STORAGE_VERSION: Final = b"storageVersion"
-BEFORE_STORED: Final = "3.5.0"  # the last version that did not write its own down
+BEFORE_STORED: Final = "3.5.0"  # the last version that did not store a storage version
 
 
 class Position:
@@ -29,11 +28,11 @@ class Position:
         self.load()
 
     def load(self) -> None:
-        """As the database has it: at the start, or when another one has taken its place."""
+        """Load the position from the database, at the start or after it has been replaced."""
         backend = self._backend
         self.index = int.from_bytes(backend.get(META, _INDEX) or b"", "big")
         self.term = int.from_bytes(backend.get(META, _TERM) or b"", "big")
-        self.conf_state: ConfState | None = None  # set by a change of configuration; None: as it is stored
+        self.conf_state: ConfState | None = None  # a changed configuration that is not saved yet
         self._saved = self.index
 
     def save(self) -> None:
@@ -47,8 +46,8 @@ class Position:
 
     @property
     def storage_version(self) -> str:
-        """As it is stored; a cluster that has no version yet is of 3.5 by its term and configuration, as to
-        etcd. Empty for an older database, or a new one."""
+        """The stored version. Without one, a database that has a term and a configuration counts as 3.5, as
+        in etcd. The version of an older or brand-new database is empty."""
         stored = (self._backend.get(META, _STORAGE_VERSION) or b"").decode()
         if stored or not self.term:
             return stored
@@ -57,7 +56,7 @@ class Position:
 
 
 def conf_state_json(state: ConfState) -> bytes:
-    """As Go's encoding/json writes raftpb.ConfState: empty lists left out, auto_leave always there."""
+    """Encode raftpb.ConfState as Go's encoding/json does: no empty lists, but always auto_leave."""
 
     def ids(values: tuple[int, ...]) -> str:
         return "[" + ",".join(map(str, sorted(values))) + "]"

@@ -1,9 +1,9 @@
-"""What the operating system and the interpreter know of this process, as metrics.
+"""Exports the operating system's and the interpreter's statistics of this process as metrics.
 
-Names are those of Prometheus' process collector and of Go's runtime, since etcd's dashboards ask for both.
-The latter are answered with what they mean here, as their HELP says: goroutines are tasks of the loop, the
-heap is anonymous memory, the collector is Python's, which only looks for cycles. What has no counterpart is
-0. All of it is read from /proc when somebody scrapes, about 200 us.
+The names are those of Prometheus' process collector and of Go's runtime, because etcd's dashboards use both.
+Go's metrics report the nearest equivalent, as their HELP texts explain: goroutines are asyncio tasks, the
+heap is anonymous memory, and the collector is Python's cycle collector. Metrics without an equivalent are 0.
+/proc is read at each scrape, which takes about 200 us.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from pyetcd.version import IN_PLACE_OF_GO
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 _INT64_MAX: Final = 2**63 - 1
-# CPython looks at all objects once those that are new to the oldest generation are a quarter of it.
+# CPython runs a full collection once the oldest generation has grown by a quarter.
 _FULL_COLLECTION_PERCENT: Final = 25
 _PAUSES_KEPT: Final = 256
 _QUANTILES: Final = (0.0, 0.25, 0.5, 0.75, 1.0)
 
 
 class Pauses(Family):
-    """How long the collector stopped the process, by `gc.callbacks`: two calls of 0.2 us a collection."""
+    """Measures garbage collection pauses through `gc.callbacks`, at two calls of 0.2 us per collection."""
 
     kind = "summary"
 
@@ -49,7 +49,7 @@ class Pauses(Family):
         gc.callbacks.append(self._callback)
 
     def close(self) -> None:
-        """Count no more."""
+        """Stop measuring."""
         if self._callback in gc.callbacks:
             gc.callbacks.remove(self._callback)
 
@@ -84,7 +84,7 @@ class ProcessMetrics:
         self._network: list[list[bytes]] = []
         self._allocations = 0
         self._refresh()
-        # What the kernel counts from is also in /proc/stat, which hardened services do not see.
+        # The boot time is also in /proc/stat, but hardened services cannot read that.
         booted = unix() - time.clock_gettime(time.CLOCK_BOOTTIME)
         self._started = booted + self._of_stat(21) / _TICKS
         self.pauses = Pauses(
@@ -99,7 +99,7 @@ class ProcessMetrics:
         info.rows = lambda: [((IN_PLACE_OF_GO,), 1)]
 
     def close(self) -> None:
-        """Look at the collector no more."""
+        """Stop observing the garbage collector."""
         self.pauses.close()
 
     def _process(self) -> dict[str, tuple[str, Callable[[], Number]]]:
@@ -165,7 +165,7 @@ class ProcessMetrics:
     # /proc
 
     def _refresh(self) -> None:
-        # Fields are counted from 3 on behind the program's name, which may hold blanks and parentheses.
+        # Field 3 follows the program's name, which may contain spaces and parentheses.
         self._stat = self._read("/proc/self/stat").rpartition(b") ")[2].split()
         lines = (line.split() for line in self._read("/proc/self/status").splitlines())
         self._status = {line[0][:-1]: int(line[1]) << 10 for line in lines if line[-1:] == [b"kB"]}
@@ -173,7 +173,7 @@ class ProcessMetrics:
         self._network = [numbers.split() for name, _, numbers in rows if name.strip() != b"lo"]
 
     def _read(self, path: str) -> bytes:
-        # Such files have no size to go by.
+        # Files in /proc do not report their size.
         fd = self._files.open(path)
         try:
             return self._files.pread(fd, 1 << 20, 0)
@@ -190,7 +190,7 @@ class ProcessMetrics:
         return sum(int(numbers[column]) for numbers in self._network)
 
     def _descriptors(self) -> int:
-        return len(self._files.listdir("/proc/self/fd")) - 1  # but for the one that lists them
+        return len(self._files.listdir("/proc/self/fd")) - 1  # minus the one used for the listing
 
     # Memory
 
@@ -235,5 +235,5 @@ def _memory_limit() -> int:
 def _tasks() -> int:
     try:
         return len(asyncio.all_tasks())
-    except RuntimeError:  # no loop is running: somebody else's thread reads
+    except RuntimeError:  # called from a thread without a loop
         return 0

@@ -1,12 +1,12 @@
-"""What waits to be proposed, for whom, and how long.
+"""Queues proposals until they go to raft, and drops those that must no longer be proposed.
 
-What this member's clients ask for waits until it goes out, to whoever leads then, or is withdrawn because
-nobody waits for it any more.
+A request from this member's clients waits until it is sent to the leader of that moment, or until it is
+withdrawn because its caller has gone.
 
-What followers forward waits only as long as this member leads. They cannot withdraw it: when somebody else
-leads, they may have told their clients that it timed out, and these may have written newer values, which it
-must not cover. Only a successor to whom leadership is handed over gets it, since that takes but a moment; so
-it is with what comes while the successor is being elected.
+A proposal forwarded by a follower waits only while this member leads. The follower cannot withdraw it. By the
+time another member leads, the client may have timed out and written a newer value, which the stale proposal
+must not overwrite. The exception is a leadership transfer, which takes only a moment: the successor gets the
+forwarded proposals, including those that arrive during its election.
 """
 
 from __future__ import annotations
@@ -16,20 +16,20 @@ from typing import Final
 
 from pyetcd.raft import NONE, Node
 
-SUCCESSION_TICKS: Final = 5  # without a leader; a successor that nobody has elected by then is none
+SUCCESSION_TICKS: Final = 5  # ticks without a leader, after which a transfer counts as failed
 
 
 class Proposals:
-    """Of one member."""
+    """One member's queue of proposals."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
         self._own: list[bytes] = []
-        self._withdrawn: set[bytes] = set()  # to be taken out of them
+        self._withdrawn: set[bytes] = set()  # still to be removed from `_own`
         self._forwarded: list[bytes] = []
-        self._term = 0  # in which they were sent to us as the leader
-        self._successor = NONE  # to whom that leadership is moving
-        self._ticks = 0  # since it has ended
+        self._term = 0  # the term in which `_forwarded` reached us as leader
+        self._successor = NONE  # the target of a leadership transfer
+        self._ticks = 0  # since this member stopped leading
         self._bytes = 0
 
     @property
@@ -38,7 +38,7 @@ class Proposals:
         return self._bytes
 
     def add(self, data: bytes) -> None:
-        """For a client of this member."""
+        """Queue a proposal from a client of this member."""
         self._own.append(data)
         self._bytes += len(data)
 
@@ -48,13 +48,13 @@ class Proposals:
         return self._node.is_leader or self._awaits_successor()
 
     def add_forwarded(self, payloads: Sequence[bytes]) -> None:
-        """For another member, which takes this one for the leader, and it is, or was a moment ago."""
+        """Queue a follower's proposals. Call it only while `takes_forwarded` is true."""
         self.settle()
         self._forwarded += payloads
         self._bytes += sum(map(len, payloads))
 
     def withdraw(self, proposals: Collection[bytes]) -> None:
-        """Nobody here waits for these. They are looked for once a turn, however many give up in it."""
+        """Mark proposals whose callers have gone. One pass per turn removes them all."""
         if self._own:
             self._withdrawn.update(proposals)
 
@@ -68,7 +68,7 @@ class Proposals:
         return self._successor != NONE and self._node.lead == NONE
 
     def settle(self) -> list[bytes]:
-        """Forget what must not go out any more. Returns what must go out now, to a successor."""
+        """Drop withdrawn and stale proposals. Return those that must now be passed to a successor."""
         self._forget_withdrawn()
         node = self._node
         if node.is_leader:
@@ -92,7 +92,7 @@ class Proposals:
         return bool(self._own or self._forwarded)
 
     def take(self) -> list[bytes]:
-        """All there is, to go out now."""
+        """Remove and return all queued proposals."""
         taken = self._forwarded + self._own
         self._forwarded, self._own, self._bytes = [], [], 0
         return taken

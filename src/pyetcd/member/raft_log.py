@@ -1,4 +1,4 @@
-"""What raft has to say, in the log: who stands for election, who votes for whom, who leads since when."""
+"""Writes raft's messages about elections, votes and leaders to the member's log output."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class RaftLog:
 
 
 def leader_line(id: int, before: int, now: int, term: int) -> None:
-    """The line by which people find when leadership has moved."""
+    """Log a change of leader, in the line that operators search for."""
     if before == now:
         return
     if not now:

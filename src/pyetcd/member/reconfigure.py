@@ -1,12 +1,13 @@
-"""Changes of the membership: what clients may ask for now, and the way through the log.
+"""Checks requests to change the membership and puts them through the log.
 
-A change is checked twice: here, by what this member knows at the moment (is there a quorum of started and
-connected members before and after, is a learner in step), and again when it is applied, alike on every member
-(`cluster.changes.validate`). With `--strict-reconfig-check=false` the checks of health are left out.
+A change is checked twice. This module uses the member's current view: whether a quorum is started and
+connected before and after the change, and whether a learner has caught up. The second check runs at apply,
+identically on every member (`cluster.changes.validate`). `--strict-reconfig-check=false` skips the health
+checks.
 
-A learner is promoted where its progress is known, by the leader; other members pass the request on.
+Only the leader knows a learner's progress, so other members forward promotions to it.
 
-Texts and rules after etcd's server/etcdserver/server.go.
+Texts and rules follow etcd's server/etcdserver/server.go.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ from pyetcd.raft import AnyConfChange, ConfChange, Entry, EntryType, Node, Propo
 from pyetcd.raft.codec import conf_change_of
 
 RETRY_SECONDS = 0.05  # while there is no leader, or leadership is moving
-HEALTH_SECONDS = 5.0  # a connection counts as good once it has lasted so long
+HEALTH_SECONDS = 5.0  # a connection counts as healthy once it has lasted this long
 READY_SHARE = 0.9  # of the leader's log that a learner must have
-# What etcd's metric calls failures that clients hear of in other words.
+# etcd's metric labels for these failures differ from the texts that clients get.
 _OWN_WORDS = {
     errors.MEMBER_NOT_FOUND.message: "membership: ID not found",
     errors.MEMBER_NOT_LEARNER.message: "membership: can only promote a learner member",
@@ -39,14 +40,14 @@ _log = logs.get("member")
 
 
 class Connections(Protocol):
-    """Since when peers are connected."""
+    """Reports since when each peer has been connected."""
 
     def active_since(self, id: int) -> float | None: ...
 
 
 class Reconfiguration:
-    """One member's share in changes of the cluster. Every method from the loop; each returns the members as
-    they are when the change has been applied here."""
+    """Carries out membership changes. Use it only on the loop. Each change returns the member list as of the
+    moment it was applied here."""
 
     def __init__(
         self,
@@ -60,8 +61,8 @@ class Reconfiguration:
         when_applied: Callable[[], Awaitable[None]],
         timed_out: Callable[[float], Exception],
     ) -> None:
-        """`propose` raises ProposalDropped. `timed_out(since)`: what to call a proposal that was not
-        applied in time."""
+        """`propose` may raise ProposalDropped. `timed_out(since)` returns the error for a proposal that was
+        not applied in time."""
         self._config = config
         self._cluster = cluster
         self._node = node
@@ -75,12 +76,12 @@ class Reconfiguration:
         self.promotions = 0
         self.failed_promotions: dict[str, int] = {}  # by reason
 
-    # What clients ask for
+    # Client requests
 
     async def add(
         self, peer_urls: Sequence[str], is_learner: bool, unix_seconds: int
     ) -> tuple[Member, Sequence[Member]]:
-        """The new member, and all. Its ID follows from its URLs and the time."""
+        """Add a member, and return it and the member list. Its ID is derived from its URLs and the time."""
         try:
             urls = [url.text for url in parse_urls(peer_urls)]
         except UrlError:
@@ -95,14 +96,14 @@ class Reconfiguration:
 
     async def update(self, id: int, peer_urls: Sequence[str]) -> Sequence[Member]:
         try:
-            parse_urls(peer_urls)  # etcd does not look, and ends once such a change is applied
+            parse_urls(peer_urls)  # etcd skips this check, and crashes when it applies a bad URL
         except UrlError:
             is_known = id in self._cluster.members
             raise (errors.MEMBER_BAD_URLS if is_known else errors.MEMBER_NOT_FOUND) from None
         return await self._change(changes.update(self._next_id(), id, peer_urls))
 
     async def promote_here(self, id: int) -> Sequence[Member]:
-        """Promote a learner. NOT_LEADER where the leader must be asked."""
+        """Promote a learner. Raise NOT_LEADER if the request must go to the leader."""
         try:
             await self._check_promote(id)
             members = await self._change(changes.promote(self._next_id(), id))
@@ -116,7 +117,7 @@ class Reconfiguration:
         return members
 
     def ready_learners(self) -> Sequence[int]:
-        """Those that `promote_here` would promote now, if this member leads."""
+        """Return the learners that `promote_here` would accept now."""
         if not self._node.is_leader:
             return []
         if self._config.strict_reconfig_check and not self._cluster.can_promote():
@@ -130,7 +131,7 @@ class Reconfiguration:
     # Through the log
 
     def applied(self, request_id: int, error: EtcdError | None) -> None:
-        """A change has been applied, or refused as it was to be applied."""
+        """Wake the caller whose change has been applied, or was refused with `error` at that point."""
         waiter = self._waiting.pop(request_id, None)
         if waiter is None or waiter.done():
             return
@@ -206,7 +207,7 @@ class Reconfiguration:
             fields = {"local-member-id": local, "requested-member-remove-id": f"{id:x}"}
             raise _rejected(why, fields, errors.MEMBER_NOT_ENOUGH_STARTED)
         if id != cluster.local_id and self._connections.active_since(id) is None:
-            return  # it takes no part in the quorum there is
+            return  # it is disconnected, so the current quorum does not depend on it
         active = self._connected(voters)
         if active - 1 < 1 + (len(voters) - 1) // 2:
             why = (
@@ -219,7 +220,7 @@ class Reconfiguration:
     async def _check_promote(self, id: int) -> None:
         await self._when_applied()
         progress = self._node.progress()
-        if self._node.id not in progress:  # or it leads, and has just been removed
+        if self._node.id not in progress:  # not the leader, or a leader that was just removed
             raise errors.NOT_LEADER
         if id not in progress:
             raise errors.MEMBER_NOT_FOUND
@@ -239,19 +240,19 @@ class Reconfiguration:
             raise _rejected(why, fields, errors.MEMBER_NOT_ENOUGH_STARTED)
 
     def _share(self, id: int) -> float:
-        """How much of its log a member has, as the leader knows."""
+        """Return the fraction of the leader's log that a member is known to have."""
         progress = self._node.progress()
         return progress[id].match / max(progress[self._node.id].match, 1) if id in progress else 0.0
 
     def _connected(self, members: Sequence[Member]) -> int:
-        """How many have been connected to this member for a while, itself included."""
+        """Count the members that have been connected for HEALTH_SECONDS, including this one."""
         return connected_since(
             self._connections, self._clock() - HEALTH_SECONDS, self._cluster.local_id, members
         )
 
 
 def connected_since(connections: Connections, since: float, local_id: int, members: Sequence[Member]) -> int:
-    """How many of `members` are this one, or connected to it since before `since`."""
+    """Count the `members` that were connected before `since` and still are, including this one."""
     return sum(
         member.id == local_id
         or ((active := connections.active_since(member.id)) is not None and active < since)

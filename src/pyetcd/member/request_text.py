@@ -1,8 +1,7 @@
-"""Requests as text for log lines: Go's compact text form, without what does not belong into a log.
+"""Formats requests for log lines, in Go's compact text form and without sensitive data.
 
-Values become their sizes, passwords are left out (etcd's InternalRaftStringer and its like). Text is made
-when a line is written, so `Shown` is handed to the log in its place: a line that sampling drops costs
-nothing.
+Values are replaced by their sizes and passwords are left out, as by etcd's InternalRaftStringer. Callers pass
+the logger a lazy `Shown`, so a line that sampling drops costs nothing to format.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _ESCAPES: Final = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\
 
 
 class Shown:
-    """A text that is made when somebody asks for it."""
+    """A text that is built only when `str()` is called."""
 
     __slots__ = ("_make",)
 
@@ -39,14 +38,13 @@ def field_name(kind: int) -> str:
 
 
 def operation_name(kind: int) -> str:
-    """The name metrics have for a kind of request: `Put`, `LeaseGrant`. `kind`: its field in
-    InternalRaftRequest.
+    """Return the metric label, such as `LeaseGrant`, for a field number of InternalRaftRequest.
     """
     return "".join(word.capitalize() for word in field_name(kind).split("_"))
 
 
 def proposal_text(kind: int, request: Request, request_id: int) -> str:
-    """A request of the raft log."""
+    """Format a request from the raft log."""
     if isinstance(request, PlainPut):
         request = request.message()
     name = field_name(kind)
@@ -59,7 +57,7 @@ def proposal_text(kind: int, request: Request, request_id: int) -> str:
     return f"header:{{ID:{request_id}}} {name}:{{{message_text(request)}}}"
 
 
-# Requests that carry secrets, and the fields of them that may be seen.
+# Requests that carry secrets, and their fields that are safe to show.
 _SHOWN_FIELDS: Final[dict[str, Sequence[str]]] = {
     "authenticate": ("name",),
     "auth_user_add": ("name",),
@@ -68,7 +66,7 @@ _SHOWN_FIELDS: Final[dict[str, Sequence[str]]] = {
 
 
 def request_text(request: Message) -> str:
-    """A request of a client."""
+    """Format a client's request."""
     if isinstance(request, PutRequest):
         return _put_text(request)
     if isinstance(request, TxnRequest):
@@ -140,7 +138,7 @@ def _value_text(field: FieldDescriptor, value: object) -> str:
 
 
 def _quoted(value: bytes | str) -> str:
-    """Text stays, whatever is no text or cannot be printed becomes `\\x00`."""
+    """Quote a value, escaping invalid UTF-8 and control characters like `\\x00`."""
     text = value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
     return '"' + "".join(map(_rune, text)) + '"'
 

@@ -1,9 +1,9 @@
-"""What requests take, by kind: for the histograms, and for a warning about each that took too long.
+"""Records request durations in histograms, by kind, and warns about each slow request.
 
-Entries are timed where they are applied, requests from their proposal to their answer, ranges while they are
-read, all as in etcd (server/etcdserver/apply/uber_applier.go, v3_server.go). On the hot path a time costs one
-append to a list (0.04 us); `settle`, once a turn, counts what has gathered when it is a thousand or more.
-Entries are timed in groups, see `apply_times`.
+As in etcd, entries are timed while they are applied, requests from proposal to response, and ranges while
+they are read (server/etcdserver/apply/uber_applier.go, v3_server.go). On the hot path a sample costs one list
+append (0.04 us). Once per turn, `settle` folds the lists into the histograms if one has reached a thousand
+samples. Entries are timed in groups; see `apply_times`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from pyetcd.proto.splice import varint
 
 AUTH_STATUS: Final = InternalRaftRequest.AUTH_STATUS_FIELD_NUMBER
 GATHERED_MAX: Final = 1000
-PARSED_BYTES_MAX: Final = 1 << 20  # of a slow answer, to say what was in it; 1 ms
+PARSED_BYTES_MAX: Final = 1 << 20  # the largest slow response that is parsed for its log line: 1 ms
 
 _MILLISECOND_UP: Final = exponential(0.001, 2, 14)
 _TENTH_UP: Final = exponential(0.0001, 2, 20)
@@ -38,8 +38,8 @@ Append = Callable[[float], None]
 class RequestTimes:
     """The histograms of one member and its count of slow requests.
 
-    `ranged`: takes the seconds of a range that was read at once, from beginning to end. `told_seconds`: from
-    how many on a read is to be given to `read`.
+    `ranged` records the seconds of a range that was served at once. A read that takes longer than
+    `told_seconds` must be reported to `read` instead.
     """
 
     def __init__(self, clock: Callable[[], float], warn_seconds: float, slow_requests: SlowRequests) -> None:
@@ -74,17 +74,17 @@ class RequestTimes:
         self.ranged: Append = self._ranges.append
 
     def applied(self, kind: int, success: bool) -> Histogram:
-        """Of the seconds an entry of this kind takes."""
+        """Return the histogram of apply times for this kind of entry."""
         cell = self._applied.get((kind, success))
         if cell is None:
-            name = operation_name(kind) if kind != AUTH_STATUS else "unknown"  # so it is in etcd
+            name = operation_name(kind) if kind != AUTH_STATUS else "unknown"  # as in etcd
             cell = self.apply_duration.cell(name, _flag(success), "v3")
             self._applied[kind, success] = cell
             self._gathered.append(cell.later)
         return cell
 
     def answered(self, kind: int, success: bool) -> Histogram:
-        """Of the seconds from the proposal of a request of this kind to its result."""
+        """Return the histogram of times from proposal to result for this kind of request."""
         cell = self._answered.get((kind, success))
         if cell is None:
             cell = self.request_duration.cell(_flag(success), operation_name(kind))
@@ -93,14 +93,14 @@ class RequestTimes:
         return cell
 
     def settle(self) -> None:
-        """Once a turn: keep what has gathered small."""
+        """Fold the samples if a list has grown long. Call once per turn."""
         for later in self._gathered:
             if len(later) >= GATHERED_MAX:
                 self.fold()
                 return
 
     def fold(self) -> None:
-        """Count all that has gathered."""
+        """Move all collected samples into the histograms."""
         if self._ranges:
             self.range_duration.cell("true").observe_many(self._ranges)
             self.request_duration.cell("true", "Range").observe_many(self._ranges)
@@ -114,7 +114,7 @@ class RequestTimes:
         self.request_duration.fold()
 
     def waited(self, asked: float, begun: float, ended: float) -> None:
-        """A range that had to wait and was then read at once, without failing or being slow."""
+        """Record a range that had to wait, but then succeeded in one step and was not slow."""
         self._waited_ranges.append(ended - begun)
         self._waited.append(ended - asked)
 
@@ -126,8 +126,8 @@ class RequestTimes:
         answer: Answer | None,
         error: Exception | None,
     ) -> None:
-        """A read that failed, had to wait or was slow has ended. `asked`: when it came; `begun`: when its
-        reading began; both by the clock. A read-only transaction counts from the latter, as in etcd.
+        """Record a read that failed, waited or was slow. It arrived at `asked`, and reading started at
+        `begun`. As in etcd, a read-only transaction is timed from `begun`.
         """
         now = self.clock()
         success = _flag(error is None)
@@ -155,7 +155,7 @@ class RequestTimes:
         error: Exception | None,
         spent: Spent | None,
     ) -> None:
-        """An entry took longer than the limit. `data`: the entry's; `answer`: what it gave, if anything."""
+        """Warn about an entry that was slow to apply. `data` is its payload, `answer` its result if any."""
         size = f"size:{_size(answer)}" if isinstance(answer, Answer) else ""
         self._warn(took, "", shown_proposal(kind, request, data), size, error, spent)
 
@@ -166,8 +166,7 @@ class RequestTimes:
         last: tuple[int, Request, bytes, Answer] | None,
         spent: Spent | None,
     ) -> None:
-        """So did entries of this kind that followed each other. `last`: kind, request, data and answer of the
-        last of them, if known.
+        """Warn about a slow group of entries. `last` describes its last entry, if that is known.
         """
         if last is not None:
             kind, request, data, answer = last
@@ -209,14 +208,14 @@ def _flag(value: bool) -> str:
 
 
 def _request_id(data: bytes) -> int:
-    """Of an entry this member wrote: its header comes first (see `requests`). 0 for others."""
+    """Return the request ID of an entry whose header comes first, as ours do (see `requests`), else 0."""
     if data[:2] != b"\xa2\x06" or len(data) < 3 or data[2] > 0x7F:
         return 0
     return RequestHeader.FromString(data[3 : 3 + data[2]]).ID
 
 
 def _size(answer: Answer) -> int:
-    """Of the answer with a header that has the revision alone."""
+    """Return the size of the response with a header that holds only the revision."""
     return sum(map(len, answer.body)) + 3 + len(varint(answer.revision))
 
 
@@ -235,7 +234,7 @@ def _read_answer_text(request: RangeRequest | TxnRequest, answer: Answer | None)
 
 
 def _count(answer: Answer | None) -> int | None:
-    """How many keys a range gave, where that is cheap to say."""
+    """Return the number of keys in a range response, or None if it is too large to parse cheaply."""
     if answer is None or _size(answer) > PARSED_BYTES_MAX:
         return None
     return len(_parsed(RangeResponse, answer.body).kvs)

@@ -1,32 +1,33 @@
-"""The log does not grow for ever: what the database holds is let go of, in memory and on disk.
+"""Bounds the raft log, in memory and on disk, by discarding entries that the database already holds.
 
-In memory, the entries behind `--snapshot-catchup-entries` are forgotten once for every 100 applied, or sooner
-when the cache has more than `CACHE_BYTES_MAX`; a member that lags further behind is sent a snapshot. On disk,
-once for every `--snapshot-count` applied, a snapshot is taken: it says that the database has everything up to
-some index, so that a start needs the log only from there on, and segments of before may be removed.
+In memory, entries older than the last `--snapshot-catchup-entries` are dropped after every 100 applied
+entries, or sooner if the cache exceeds `CACHE_BYTES_MAX`. A member that lags further behind is sent a
+snapshot. On disk, a snapshot is taken after every `--snapshot-count` applied entries. It records that the
+database has everything up to some index, so a start needs only the log after it, and older segments may be
+removed.
 
-What makes that safe is an order, every step of which is durable before the next begins. Let `index` be
-applied, and membership, configuration and term be taken as they are at that moment:
+Safety depends on the order below: each step is durable before the next begins. `index` is an applied index,
+and the membership, configuration and term are captured at that index.
 
-1. The backend commits. Its consistent index is in the same transaction, so it is `index` or later: this is
-   read back and asserted. From here on the entries up to `index` are in the database and not needed.
-2. The `.snap` file is written under another name, synced, renamed, its directory synced. A start does not
-   read it, but a marker without its file would be a lie to the tools that do.
-3. The marker goes into the log, with the configuration, and through the same queue as all entries; so the
-   hard state that calls `index` committed, without which a start ignores the marker, lies before it.
-4. Only now are the locks of segments given back that hold nothing but entries before `index`, and databases
-   removed that came with older snapshots.
-5. The purge, every 30 seconds, removes the oldest segments beyond `--max-wals` whose locks can be had.
+1. The backend commits. Its consistent index is in the same transaction, so it is at least `index`; this is
+   read back and asserted. The entries up to `index` are no longer needed.
+2. The `.snap` file is written under a temporary name, synced and renamed, and its directory is synced. A
+   start does not read it, but tools expect a file for each marker.
+3. The marker, with the configuration, goes into the log through the same queue as the entries. It therefore
+   follows the hard state that commits `index`, without which a start would ignore it.
+4. The segments that hold only entries before `index` are unlocked, and databases received with older
+   snapshots are removed.
+5. Every 30 seconds, the purge removes the oldest unlocked segments beyond `--max-wals`.
 
-A crash after 1 or 2 leaves at most a `.snap` file that no marker names; after 3, more segments than needed.
-At no moment is an entry gone that the durable database lacks. Segments are unlinked oldest first and not
-synced one by one; should a crash bring back any of them, a start does not look at those before its marker.
+A crash after step 1 or 2 leaves at most a `.snap` file without a marker. A crash after step 3 leaves surplus
+segments. No entry is ever removed before the durable database has it. Segments are unlinked oldest first,
+without a sync for each. If a crash brings some back, a start ignores those before its marker.
 
 Nothing here blocks the loop: files are written, renamed and removed in the executor. One snapshot is taken
 at a time; entries applied meanwhile count for the next one. A failure to save one ends the member, as in
 etcd; a failure to purge is logged, and tried again.
 
-Layout and numbers after etcd's server/etcdserver/server.go; the order of 1 to 3 is etcd's as well.
+The layout, the numbers and the order of steps 1 to 3 follow etcd's server/etcdserver/server.go.
 """
 
 from __future__ import annotations
@@ -74,7 +75,7 @@ class Releasable(Protocol):
 
 
 class Retention:
-    """How much of one member's log is kept. Every method from the loop; `spawn` runs a coroutine until it
+    """Takes snapshots and trims one member's log. Use it only on the loop. `spawn` runs a coroutine until it
     ends or the member stops."""
 
     def __init__(
@@ -95,7 +96,7 @@ class Retention:
         in_flight: Callable[[], int],
         on_failure: Callable[[BaseException], None],
     ) -> None:
-        """`in_flight`: snapshots on their way to others, who will need the log behind them."""
+        """`in_flight` counts the snapshots being sent, whose receivers will need the entries after them."""
         self._config = config
         self._local_id = local_id
         self._node = node
@@ -115,7 +116,7 @@ class Retention:
         self._noted = self.snapshot_index = storage.snapshot().index
         self._forced = False
         self._saving = False
-        self._settled = asyncio.Event()  # none is being taken, or will be after the next entry
+        self._settled = asyncio.Event()  # set while no snapshot is being saved or forced
         self._settled.set()
         self.on_saved: Callable[[Saved], None] = lambda saved: None
 
@@ -125,7 +126,7 @@ class Retention:
         self._tell_settled()
 
     def installed(self, index: int) -> None:
-        """The database is a leader's snapshot of `index`, and the log has a marker that says so."""
+        """Record that a leader's snapshot at `index` is installed and marked in the log."""
         self._noted = self.snapshot_index = index
         self._forced = False
         self._tell_settled()
@@ -133,10 +134,10 @@ class Retention:
         self._spawn(self._in_executor(lambda: self._snapshots.release_databases(index)))
 
     def after_apply(self) -> None:
-        """Entries have been applied, the last of them to its end."""
+        """Take a snapshot or trim the cache if due. Call it only when no entry is partly applied."""
         index = self._consensus.applied_index
         if index < self._consensus.begun_anew_at:
-            return  # a leader's snapshot takes their place next; the log has begun anew behind it already
+            return  # a leader's snapshot is about to be installed, and the log already starts after it
         due = index - self.snapshot_index > self._count or (self._forced and index != self.snapshot_index)
         if due and not self._saving:
             self._begin(index)
@@ -167,8 +168,8 @@ class Retention:
         await self._in_executor(self._purge)
 
     async def entries_since(self) -> Sequence[Entry] | None:
-        """The log behind the last snapshot, once one that is being taken is on disk; None while the cache has
-        forgotten some of it."""
+        """Wait for any pending snapshot, then return the entries after the last one. Return None if some of
+        them are no longer cached."""
         await self._settled.wait()
         first, last = self.snapshot_index + 1, self._storage.last_index()
         if first > last:
@@ -181,7 +182,7 @@ class Retention:
     # The cache
 
     def _note(self, index: int) -> RaftSnapshot:
-        """Have raft know what a lagging member would be sent from now on: a snapshot of `index`."""
+        """Tell raft that a lagging member would now get a snapshot at `index`."""
         if index > self._noted:
             self._storage.create_snapshot(index, self._node.config.conf_state(), b"")
             self._noted = index
@@ -227,7 +228,7 @@ class Retention:
             self._check_flushed(index)
             saved = await self._in_executor(lambda: self._snapshots.save(snapshot, self._loop.time))
             if index < self._consensus.begun_anew_at:
-                return  # a leader's snapshot has come: an older marker behind its own would leave a gap
+                return  # a leader's snapshot has arrived; an older marker after its marker would leave a gap
             await self._mark(snapshot)
             self._wal.release(index)
             self.snapshot_index = max(index, self.snapshot_index)
@@ -235,7 +236,7 @@ class Retention:
             self.on_saved(saved)
             await self._in_executor(lambda: self._snapshots.release_databases(index))
         except BackendFailed:
-            pass  # which has told the member already
+            pass  # the backend has already reported its failure
         except Exception as error:
             _log.error("failed to save snapshot", {"snapshot-index": index, "error": str(error)})
             self._on_failure(error)

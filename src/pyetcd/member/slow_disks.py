@@ -1,16 +1,16 @@
-"""A leader whose disk hangs gives leadership up: who cannot write does not lead.
+"""Makes a leader whose disk hangs give up the leadership.
 
-In etcd a log that cannot be written stops the heartbeats as well, since one loop does both, and the others
-elect another leader. Here heartbeats go on meanwhile, so it is counted how long the oldest write takes.
+In etcd one loop writes the log and sends heartbeats, so a stuck write leads to an election. Here heartbeats
+continue during a write, so this module tracks the age of the oldest one.
 
-* When it takes longer than an election timeout, and a quorum of the others has committed more without it, a
-  leader hands over to the one of them that has most of the log.
-* Where they have not, their disks may be no better, and an election would need them. So it waits longer, but
-  not for ever: there are things that only the leader can do for others, such as sending a snapshot.
-* It waits as long for a database that takes no more writes, since that holds up what all members propose.
-* If nobody takes the leadership within an election timeout, it steps down. A sole voter keeps leading.
+* If the write takes longer than an election timeout, and a quorum of the others has committed past it, the
+  leader hands over to the voter with the longest log.
+* If the others have not, their disks may be just as slow, and an election needs them. The leader then waits
+  longer, but not indefinitely, because only it can do things such as sending a snapshot.
+* It waits equally long for a database that accepts no more writes, which blocks the proposals of all members.
+* If nobody takes over within an election timeout, the leader steps down. A sole voter keeps leading.
 
-Ticks are counted, not seconds: a machine that stood still must not take its disk for slow.
+Time is counted in ticks, not seconds, so that a paused machine does not mistake its disk for slow.
 """
 
 from __future__ import annotations
@@ -20,24 +20,24 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.raft import NONE, Node
 
-PATIENCE_TIMEOUTS: Final = 5  # election timeouts; a request waits longer, and then still gets its answer
+PATIENCE_TIMEOUTS: Final = 5  # election timeouts; less than a request's timeout, so requests still succeed
 
 _log = logs.get("member")
 
 
 class SlowDisks:
-    """What a member knows of the disks that its log and its database are on."""
+    """Tracks how long the log and the database have been waiting for their disks."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._write = 0  # the oldest one to the log that is under way, by its sequence number
-        self._writing_ticks = 0  # that it has been
-        self._full_ticks = 0  # that the database has taken no more writes
-        self._has_handed_over = False  # or tried to, for the reason there is now
+        self._write = 0  # sequence number of the oldest unfinished log write
+        self._writing_ticks = 0  # the age of that write
+        self._full_ticks = 0  # how long the database has accepted no writes
+        self._has_handed_over = False  # a transfer was attempted during this stall
 
     def tick(self, write: int, is_full: bool) -> None:
-        """`write`: sequence number of the write to the log that has been under way for longest, 0 for none.
-        `is_full`: the database takes no more."""
+        """Count one tick. `write` is the sequence number of the oldest unfinished log write, or 0. `is_full`
+        means that the database accepts no more writes."""
         self._writing_ticks = self._writing_ticks + 1 if write and write == self._write else 0
         self._write = write
         self._full_ticks = self._full_ticks + 1 if is_full else 0

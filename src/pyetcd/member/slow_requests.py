@@ -1,10 +1,9 @@
-"""`trace` lines: what a request did that took longer than 100 ms, step by step.
+"""Logs a `trace` line, with the time of each step, for each request slower than 100 ms.
 
-Message, keys and the form of details and steps are etcd's (pkg/traceutil), since scripts look for them.
-Beside them stand the phases of a write (see `phases`) and the name of the longest. Nothing is measured for
-these lines alone: that a request was slow shows when it is answered, and its moments are known then. No more
-than LINES_PER_SECOND are written, because a disk that stalls makes thousands of requests slow at once; the
-next line says how many were left out.
+The message, keys and format follow etcd (pkg/traceutil), because scripts search for them. A write's line adds
+its phases (see `phases`) and the name of the longest. The lines need no extra measurements: all timestamps
+are known when the request is answered. At most LINES_PER_SECOND are written, because a stalled disk makes
+thousands of requests slow at once. The next line says how many were left out.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _OPERATIONS: Final = {"txn": "transaction", "compaction": "compact"}
 _log = logs.get("traceutil")
 
 Step = tuple[str, float]
-"""What was done, and the seconds it took."""
+"""The name of a step, and the seconds it took."""
 
 
 class SlowRequests:
@@ -47,8 +46,8 @@ class SlowRequests:
     def wrote(
         self, kind: int, request: Request, index: int, since: float, begun: float, ended: float, revision: int
     ) -> None:
-        """A request that came at `since` has gone through the log as entry `index` and been applied from
-        `begun` to `ended`. `revision`: of its answer, 0 where there is none.
+        """Trace a write that arrived at `since` and was applied as entry `index` from `begun` to `ended`.
+        `revision` is that of its response, or 0.
         """
         if not self._may_write():
             return
@@ -69,8 +68,9 @@ class SlowRequests:
         count: int | None,
         revision: int,
     ) -> None:
-        """A range or a read-only transaction that came at `asked` was read from `begun` to `ended`; 0.0: it
-        never began. `count`: of keys, where it is known; `revision`: of the answer, 0 where there is none.
+        """Trace a range or read-only transaction that arrived at `asked` and ran from `begun` (0.0 if it
+        never started) to `ended`. `count` is the number of keys, if known. `revision` is that of the
+        response, or 0.
         """
         if not self._may_write():
             return
@@ -92,8 +92,8 @@ class SlowRequests:
         self._write(operation, details, ended - asked, steps, {})
 
     def agreed(self, begun: float, received: float, ended: float, index: int, applied: int) -> None:
-        """A round of ReadIndex took so long: raft's answer `index` came at `received`, when `applied` was the
-        last entry applied here; at `ended` that had caught up.
+        """Trace a slow ReadIndex round. Raft returned `index` at time `received`, when the applied index was
+        `applied`. Applying caught up at `ended`.
         """
         if not self._may_write():
             return
@@ -152,7 +152,7 @@ def phase_fields(spent: Spent | None) -> dict[str, Any]:
 
 
 def response_revision(answer: object) -> int:
-    """Of what an entry gave; 0 where that is no answer."""
+    """Return the revision of an entry's result, or 0 if the result is not an Answer."""
     return answer.revision if isinstance(answer, Answer) else 0
 
 

@@ -1,11 +1,11 @@
-"""Snapshots for members that have fallen behind the log.
+"""Sends snapshots to members that have fallen behind the retained log.
 
-Raft only says that a member needs one. What is sent is a later state than raft thinks of: a pinned
-transaction of the database, just committed, the index and term it holds for as they stand in it, and the
-membership of that very moment in front. So the message and the database behind it cannot disagree.
+Raft only reports that a member needs a snapshot. The state sent is newer than the one raft names: it is a
+freshly committed, pinned transaction of the database. The message's index, term and membership are read from
+that same transaction, so the message and the database cannot disagree.
 
-While one is on its way, and for half a minute after it has arrived, the log in memory is not compacted: the
-member needs the entries behind the snapshot to catch up, and would need another snapshot without them.
+The in-memory log is not compacted during a transfer or for half a minute after it. The member needs the
+entries after the snapshot to catch up, and without them it would need another snapshot.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Transport(Protocol):
 
 
 class PinnedDatabase:
-    """The database of one pinned transaction, as it goes over the network."""
+    """Reads the database file of one pinned transaction, for sending over the network."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class PinnedDatabase:
 
 
 class SnapshotSender:
-    """Sends the snapshots of one member. Every method from the loop."""
+    """Sends the snapshots of one member. Use it only on the loop."""
 
     def __init__(
         self,
@@ -76,8 +76,8 @@ class SnapshotSender:
         report: Callable[[int, bool], None],
         seconds: list[float],
     ) -> None:
-        """`report(id, ok)`: tell raft what has become of a snapshot that did not get to the transport.
-        `seconds` is added to: how long each database was pinned."""
+        """`report(id, ok)` tells raft about a snapshot that failed before it reached the transport. The time
+        for which each database was pinned is appended to `seconds`."""
         self._seconds = seconds
         self._local_id = local_id
         self._backend = backend
@@ -88,7 +88,7 @@ class SnapshotSender:
         self.in_flight = 0
 
     def send(self, message: Message) -> None:
-        """`message` is raft's MsgSnap; what it carries is replaced."""
+        """Send raft's MsgSnap, replacing its snapshot with a current one."""
         self.in_flight += 1
         self._spawn(self._send(message))
 
@@ -136,7 +136,7 @@ class SnapshotSender:
 
 
 class _ReadOnly:
-    """A pinned transaction where a membership wants a backend."""
+    """Adapts a pinned transaction to the backend interface that `Membership` expects."""
 
     def __init__(self, pinned: Pinned) -> None:
         self.get = pinned.get

@@ -1,8 +1,8 @@
-"""TLS versions and cipher suites by the names Go has for them.
+"""Maps Go's names for TLS versions and cipher suites to numbers.
 
-Every name that Go 1.26 knows is taken, as etcd takes it (client/pkg/tlsutil). Suites concern TLS 1.2 alone:
-those of TLS 1.3 cannot be chosen, in Go as here. What the TLS library does not have (CBC, RC4, 3DES, RSA key
-exchange) is named in a warning and never used; where nothing else is chosen the start is refused.
+As in etcd (client/pkg/tlsutil), every name known to Go 1.26 is accepted. The choice affects only TLS 1.2: as
+in Go, TLS 1.3 suites are not configurable. Suites that the TLS library lacks (CBC, RC4, 3DES, RSA key
+exchange) get a warning and are never used. If only such suites are chosen, the member refuses to start.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class UnknownSuite(Exception):
 
 
 def suite_numbers(names: Sequence[str]) -> list[int]:
-    """The suites' numbers, without those that cannot be had. UnknownSuite."""
+    """Return the numbers of the supported suites among `names`. Raises UnknownSuite."""
     for name in names:
         if name not in _OFFERED and name not in _NOT_OFFERED:
             raise UnknownSuite(f"unexpected TLS cipher suite {logs.quote(name)}")
@@ -65,10 +65,10 @@ def suite_numbers(names: Sequence[str]) -> list[int]:
 
 
 def suites_not_offered(names: Sequence[str]) -> list[str]:
-    """Those of Go's that the TLS library does not have."""
+    """Return the names that Go knows but the TLS library does not support."""
     return [name for name in names if name in _NOT_OFFERED]
 
 
 def version_numbers(lowest: str, highest: str) -> tuple[int, int]:
-    """The lowest and highest version, as numbers; empty names leave the choice to us."""
+    """Return the lowest and highest version as numbers. An empty name means the default."""
     return VERSIONS[lowest] or LOWEST, VERSIONS[highest] or HIGHEST

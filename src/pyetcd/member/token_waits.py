@@ -1,8 +1,8 @@
-"""Calls that wait until an entry is applied here: their token was made by it, on another member.
+"""Delays calls whose token was issued by an entry that this member has not applied yet.
 
-A simple token says which entry made it. A member that is behind cannot tell such a token from a wrong one
-yet, so it waits; a token that names an entry there never was is wrong once the time is over. Few may wait,
-since anybody can make up a token. Nobody waits for longer than its client does.
+A simple token contains the index of the entry that issued it. A lagging member cannot yet tell such a token
+from an invalid one, so the call waits. If the entry is not applied in time, the token is invalid. The number
+of waiting calls is bounded, because anybody can invent a token. No call waits past its client's deadline.
 """
 
 from __future__ import annotations
@@ -19,12 +19,11 @@ WAITING_MAX: Final = 1000
 Run = Callable[[], None]
 Fail = Callable[[Exception], None]
 Held = tuple[int, float, Run, Fail]
-"""The index that a call waits for, until when, and what is called then."""
+"""A waiting call: the index it needs, its deadline and its callbacks."""
 
 
 class TokenWaits:
-    """`applied_index`: how far entries are applied. `soon`: call it from the loop; `flush`: send out what was
-    proposed."""
+    """The waiting calls. `soon` schedules a callback on the loop, and `flush` sends queued proposals."""
 
     def __init__(
         self,
@@ -44,7 +43,7 @@ class TokenWaits:
         self.waiting: list[Held] = []
 
     def defer(self, meta: Meta, run: Run, fail: Fail) -> bool:
-        """Whether a call has to wait; then `run` is called once it need not, or `fail`."""
+        """Return whether the call must wait. If so, either `run` or `fail` is called later."""
         index = self._identity.awaited_index(meta)
         if index <= self._applied_index() or len(self.waiting) >= WAITING_MAX:
             return False
@@ -55,7 +54,7 @@ class TokenWaits:
         return True
 
     def applied(self) -> None:
-        """Entries were applied."""
+        """Resume the calls whose entries have now been applied."""
         index = self._applied_index()
         ready = [held for held in self.waiting if held[0] <= index]
         if ready:

@@ -1,4 +1,4 @@
-"""Moving the leadership to another member: because an operator asks for it, or before this member stops."""
+"""Transfers the leadership to another member, on an operator's request or before this member stops."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _log = logs.get("member")
 
 
 class Transfer:
-    """Every method from the loop."""
+    """Runs leadership transfers. Use it only on the loop."""
 
     def __init__(
         self, cluster: Membership, consensus: Consensus, connections: Connections, timeout_seconds: float
@@ -30,12 +30,11 @@ class Transfer:
         self._changed = asyncio.Event()
 
     def look(self) -> None:
-        """Another leader, or none, is known, or some time has passed."""
+        """Wake a waiting transfer. Call it when the leader changes, and periodically."""
         self._changed.set()
 
     async def move(self, target: int) -> None:
-        """Returns when `target` leads. NOT_LEADER, BAD_LEADER_TRANSFEREE, or an error when it takes too
-        long."""
+        """Return once `target` leads. Raises NOT_LEADER, BAD_LEADER_TRANSFEREE, or EtcdError on timeout."""
         node, local_id = self._consensus.node, self._cluster.local_id
         if node.lead != local_id:
             raise errors.NOT_LEADER
@@ -58,7 +57,7 @@ class Transfer:
                 while node.lead != target:
                     gone = self._connections.active_since(target) is None
                     if gone or (node.is_leader and node.transferee != target):
-                        raise TimeoutError  # it stops as well, or raft has given it up
+                        raise TimeoutError  # the target has disconnected, or raft has given up
                     self._changed.clear()
                     await self._changed.wait()
         except TimeoutError:
@@ -74,7 +73,7 @@ class Transfer:
         )
 
     async def before_stop(self) -> None:
-        """Hand the leadership to whoever has been connected the longest, if this member has it."""
+        """If this member leads, hand over to the voter that has been connected the longest."""
         lead, local_id = self._consensus.node.lead, self._cluster.local_id
         fields = {"local-member-id": f"{local_id:x}", "current-leader-member-id": f"{lead:x}"}
         if lead != local_id:

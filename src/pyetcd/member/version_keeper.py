@@ -1,8 +1,10 @@
-"""Versions on their own: the leader proposes the one that all members can have, every member's storage
-follows the cluster's, and a downgrade that all members have made is ended by the leader.
+"""Maintains the cluster and storage versions in the background.
 
-The first two happen at once when there is reason to, and are looked at every few seconds besides. Rules are
-in `cluster.versions`, steps of the storage in `cluster.migration`.
+The leader proposes the highest version that all members support. Each member migrates its storage to the
+cluster version. The leader ends a downgrade once all members run its target version.
+
+The first two tasks run when something changes, and also every few seconds. The rules are in
+`cluster.versions` and the migration steps in `cluster.migration`.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ _log = logs.get("member")
 
 
 class VersionKeeper:
-    """Run `settle`, `follow` and `end_downgrades` as tasks. Every method from the loop."""
+    """Run `settle`, `follow` and `end_downgrades` as tasks. Use it only on the loop."""
 
     def __init__(
         self,
@@ -58,10 +60,10 @@ class VersionKeeper:
         timeout_seconds: float,
         downgrade_check_seconds: float,
     ) -> None:
-        """`request`: send one through the log. `current`: returns when this member has applied what the
-        cluster had committed. `entries`: the log behind the last snapshot on disk, None while that is not at
-        hand. `timeout_seconds`: for a member to tell its version. `downgrade_check_seconds`: how often the
-        leader looks whether a downgrade is done; 0 for never."""
+        """`request` puts a request through the log. `current` waits until this member has applied all that
+        the cluster had committed. `entries` returns the log after the last snapshot on disk, or None if it is
+        not cached. `timeout_seconds` limits a version request to a peer. The leader checks every
+        `downgrade_check_seconds` whether a downgrade is complete; 0 disables that."""
         self._cluster = cluster
         self._backend = backend
         self._position = position
@@ -76,14 +78,14 @@ class VersionKeeper:
         self._leads = asyncio.Event()
 
     def cluster_changed(self) -> None:
-        """The cluster's version is another one."""
+        """Wake `follow` after the cluster version has changed."""
         self._changed.set()
 
     def leads(self) -> None:
-        """This member has committed in its term as leader."""
+        """Wake `settle` once this member has committed an entry in its term as leader."""
         self._leads.set()
 
-    # On their own
+    # Background tasks
 
     async def follow(self) -> None:
         """Let the storage's version follow the cluster's."""
@@ -96,7 +98,7 @@ class VersionKeeper:
                 await self._migrate(known, target)
 
     async def settle(self) -> None:
-        """As leader, propose the version that all members can have."""
+        """As leader, propose the highest version that all members support."""
         while True:
             await _wait(self._leads, INTERVAL_SECONDS)
             if not self._node.is_leader:
@@ -125,10 +127,10 @@ class VersionKeeper:
                 except EtcdError as error:  # tried again after the interval
                     _log.warn("failed to cancel downgrade", {"error": error.message})
 
-    # For clients. Each raises the error that a client gets, and else returns the cluster's version.
+    # Client requests. Each returns the cluster version, or raises the error for the client.
 
     async def validate_downgrade(self, target: str) -> Version:
-        """Whether one to `target` could be enabled now."""
+        """Check that a downgrade to `target` could be enabled now."""
         version = parse_target(target)
         before = self._known_version()
         await self._check_downgrade(version)
@@ -145,7 +147,7 @@ class VersionKeeper:
         return self._known_version()
 
     async def cancel_downgrade(self) -> Version:
-        """What keeps one from being cancelled is only logged, as by etcd."""
+        """Cancel the downgrade. As in etcd, a failure is only logged."""
         try:
             await self._current()
             if not self._cluster.downgrade.enabled:
@@ -155,7 +157,7 @@ class VersionKeeper:
             _log.warn("failed to cancel downgrade", {"error": error.message})
         return self._known_version()
 
-    # Inside
+    # Helpers
 
     def _known_version(self) -> Version:
         if self._cluster.version is None:
@@ -171,7 +173,7 @@ class VersionKeeper:
         await self._request(DOWNGRADE_INFO_SET, request.SerializeToString(), request)
 
     async def _migrate(self, storage: Version | None, cluster: Version) -> None:
-        """Set the storage's version; where the log forbids it, that is tried again after the interval."""
+        """Migrate the storage. If entries in the log prevent that, `follow` retries after the interval."""
         if storage is not None:
             versions = {"cluster-version": str(cluster), "storage-version": str(storage)}
             _log.info("cluster version differs from storage version.", versions)
@@ -185,7 +187,7 @@ class VersionKeeper:
                     return
                 check_log(cluster, await _needed(entries))
                 if self._cluster.version != cluster or self._position.storage_version != str(storage):
-                    return  # another one meanwhile
+                    return  # a version has changed meanwhile
             take(self._backend, steps)
         except CannotMigrate as error:
             fields = {"cluster-version": str(cluster), "error": error}
@@ -223,8 +225,8 @@ class VersionKeeper:
 
 
 async def _needed(entries: Sequence[Entry]) -> Version | None:
-    """The oldest etcd that knows all there is in these entries; others run between slices of about a
-    millisecond, since there may be thousands."""
+    """Return the oldest etcd version that understands all these entries. There may be thousands, so this
+    yields to the loop about every millisecond."""
     newest: Version | None = None
     for start in range(0, len(entries), SLICE_ENTRIES):
         version = needed_version(entries[start : start + SLICE_ENTRIES])
@@ -235,7 +237,7 @@ async def _needed(entries: Sequence[Entry]) -> Version | None:
 
 
 async def _wait(event: asyncio.Event, seconds: float) -> None:
-    """Until it is set, which it is no more then, or the time is over."""
+    """Wait until the event is set or the time is up, then clear it."""
     try:
         async with asyncio.timeout(seconds):  # wait_for can swallow a cancellation
             await event.wait()

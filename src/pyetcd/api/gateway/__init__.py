@@ -1,24 +1,24 @@
-"""The JSON gateway: etcd's v3 API for those who speak HTTP and JSON, on the client port under `/v3/`.
+"""The JSON gateway: serves etcd's v3 API as HTTP and JSON, on the client port under `/v3/`.
 
-A request's JSON becomes the bytes of the message (`decode`), these go to the very handler that serves gRPC
-(`local_calls`), and the bytes of its answer become JSON (`encode`): there is no second implementation of any
-RPC, and one that is added appears here by its line in `paths`.
+A request's JSON is converted to protobuf bytes (`decode`) and passed to the handler that serves gRPC
+(`local_calls`). The response is converted back to JSON (`encode`). No RPC is implemented twice: a new one
+only needs its JSON paths (`paths`).
 
-Paths, texts and forms are those of etcd 3.7.4, that is of grpc-gateway 2.29 and Go's protojson with etcd's
-options. protobuf's own `json_format` is not used: it knows other error texts, refuses what Go takes (numbers
-in other forms, unknown enum names) and takes what Go refuses, and one large body or answer would hold the
-loop. Here both directions are generators that yield between slices.
+Paths, texts and formats follow etcd 3.7.4, which uses grpc-gateway 2.29 and Go's protojson. protobuf's own
+`json_format` is unsuitable: its error texts differ, it refuses input that Go accepts (other number forms,
+unknown enum names) and the reverse, and one large message would block the loop. Here both conversions are
+generators that yield between slices.
 
-| module | what it decides |
+| module | purpose |
 | --- | --- |
-| `paths` | which path is which RPC |
-| `fields` | messages as tables, made from the descriptors |
-| `json_values` | where a JSON value ends, and what Go's encoding/json says of one that is none |
-| `json_tokens` | what stands in it, as protojson reads it |
-| `decode`, `encode` | JSON to message bytes and back |
-| `metadata` | which HTTP headers become metadata, and the deadline |
-| `status` | errors as JSON, their HTTP status |
-| `exchanges`, `streams` | one request and its call, unary or stream |
-| `gateway` | which of these a request gets |
-| `handshake`, `websocket` | streams over a websocket |
+| `paths` | maps paths to RPCs |
+| `fields` | describes messages as tables, built from the descriptors |
+| `json_values` | finds the end of a JSON value, with the errors of Go's encoding/json |
+| `json_tokens` | splits a value into tokens, as protojson does |
+| `decode`, `encode` | convert JSON to message bytes and back |
+| `metadata` | turns HTTP headers into metadata and a deadline |
+| `status` | turns errors into JSON and an HTTP status |
+| `exchanges`, `unary`, `streams` | tie one request to its call |
+| `gateway` | routes a request to one of these |
+| `handshake`, `websocket` | serve streams over a websocket |
 """

@@ -1,11 +1,11 @@
-"""From JSON to the bytes of a message, by the rules and with the errors of Go's protojson.
+"""Converts JSON to the bytes of a message, with the rules and errors of Go's protojson.
 
-Fields go by either of their names, and unknown ones are passed over; 64-bit integers are numbers or strings,
-enums names or numbers, bytes of either base64 alphabet, padded or not. The bytes are those Go would marshal:
-fields in ascending order, zero values left out.
+A field may use its declared name or its JSON name. Unknown fields are skipped. 64-bit integers may be numbers
+or strings, enums names or numbers, and bytes in either base64 alphabet, padded or not. The output is what Go
+would marshal: fields in ascending order, zero values left out.
 
-No recursion: transactions nest as deep as encoding/json allows. The generator yields after about
-`SLICE` tokens.
+The decoder does not recurse, because transactions may nest as deep as encoding/json allows. It yields after
+about `SLICE` tokens.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class _Open:
 
 
 def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
-    """The bytes of the message that the JSON value `text` describes. Refused."""
+    """Return the encoded message that the JSON value `text` describes. Raises Refused."""
     tokens = Tokens(text)
     if tokens.next() != tokens_of.OPEN_OBJECT:
         if tokens.is_unfinished:
@@ -160,7 +160,7 @@ def _next_of_list(tokens: Tokens, stack: list[_Open], field: Field) -> Generator
 
 
 def _scalars(tokens: Tokens, opened: _Open, field: Field) -> Generator[None, None, None]:
-    """A list of scalars; numbers are packed."""
+    """Read a list of scalars. Numbers are packed."""
     values = _Run()
     steps = 0
     while tokens.next() != tokens_of.CLOSE_LIST:
@@ -182,7 +182,7 @@ def _scalars(tokens: Tokens, opened: _Open, field: Field) -> Generator[None, Non
 
 
 def _pass_over(tokens: Tokens) -> Generator[None, None, None]:
-    """The value of a field that the message does not have."""
+    """Skip the value of an unknown field."""
     depth = steps = 0
     while True:
         kind = tokens.next()
@@ -203,13 +203,13 @@ def _pass_over(tokens: Tokens) -> Generator[None, None, None]:
 
 
 def _check(tokens: Tokens) -> None:
-    """A string in the wrong place is first of all to be one."""
+    """Validate a misplaced string: a syntax error in it takes precedence over "unexpected token"."""
     if tokens.kind == tokens_of.STRING:
         tokens.string()
 
 
 def _scalar(tokens: Tokens, field: Field, *, omits_zero: bool) -> bytes | None:
-    """The value of the token, encoded without a tag; None when it is not to be set. Refused."""
+    """Return the token's value encoded without a tag, or None to leave the field unset. Raises Refused."""
     kind = tokens.kind
     text = tokens.string() if kind == tokens_of.STRING else ""
     number: int | None = None
@@ -241,8 +241,7 @@ def _scalar(tokens: Tokens, field: Field, *, omits_zero: bool) -> bytes | None:
 
 
 def base64_of(text: str) -> bytes | None:
-    """What base64 stands for, None for what is none. As with Go, line ends do not count, nor do bits left
-    over."""
+    """Decode base64, or return None if it is invalid. Like Go, ignore newlines and leftover bits."""
     if not text.isascii():
         return None
     data = text.encode()

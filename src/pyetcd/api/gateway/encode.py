@@ -1,9 +1,9 @@
-"""From the bytes of a message to JSON, as Go's protojson writes it with etcd's options.
+"""Converts the bytes of a message to JSON, as Go's protojson does with etcd's options.
 
-Names as declared, in the order of declaration; zero values left out; 64-bit integers as strings, bytes in
-base64, enums by name. Go puts a space here and there, by the build; this is the form without.
+Fields keep their declared names and order, and zero values are left out. 64-bit integers become strings,
+bytes base64, and enums names. Go inserts spaces that vary by build; this encoder inserts none.
 
-No recursion, and the generator yields after about `SLICE` fields: an answer may hold a million keys.
+The encoder does not recurse. It yields after about `SLICE` fields, since a response may hold a million keys.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from pyetcd.api.gateway.fields import BOOL, ENUM, INT, MESSAGE, RAW, STRING, Fie
 from pyetcd.proto.splice import BYTES, FIXED32, FIXED64, VARINT
 
 SLICE: Final = 1_000  # fields, about 1 ms
-BIG_BYTES: Final = 1 << 16  # a value like this is a slice of its own
-_JOINED_PIECES: Final = 64  # the JSON of a message up to so many pieces becomes one
+BIG_BYTES: Final = 1 << 16  # a larger value ends the slice
+_JOINED_PIECES: Final = 64  # a message's JSON is joined if it has at most this many pieces
 _SIGN: Final = 1 << 63
 _SPECIAL: Final = re.compile(rb'[\x00-\x1f"\\]')
 _HTML: Final = re.compile(rb"[<>&]|\xe2\x80[\xa8\xa9]")
@@ -42,7 +42,7 @@ class _Open:
         self.table = table
         self.within = within
         self.end = end
-        self.pieces: dict[int, list[bytes]] = {}  # of each field, by index; values of a list with commas
+        self.pieces: dict[int, list[bytes]] = {}  # by field index; list values include their commas
 
     def json(self) -> list[bytes]:
         whole = [b"{"]
@@ -67,7 +67,7 @@ class _Open:
         pieces.append(b"," + value if pieces else value)
 
     def put_all(self, field: Field, value: list[bytes]) -> None:
-        """A message in pieces."""
+        """Add a nested message whose JSON is still in pieces."""
         if not field.is_repeated:
             self.pieces[field.index] = value
             return
@@ -78,7 +78,7 @@ class _Open:
 
 
 def json_of(table: Table, data: bytes, *, html: bool = False) -> Generator[None, None, list[bytes]]:
-    """The JSON of a message in pieces. `html`: as Go's encoding/json passes it on, `<`, `>`, `&` escaped."""
+    """Return a message's JSON in pieces. `html` escapes `<`, `>` and `&`, as Go's encoding/json does."""
     opened = _Open(table, None, len(data))
     stack = [opened]
     at = steps = 0
@@ -175,7 +175,7 @@ def _base64(value: bytes) -> bytes:
 
 
 def string(value: bytes, html: bool) -> bytes:
-    """A text in UTF-8 as JSON. `html`: as for `json_of`."""
+    """Return UTF-8 text as a JSON string. See `json_of` for `html`."""
     if _SPECIAL.search(value):
         value = _SPECIAL.sub(_escape, value)
     if html and _HTML.search(value):

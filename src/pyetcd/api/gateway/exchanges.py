@@ -1,11 +1,10 @@
-"""One request and the call it makes: what a unary one and a stream have in common.
+"""The base of unary and streaming gateway requests: ties one HTTP request to the call it makes.
 
-An exchange is a `Stream` to the dispatcher, which tells it of the client (gone, ready for more), and a
-`Caller` to the handlers, which answer it. It ends once: with the last bytes of the answer, or with the
-client.
+To the dispatcher an exchange is a `Stream`, which is notified when the client disconnects or can take more.
+To the handlers it is a `Caller`, which receives their responses. It ends exactly once: after the last byte of
+the response, or when the client disconnects.
 
-Work that may be long (a large body, a large answer) is begun at once and goes on as a job where one slice
-does not do.
+Converting a body or a response starts at once, and continues as a job if it takes more than one slice.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ Result = TypeVar("Result")
 
 
 class Parts(NamedTuple):
-    """What exchanges are made with."""
+    """The dependencies that all exchanges share."""
 
     server: Server
     outbox: Outbox
@@ -55,7 +54,7 @@ class Parts(NamedTuple):
 
 
 class Exchange(ABC):
-    """`http`: the call of the request at the wire; `headers`: what every answer of this port carries."""
+    """One HTTP request. `http` is its call ID on the wire; `headers` go on every response of this port."""
 
     def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers) -> None:
         self._parts = parts
@@ -63,9 +62,9 @@ class Exchange(ABC):
         self._rpc = rpc
         self._meta = meta
         self._headers = headers
-        self._call = 0  # of the handlers; 0: none
+        self._call = 0  # the local call's ID, or 0
         self._running: Handle | None = None
-        self._reading: Handle | None = None  # of a stream: what the client says
+        self._reading: Handle | None = None  # the job that parses a stream's input
         self._timer: asyncio.TimerHandle | None = None
         self._is_open = True
         parts.outbox.streams[http] = self
@@ -73,7 +72,7 @@ class Exchange(ABC):
             self._timer = parts.loop.call_later(max(meta.timeout_seconds, 0.0), self._expired)
         self._is_late = meta.timeout_seconds is not None and meta.timeout_seconds < 0
 
-    # What the handlers say
+    # Called by the handlers
 
     @abstractmethod
     def replied(self, body: Body) -> None: ...
@@ -82,7 +81,7 @@ class Exchange(ABC):
     @abstractmethod
     def sent(self, body: Body) -> int: ...
 
-    # What the wire says of the client
+    # Client events from the wire
 
     def on_message(self, payload: bytes) -> None:
         raise AssertionError("only a websocket's client says anything after its request")
@@ -98,28 +97,28 @@ class Exchange(ABC):
         self._let_go()
         self._give_up(CANCELED_CODE)
 
-    # For those who do the work
+    # Helpers for subclasses
 
     def _open_call(self) -> int:
         self._call = self._parts.outbox.local.open(self)
         return self._call
 
     def _tell(self, kind: int, payload: bytes | None = None) -> None:
-        """Let the handlers know of an event of the call."""
+        """Pass an event of the call to the handlers."""
         if self._is_late:
             self._expired()
             return
         self._parts.dispatcher.local(kind, self._call, self._rpc.name, payload, self._meta)
 
     def _give_up(self, code: int) -> None:
-        """The call is not wanted any more; `code` is what it counts as."""
+        """Cancel the call, and count it under the status `code`."""
         call, self._call = self._call, 0
         if call:
             self._parts.outbox.local.close(call, code)
             self._parts.dispatcher.local(CANCEL, call, self._rpc.name, None, None)
 
     def _let_go(self) -> None:
-        """The exchange is over: forget timer, job and wire."""
+        """End the exchange: unregister it and cancel its timer and jobs."""
         self._is_open = False
         self._parts.outbox.streams.pop(self._http, None)
         if self._timer is not None:
@@ -134,7 +133,7 @@ class Exchange(ABC):
             self.ended(LATE.code, LATE.message)
 
     def _run(self, job: Generator[None, None, Result], done: Callable[[Result], None]) -> None:
-        """One slice now, the rest as a job. One at a time."""
+        """Run the first slice now and the rest as a job. Only one such job may run at a time."""
         try:
             next(job)
         except StopIteration as stop:
@@ -151,7 +150,7 @@ class Exchange(ABC):
         self._running = self._parts.jobs.start(job, finished, self._failed)
 
     def _failed(self, error: Exception) -> None:
-        """Work of ours has failed."""
+        """Cancel the call and report the error of a failed conversion."""
         self._running = None
         self._give_up(CANCELED_CODE)
         if isinstance(error, EtcdError):
@@ -162,7 +161,7 @@ class Exchange(ABC):
             self.refuse(EtcdError(INTERNAL, f"internal error: {type(error).__name__}"))
 
     def refuse(self, error: EtcdError) -> None:
-        """Answer with an error, as the gateway does where no call has said anything yet."""
+        """Respond with an error, in the form used before a call has sent anything."""
         if self._is_open:
             self._let_go()
             send_error(self._parts.server, self._http, error, self._headers)
@@ -176,8 +175,10 @@ def send_error(server: Server, http: int, error: EtcdError, headers: Headers) ->
 
 
 def first_message(table: Table, text: bytes, limit: int) -> Generator[None, None, bytes]:
-    """The message that the first JSON value of a body describes; no value is an empty message. BadJson,
-    Refused, or EtcdError when it is larger than `limit` bytes."""
+    """Return the message that the body's first JSON value describes. An empty body is an empty message.
+
+    Raises BadJson or Refused for bad input, and EtcdError if the message is larger than `limit` bytes.
+    """
     start = 0
     end = yield from value_end(text, start)
     if end < 0:
@@ -188,7 +189,7 @@ def first_message(table: Table, text: bytes, limit: int) -> Generator[None, None
 
 
 def check_size(payload: bytes, limit: int) -> None:
-    """EtcdError for a message that the gRPC side would not take."""
+    """Raise EtcdError if the message exceeds the gRPC size limit."""
     if len(payload) > limit:
         text = f"grpc: received message larger than max ({len(payload)} vs. {limit})"
         raise EtcdError(RESOURCE_EXHAUSTED, text)

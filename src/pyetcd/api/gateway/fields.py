@@ -1,7 +1,7 @@
-"""Messages as tables: what the codec must know of each field, read from the descriptors once.
+"""Describes messages as tables of fields for the codec. The tables are built once, from the descriptors.
 
-etcd's API uses few of protobuf's types: integers, bool, enums, strings, bytes and messages. Another type
-fails here, at the start, not at a request.
+etcd's API uses only integers, bool, enums, strings, bytes and messages. Any other type fails when the table
+is built, not when a request uses the field.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _KINDS: Final = {
 
 
 class Field:
-    """One field. `index`: its place in the declaration, which is its place in JSON."""
+    """One field. `index` is its position in the declaration, and so in the JSON output."""
 
     __slots__ = (
         "bits",
@@ -61,7 +61,7 @@ class Field:
         self.index = descriptor.index
         self.number = descriptor.number
         self.json_name = descriptor.json_name
-        self.head = b'"' + descriptor.name.encode() + b'":'  # how it begins in JSON
+        self.head = b'"' + descriptor.name.encode() + b'":'  # its JSON key and colon
         self.is_repeated = descriptor.is_repeated
         self.is_packed = descriptor.is_packed
         self.has_presence = descriptor.has_presence
@@ -69,7 +69,7 @@ class Field:
         self.tag = varint(self.number << 3 | (BYTES if in_bytes else VARINT))
         oneof = descriptor.containing_oneof
         self.oneof = "" if oneof is None else oneof.full_name
-        self.names: dict[int, bytes] = {}  # of an enum's numbers, in quotes
+        self.names: dict[int, bytes] = {}  # enum number -> quoted name
         self.numbers: dict[str, int] = {}
         if descriptor.enum_type is not None:
             self.numbers = {value.name: value.number for value in descriptor.enum_type.values}
@@ -82,7 +82,7 @@ class Field:
 
 
 class Table:
-    """One message: its fields by JSON name or name as declared, by number, and as declared."""
+    """The fields of one message, indexed by position, by name (JSON or declared) and by number."""
 
     __slots__ = ("by_index", "by_name", "by_number")
 
@@ -93,7 +93,7 @@ class Table:
 
 
 def table_of(descriptor: Descriptor, known: dict[str, Table]) -> Table:
-    """The table of a message and of all it contains; `known` has those made before."""
+    """Return the table of a message, building those of nested messages too. `known` caches them."""
     table = known.get(descriptor.full_name)
     if table is not None:
         return table

@@ -1,4 +1,4 @@
-"""What a request under `/v3/` gets: an RPC by its path, or one of the gateway's own errors."""
+"""Routes a request under `/v3/` to its RPC, or responds with one of the gateway's own errors."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ class Gateway:
         self._rpcs = rpcs()
 
     def handle(self, call: int, request: HttpRequest, meta: Meta, path: str, headers: Headers) -> None:
-        """`path`: of the request, unescaped; `headers`: what every answer of this port carries."""
+        """Serve a request. `path` is already unescaped; `headers` go on every response of this port."""
         if handshake.is_upgrade(request):
             self._open_socket(call, request, meta, path, headers)
             return
         method, body = request.method, request.body
         override = header(request, "x-http-method-override")
         if override and method == "POST" and header(request, "content-type") == _FORM:
-            method, body = override.upper(), b""  # the form has been read for it
+            method, body = override.upper(), b""  # Go has consumed the body as a form
         rpc = self._rpcs.get(path)
         if rpc is None or method != "POST":
             error = NO_SUCH_PATH if rpc is None else NO_SUCH_METHOD
@@ -51,7 +51,7 @@ class Gateway:
             Unary(self._parts, call, rpc, passed, headers, body)
 
     def _open_socket(self, call: int, request: HttpRequest, meta: Meta, path: str, headers: Headers) -> None:
-        from pyetcd.api.gateway import websocket  # 30 ms of imports that few need
+        from pyetcd.api.gateway import websocket  # rarely needed, and takes 30 ms to import
 
         reply = handshake.refusal(request)
         if reply is not None:

@@ -1,8 +1,8 @@
-"""How a request becomes a websocket, as etcd's proxy in front of the gateway has it (grpc-websocket-proxy).
+"""Upgrades a request to a websocket, following grpc-websocket-proxy, which fronts etcd's gateway.
 
-Browsers cannot set headers on a websocket, so the token may stand in `Sec-WebSocket-Protocol: Bearer,
-<token>` or in a cookie named `token`; both become `Authorization: Bearer <token>`. Of the other headers only
-Origin and Referer go through.
+Browsers cannot set headers on a websocket, so the token may come in `Sec-WebSocket-Protocol: Bearer, <token>`
+or in a cookie named `token`. Both become `Authorization: Bearer <token>`. Of the other headers, only Origin
+and Referer are passed on.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def is_upgrade(request: HttpRequest) -> bool:
 
 
 def refusal(request: HttpRequest) -> Reply | None:
-    """What a handshake that breaks the rules gets."""
+    """Return the error response for an invalid handshake, or None if it is valid."""
     if request.method != "GET":
         return Reply(405, (*_VERSION, *TEXT), b"Method Not Allowed\n")
     if not _has_token(request, "sec-websocket-version", "13") or not _is_key(header(request, _KEY)):
@@ -36,7 +36,7 @@ def refusal(request: HttpRequest) -> Reply | None:
 
 
 def acceptance(request: HttpRequest) -> Headers:
-    """The headers that accept it."""
+    """Return the response headers that accept the upgrade."""
     digest = hashlib.sha1(header(request, _KEY).encode("latin-1") + _GUID, usedforsecurity=False).digest()
     headers = (
         ("Upgrade", "websocket"),
@@ -49,7 +49,7 @@ def acceptance(request: HttpRequest) -> Headers:
 
 
 def passed_headers(request: HttpRequest) -> list[tuple[str, str]]:
-    """The headers of the request that the gateway gets to see."""
+    """Return the request headers that are passed on to the gateway."""
     headers = [(name, header(request, name)) for name in _PASSED if header(request, name)]
     protocol = header(request, _PROTOCOL)
     token = _cookie(request, "token")
@@ -62,7 +62,7 @@ def passed_headers(request: HttpRequest) -> list[tuple[str, str]]:
 
 
 def header(request: HttpRequest, name: str) -> str:
-    """The first value of a header; empty for none."""
+    """Return the first value of a header, or an empty string."""
     for key, value in request.headers:
         if key == name:
             return value

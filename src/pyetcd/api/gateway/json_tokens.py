@@ -1,7 +1,7 @@
-"""What stands in a JSON value, token by token, as Go's protojson reads it.
+"""Splits a JSON value into tokens, as Go's protojson does.
 
-The value has passed `json_values`, so that the grammar needs no second look. What only protojson refuses is
-found here: text that is no UTF-8, half a surrogate pair.
+`json_values` has already checked the grammar. This module finds the errors that only protojson reports:
+invalid UTF-8 and unpaired surrogates.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _BRACKETS: Final = {
     ord("]"): CLOSE_LIST,
 }
 _WORDS: Final = {ord("n"): (NULL, 4), ord("t"): (BOOL, 4), ord("f"): (BOOL, 5)}
-# A string as far as its surrogates come in pairs; in runs of at most 128 KiB.
+# These match a string up to its first unpaired surrogate; `_PAIRED_RUN` at most 128 KiB at a time.
 _PIECES: Final = rb"\\[^u]|\\u(?![dD][89a-fA-F])[0-9a-fA-F]{4}|\\u[dD][89abAB]..\\u[dD][c-fC-F].."
 _PAIRED: Final = re.compile(rb"(?:[^\\]++|" + _PIECES + rb")*+", re.DOTALL)
 _PAIRED_RUN: Final = re.compile(rb"(?:[^\"\\]{1,64}+|" + _PIECES + rb"){0,2000}+", re.DOTALL)
@@ -47,7 +47,7 @@ class Refused(Exception):
 
 
 class Tokens:
-    """Reads one value. `next` moves on; `kind`, `start`, `end` and `raw` are of the token it came to."""
+    """Reads one value. `next` advances; `kind`, `start`, `end` and `raw` describe the current token."""
 
     __slots__ = ("_prepared", "end", "is_unfinished", "kind", "start", "text")
 
@@ -56,11 +56,11 @@ class Tokens:
         self.kind = END
         self.start = self.end = 0
         self.is_unfinished = False
-        self._prepared: str | None = None  # what the string stands for, if it had to be found out in slices
+        self._prepared: str | None = None  # the decoded string, if `finish` decoded it
 
     def next(self) -> int:
-        """The kind of the next token. `is_unfinished` then says that it is a string too long for one step, of
-        which nothing is known before `finish` has run."""
+        """Advance to the next token and return its kind. For a string too long for one step, this sets
+        `is_unfinished`, and the caller must run `finish` before using the token."""
         text = self.text
         self._prepared = None
         match = _BETWEEN.match(text, self.end)
@@ -91,8 +91,8 @@ class Tokens:
         return self.text[self.start : self.end].decode("utf-8", "replace")
 
     def string(self) -> str:
-        """What the string stands for. Every string must be read, also one that is not wanted. Refused: it is
-        none to protojson."""
+        """Return the decoded string, or raise Refused if protojson would reject it. Call this for skipped
+        strings too, so that they are validated."""
         if self._prepared is not None:
             return self._prepared
         raw = self.text[self.start : self.end]
@@ -110,7 +110,7 @@ class Tokens:
         return text
 
     def finish(self) -> Generator[None, None, None]:
-        """Find out in slices what a long string stands for, and where it ends. Refused."""
+        """Decode a long string in slices and find its end. Raises Refused."""
         decoder = getincrementaldecoder("utf-8")()
         pieces: list[str] = []
         at = self.start + 1
@@ -134,13 +134,13 @@ class Tokens:
         self.is_unfinished = False
 
     def _half_a_pair(self, at: int) -> Refused:
-        """`at`: the escape of a surrogate that has not its other half behind it."""
+        """Return the error for the unpaired surrogate escape at `at`."""
         following = self.text[at + 6 : at + 12]
         if len(following) < 6:
             return Refused(PROTO + "unexpected EOF")
         return self.syntax_error(self.start, f"invalid escape code {_go_quoted(following)} in string")
 
-    # What is wrong
+    # Errors
 
     def error(self, at: int, text: str) -> Refused:
         return Refused(f"{PROTO}{self._position(at)}: {text}")
@@ -159,16 +159,16 @@ class Tokens:
 
 
 def _string_end(text: bytes, start: int) -> int:
-    """-1: it is too long to be known in one step."""
+    """Return the end of the string at `start`, or -1 if it is too long to scan in one step."""
     end = text.find(b'"', start + 1)
-    if text.find(b"\\", start, end) < 0:  # most, and then faster than any pattern
+    if text.find(b"\\", start, end) < 0:  # the common case, and faster than any pattern
         return end + 1
     match = _STRING.match(text, start)
     return -1 if match is None else match.end()
 
 
 def _go_quoted(text: bytes) -> str:
-    """As Go's %q shows a short piece of JSON."""
+    """Quote a short piece of JSON as Go's %q does."""
     shown = []
     for char in text.decode("utf-8", "surrogateescape"):
         code = ord(char)

@@ -1,10 +1,9 @@
-"""Where the next JSON value of a text ends, by the rules and with the errors of Go's encoding/json.
+"""Finds the end of the next JSON value in a text, with the rules and errors of Go's encoding/json.
 
-grpc-gateway lets that package cut the value out of a body before protojson reads it, so whatever is no JSON
-is told of in its words, and what follows the first value does not matter.
+grpc-gateway uses that package to cut the value out of a body before protojson reads it. Syntax errors
+therefore have its wording, and anything after the first value is ignored.
 
-Work is bounded: the generator yields after about `SLICE` steps, however the text is made; nesting is
-bounded as in Go.
+The generator yields after about `SLICE` steps on any input. Nesting has the same limit as in Go.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from typing import Final
 
 DEPTH_MAX: Final = 10_000
 SLICE: Final = 500  # tokens, about 1 ms
-RUN: Final = 1 << 16  # bytes of a string looked at in one step
+RUN: Final = 1 << 16  # bytes of a string scanned in one step
 UNEXPECTED_EOF: Final = "unexpected EOF"
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
-_STRING: Final = re.compile(rb'"[^"\\\x00-\x1f]{0,4096}"')  # most: short and without escapes
+_STRING: Final = re.compile(rb'"[^"\\\x00-\x1f]{0,4096}"')  # the common case: short, no escapes
 _PLAIN: Final = re.compile(rb'[^"\\\x00-\x1f]{0,%d}' % RUN)
 _NUMBER: Final = re.compile(rb"(-?(?:0|[1-9][0-9]*+))(\.[0-9]++)?([eE][-+]?[0-9]++)?")
 _HEX: Final = b"0123456789abcdefABCDEF"
@@ -33,15 +32,15 @@ _SHOWN.update({ord("'"): "\\'", ord("\\"): "\\\\", ord('"'): '"'})
 
 
 class BadJson(Exception):
-    """The text is no JSON; the message is Go's."""
+    """The text is not valid JSON. The message is Go's."""
 
 
 def value_end(text: bytes, at: int) -> Generator[None, None, int]:
-    """The end of the value that begins at or behind `at`; -1 when nothing but space is left. BadJson."""
+    """Return the end of the next value from `at`, or -1 if only whitespace is left. Raises BadJson."""
     at = _skip_space(text, at)
     if at == len(text):
         return -1
-    nested = bytearray()  # what is open, outermost first
+    nested = bytearray()  # the open brackets, outermost first
     steps = 0
     while True:
         at = _skip(text, at)
@@ -51,7 +50,7 @@ def value_end(text: bytes, at: int) -> Generator[None, None, int]:
             if len(nested) > DEPTH_MAX:
                 raise _bad(byte, "exceeded max depth")
             at = _skip(text, at + 1)
-            if text[at] != byte + 2:  # both closing brackets are two behind their opening ones
+            if text[at] != byte + 2:  # in ASCII, a closing bracket is its opening one plus 2
                 if byte == _OPEN_OBJECT:
                     at = yield from _name(text, at)
                 continue
@@ -59,7 +58,7 @@ def value_end(text: bytes, at: int) -> Generator[None, None, int]:
             at += 1
         else:
             at = yield from _scalar(text, at)
-        while nested:  # a value has ended before `at`, and perhaps what it lies in
+        while nested:  # a value has ended before `at`; its containers may end too
             at = _skip(text, at)
             byte = text[at]
             at += 1
@@ -85,7 +84,7 @@ def _skip_space(text: bytes, at: int) -> int:
 
 
 def _skip(text: bytes, at: int) -> int:
-    """Behind the space; something must come."""
+    """Skip whitespace. Raise BadJson if the text ends there."""
     at = _skip_space(text, at)
     if at == len(text):
         raise BadJson(UNEXPECTED_EOF)
@@ -93,7 +92,7 @@ def _skip(text: bytes, at: int) -> int:
 
 
 def _name(text: bytes, at: int) -> Generator[None, None, int]:
-    """Behind the name of a field and its colon."""
+    """Return the position after a field name and its colon."""
     if text[at] != _QUOTE:
         raise _bad(text[at], "looking for beginning of object key string")
     at = _skip(text, (yield from _string(text, at)))
@@ -140,7 +139,7 @@ def _string(text: bytes, at: int) -> Generator[None, None, int]:
 
 
 def _escape(text: bytes, at: int) -> int:
-    """Behind an escape sequence whose backslash stands before `at`."""
+    """Return the position after the escape sequence whose backslash precedes `at`."""
     if at == len(text):
         raise BadJson(UNEXPECTED_EOF)
     if text[at] in _ESCAPED:
@@ -188,7 +187,7 @@ def _bad(byte: int, where: str) -> BadJson:
 
 
 def _shown(byte: int) -> str:
-    """A byte in quotes, as Go's strconv has it: the character of that number."""
+    """Show a byte as Go's strconv quotes the character with that code."""
     if byte in _SHOWN:
         return _SHOWN[byte]
     if byte < 0x20 or byte == 0x7F:

@@ -1,7 +1,7 @@
-"""Which HTTP headers a call gets to see as metadata, and until when it may take: grpc-gateway's rules.
+"""Turns HTTP headers into a call's metadata and deadline, by grpc-gateway's rules.
 
-`Authorization` goes through as it is (it carries the token); `Grpc-Metadata-X` becomes `x`; headers that IANA
-knows as permanent are there with `grpcgateway-` in front; others are not passed on.
+`Authorization` carries the token and is passed unchanged. `Grpc-Metadata-X` becomes `x`. IANA's permanent
+headers get the prefix `grpcgateway-`. Other headers are dropped.
 """
 
 from __future__ import annotations
@@ -52,8 +52,10 @@ _INT64_MAX: Final = (1 << 63) - 1
 
 
 def meta_of(headers: Sequence[tuple[str, str]], meta: Meta) -> Meta:
-    """The metadata of the call that a request makes. `headers`: the request's, `meta`: what the wire knows
-    of it. EtcdError for what no call can be made with."""
+    """Build a call's metadata from the request's `headers` and the wire's `meta`.
+
+    Raises EtcdError for an invalid timeout or binary header.
+    """
     timeout = None
     passed: list[tuple[str, str]] = []
     forwarded: list[str] = []
@@ -80,7 +82,7 @@ def meta_of(headers: Sequence[tuple[str, str]], meta: Meta) -> Meta:
         peer=meta.peer,
         authority=meta.authority,
         headers=passed,
-        timeout_seconds=timeout or None,  # Go takes 0 for none
+        timeout_seconds=timeout or None,  # to Go, 0 means no timeout
         certificate_names=list(meta.certificate_names),
     )
 
@@ -107,7 +109,7 @@ def _pass(name: str, value: str, passed: list[tuple[str, str]]) -> None:
 
 
 def _illegal(text: str) -> str:
-    """Where Go finds what is wrong with base64."""
+    """Return Go's error text for invalid base64."""
     match = _BASE64.match(text)
     assert match is not None, "nothing is a match too"
     return f"illegal base64 data at input byte {match.end()}"

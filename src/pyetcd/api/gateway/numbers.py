@@ -1,4 +1,4 @@
-"""Integers in JSON as Go's protojson takes them: `1`, `1.0`, `10e-1`, and any of these in a string."""
+"""Parses JSON integers as Go's protojson does: `1`, `1.0`, `10e-1`, and any of these in a string."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ _SPACES: Final = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".
 
 
 def integer_in(text: str, bits: int, *, signed: bool) -> int | None:
-    """The integer a string stands for; None for none. Space around it is not allowed; what follows it,
-    behind something that ends a number, is not looked at."""
+    """Return the integer in a string, or None. Surrounding whitespace is not allowed. Anything after a
+    delimiter that ends the number is ignored."""
     if text.strip(_SPACES) != text:
         return None
     match = _FIRST.match(text)
@@ -24,7 +24,7 @@ def integer_in(text: str, bits: int, *, signed: bool) -> int | None:
 
 
 def integer(text: str, bits: int, *, signed: bool) -> int | None:
-    """The value of a JSON number; None when it is no integer of so many bits."""
+    """Return the value of a JSON number, or None unless it is an integer that fits in `bits` bits."""
     match = _NUMBER.fullmatch(text)
     assert match is not None, "a number that has been looked at"
     digits = _digits(match[2].lstrip("0"), (match[3] or "").rstrip("0"), match[4] or "0")

@@ -1,4 +1,4 @@
-"""Errors as the gateway tells of them: google.rpc.Status in JSON, and the HTTP status that goes with it."""
+"""Formats the gateway's errors: google.rpc.Status in JSON, and the matching HTTP status."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def http_status(code: int) -> int:
 
 
 def status_json(code: int, message: str, *, html: bool = False) -> bytes:
-    """`html`: as for `encode.json_of`."""
+    """Return a google.rpc.Status as JSON. See `encode.json_of` for `html`."""
     fields = []
     if code:
         fields.append(b'"code":%d' % code)

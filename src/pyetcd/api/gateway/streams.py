@@ -1,11 +1,11 @@
-"""A request that is answered with a stream: a line of JSON for each message.
+"""Serves gateway requests whose response is a stream, with one line of JSON for each message.
 
-`{"result":…}` lines, and `{"error":…}` as the last one where it ends badly. When nothing has been said yet,
-the error also gives the HTTP status.
+Each message is a `{"result":…}` line. A failed stream ends with an `{"error":…}` line. If nothing was sent
+before the error, it also sets the HTTP status.
 
-What handlers send is turned into JSON at once if it is small; large messages go on as a job, and what comes
-meanwhile waits behind them. All that waits counts as not taken by the client, so that handlers stop by the
-same bound as with a gRPC stream, and are told when they may go on.
+Small messages are converted to JSON at once. A large one is converted in a job, and later messages queue
+behind it. Queued bytes count towards the client's backlog, so handlers pause and resume at the same limit as
+on a gRPC stream.
 """
 
 from __future__ import annotations
@@ -35,22 +35,22 @@ from pyetcd.api.local_calls import Body
 from pyetcd.proto.errors import OK, EtcdError
 
 MESSAGES_PER_SLICE: Final = 16
-LOOKS_MAX: Final = 64  # at one value that does not end, however often it seems to
+LOOKS_MAX: Final = 64  # attempts to parse one value that turns out to be incomplete
 BACKLOG_BYTES: Final = 1 << 20  # the wire's own bound
 _RESULT, _LINE_END = b'{"result":', b"}\n"
 
 
 class Answers(Exchange):
-    """The answering half. `_begin` and what follows it are how lines leave: as the body of a plain answer."""
+    """The response half of a stream. `_begin`, `_put` and `_over` write its lines as an HTTP body."""
 
     def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers) -> None:
         super().__init__(parts, http, rpc, meta, headers)
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
-        self._end: tuple[int, str] | None = None  # how the call has ended, when all that waits is told
+        self._end: tuple[int, str] | None = None  # the final status, sent once the queue is empty
         self._has_begun = False
         self._is_full = False
-        self._unsent = 0  # as the wire last said
+        self._unsent = 0  # the backlog that the wire last reported
         self._converting = False
 
     def replied(self, body: Body) -> None:
@@ -82,7 +82,7 @@ class Answers(Exchange):
                 self._tell(WRITABLE)
 
     def _convert(self) -> None:
-        """Turn what waits into lines, one after the other."""
+        """Convert the queued messages to lines, in order."""
         while self._waiting and not self._converting and self._is_open:
             self._converting = True
             self._convert_job(self._waiting[0])
@@ -102,7 +102,7 @@ class Answers(Exchange):
         self._running = None
         self._converted(pieces)
         self._convert()
-        self._look_writable()  # never from within `sent`: who sends is in the midst of something
+        self._look_writable()  # never from within `sent`, which would re-enter the sender
 
     def _converted(self, pieces: list[bytes]) -> None:
         self._converting = False
@@ -127,7 +127,7 @@ class Answers(Exchange):
         else:
             super().refuse(error)
 
-    # How lines leave
+    # Output
 
     def _begin(self, status: int, headers: Headers) -> None:
         self._parts.server.http_reply(self._http, status, headers, b"", end=False)
@@ -140,7 +140,7 @@ class Answers(Exchange):
 
 
 class StreamOfOne(Answers):
-    """One message asks for many: the request is checked before the call is made."""
+    """A server-streaming call. Its one request is validated before the call is opened."""
 
     def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers, body: bytes) -> None:
         super().__init__(parts, http, rpc, meta, headers)
@@ -155,17 +155,17 @@ class StreamOfOne(Answers):
 
 
 class StreamOfMany(Answers):
-    """Each JSON value of the body is a message, told as soon as it is whole: the client may hold its request
-    open and say more as it goes. A value that is none ends what the client says, and nothing is said of it:
-    so it is in etcd."""
+    """A bidirectional call. Each JSON value in the body is a message, dispatched as soon as it is complete,
+    so the client may keep the request open and send more. As in etcd, an invalid value silently ends the
+    input."""
 
     def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers, body: bytes) -> None:
-        """`body`: of a request that came whole; the others' follow."""
+        """`body` is the whole body if it came with the request. Otherwise it arrives by `on_message`."""
         super().__init__(parts, http, rpc, meta, headers)
-        self._heard: deque[bytes] = deque()  # from the wire, not looked at; bounded by what it reads ahead
-        self._has_ended = False  # the client says no more
-        self._text = b""  # the beginning of a value
-        self._looks = 0  # how often that was looked at
+        self._heard: deque[bytes] = deque()  # unparsed input; bounded by the wire's read-ahead
+        self._has_ended = False  # the input has ended
+        self._text = b""  # an incomplete value
+        self._looks = 0  # attempts to parse it
         self._open_call()
         self._tell(OPEN)
         if body:
@@ -199,7 +199,7 @@ class StreamOfMany(Answers):
             self._listen()
 
     def _messages(self) -> Generator[None, None, None]:
-        """Deal with what has been heard."""
+        """Process the input received so far."""
         while self._heard and self._call:
             payload = self._heard.popleft()
             self._text += payload
@@ -214,7 +214,7 @@ class StreamOfMany(Answers):
             self._has_ended = False
 
     def _look(self) -> Generator[None, None, None]:
-        """Tell of each message that is whole, and keep the rest."""
+        """Dispatch each complete message and keep the rest."""
         text = self._text
         at = count = 0
         try:

@@ -1,4 +1,4 @@
-"""A request that is answered with one message."""
+"""Serves gateway requests whose response is a single message."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyetcd.proto.errors import EtcdError
 
 
 class Unary(Exchange):
-    """Begins when it is made."""
+    """A unary exchange. The constructor starts it."""
 
     def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers, body: bytes) -> None:
         super().__init__(parts, http, rpc, meta, headers)

@@ -1,13 +1,12 @@
-"""The gateway's paths over a websocket: what the client says is the body of the request, what it gets are the
-lines of the answer, one text message each.
+"""Serves the gateway's paths over a websocket. The client's messages form the request body, and each line of
+the response is sent as one text message.
 
-The frames are wsproto's business, the handshake `handshake`'s, and the bytes travel on the connection that
-the wire has given over. Where etcd's proxy cuts the connection at the end of a stream, the client is told
-goodbye first; and a path with one answer gives it as soon as its request is there, where etcd waits for the
-end of a body that has none.
+wsproto handles the frames and `handshake` the upgrade; the wire carries the raw bytes. Two things differ from
+etcd. At the end of a stream the client gets a close frame, whereas etcd's proxy drops the connection. A unary
+path responds as soon as its request is complete, whereas etcd waits for the body to end, which it never does.
 
-Rules that hold here: a JSON value may be spread over `PARTS_MAX` messages and be `text_max` bytes long;
-nothing more is read from a client while what it said before is still being looked at.
+A JSON value may span `PARTS_MAX` messages and be `_text_max` bytes long. Nothing more is read from a client
+while its earlier input is still being parsed.
 """
 
 from __future__ import annotations
@@ -40,16 +39,16 @@ CHUNK_BYTES: Final = 2_048
 
 
 class WebSocket(Answers):
-    """One open socket and its call. Made to accept the handshake."""
+    """One open websocket and its call. The constructor accepts the handshake."""
 
     def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, request: HttpRequest) -> None:
         super().__init__(parts, http, rpc, meta, ())
         self._frames = Connection(ConnectionType.SERVER)
-        self._heard: deque[bytes] = deque()  # from the wire, not looked at; bounded by what it reads ahead
-        self._text = bytearray()  # said and not dealt with
+        self._heard: deque[bytes] = deque()  # unparsed frames; bounded by the wire's read-ahead
+        self._text = bytearray()  # JSON not yet dispatched
         self._text_max = 2 * parts.message_bytes_max
-        self._parts_seen = 0  # messages that the value at the beginning of the text is spread over
-        self._is_deaf = False  # what the client says does not count any more
+        self._parts_seen = 0  # messages that the first value in the text spans
+        self._is_deaf = False  # further input is ignored
         self._has_spoken = False  # a message has ended since the text was last read
         self._is_listening = False
         parts.server.http_reply(http, 101, acceptance(request), b"", end=False)
@@ -84,7 +83,7 @@ class WebSocket(Answers):
         self._reading = None
 
     def _listen(self) -> Generator[None, None, None]:
-        """Deal with what has been heard. A few frames at a time: they may be of one byte each."""
+        """Process the input in small chunks, since each frame may carry as little as one byte."""
         while self._heard and self._is_open:
             payload = self._heard.popleft()
             for at in range(0, len(payload), CHUNK_BYTES):
@@ -124,7 +123,7 @@ class WebSocket(Answers):
             self._close(event.response())
 
     def _messages(self) -> Generator[None, None, None]:
-        """Hand on what is whole of the text."""
+        """Dispatch each complete JSON value in the text."""
         text = bytes(self._text)
         at = 0
         try:
@@ -147,7 +146,7 @@ class WebSocket(Answers):
         del self._text[:at]
 
     def _say(self, payload: bytes) -> None:
-        """Hand a message to the call; the only one makes it."""
+        """Pass a message to the call. For an RPC that takes only one, this also opens the call."""
         if self._rpc.takes_several:
             if self._call:
                 self._tell(MESSAGE, payload)
@@ -163,7 +162,7 @@ class WebSocket(Answers):
                 self._tell(kind, data)
 
     def _malformed(self, error: Exception) -> None:
-        """Nothing more the client says counts; a stream is not told why, as in etcd."""
+        """Ignore all further input. As in etcd, a bidirectional stream gets no error."""
         self._is_deaf = True
         self._text.clear()
         if not self._rpc.takes_several:
@@ -189,7 +188,7 @@ class WebSocket(Answers):
             self._over()
 
     def _begin(self, status: int, headers: Headers) -> None:
-        """There is only one beginning, and it has been."""
+        """Do nothing: the handshake has already sent the status and headers."""
 
     def _put(self, line: list[bytes]) -> None:
         data = b"".join(line).removesuffix(b"\n")
@@ -201,12 +200,12 @@ class WebSocket(Answers):
     def _send(self, event: Event) -> None:
         try:
             frame = self._frames.send(event)
-        except LocalProtocolError:  # goodbye has been said
+        except LocalProtocolError:  # the close frame has been sent
             return
         self._unsent = self._parts.server.send_many([(self._http, frame)])[0]
 
     def _close(self, goodbye: Event) -> None:
-        """Say goodbye and end the connection."""
+        """Send a close frame and end the connection."""
         self._send(goodbye)
         if self._is_open:
             self.on_cancel()
@@ -214,7 +213,7 @@ class WebSocket(Answers):
 
 
 def refuse_path(parts: Parts, http: int, request: HttpRequest, error: EtcdError) -> None:
-    """A socket to nowhere: it is accepted, told, and closed."""
+    """Accept the websocket, send the error, and close it."""
     frames = Connection(ConnectionType.SERVER)
     said = frames.send(TextMessage(status_json(error.code, error.message).decode()))
     goodbye = frames.send(CloseConnection(CloseReason.NORMAL_CLOSURE))
