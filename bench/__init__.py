@@ -1,1 +1,1 @@
-"""pyetcd measured beside real etcd. `make bench` runs it; `python -m bench --help` lists the options."""
+"""Benchmarks pyetcd against real etcd. `make bench` runs it; `python -m bench --help` lists the options."""

@@ -1,4 +1,4 @@
-"""`python -m bench`: measure pyetcd beside real etcd and write what came out to bench/results.
+"""`python -m bench`: benchmark pyetcd against real etcd and write the results to bench/results.
 
 python -m bench                                     everything, about forty minutes
 python -m bench --only put-64,get-64 --seconds 2    a few workloads
@@ -68,7 +68,7 @@ def pyetcd_version() -> str:
 
 
 def measure(settings: Settings, wanted: Sequence[str], run: Run) -> None:
-    """All workloads that are wanted, into `run`."""
+    """Run the wanted workloads and add their results to `run`."""
     if FIRST_START in wanted:
         run.comparisons.append(starts.first(settings))
     for workload in REPEATED:
@@ -87,7 +87,7 @@ def measure(settings: Settings, wanted: Sequence[str], run: Run) -> None:
 
 
 def write(run: Run, directory: Path, name: str) -> str:
-    """Write JSON, text and picture; the text."""
+    """Write the JSON, the Markdown report and the plot. Return the report."""
     directory.mkdir(parents=True, exist_ok=True)
     text = as_markdown(run, f"{name}.png")
     (directory / f"{name}.json").write_text(as_json(run))

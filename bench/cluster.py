@@ -1,7 +1,7 @@
-"""Clusters that are compared, every member of one kind: started, asked who leads, one member killed.
+"""Starts the clusters under comparison and finds their leaders. All members of a cluster are of one kind.
 
-Both kinds get the same flags, and with them etcd's default timers: a heartbeat every 100 ms, elections after
-a random time of one to two seconds. All members run on this machine: an operation costs what all of them use.
+Both kinds get the same flags and etcd's default timers: a heartbeat every 100 ms, and an election after a
+random one to two seconds. All members run on this machine, and an operation's cost is their total CPU time.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from pyetcd.proto.rpc_pb2 import StatusRequest, StatusResponse
 
 
 class Member(Server):
-    """A server among others. Its ports stay."""
+    """A server in a cluster. It keeps its ports across restarts."""
 
     def __init__(self, kind: str, programs: Programs, name: str, ports: tuple[int, int]) -> None:
         super().__init__(kind, programs)
@@ -65,7 +65,7 @@ class Member(Server):
         ]
 
     def status(self) -> StatusResponse | None:
-        """None when it does not answer."""
+        """Return the member's status, or None if it does not respond."""
         try:
             answer: StatusResponse = self._status(StatusRequest(), timeout=2)
         except grpc.RpcError:
@@ -95,7 +95,7 @@ class Cluster:
         return sum(member.cpu_seconds() for member in self.members)
 
     def start(self) -> None:
-        """Until all are healthy and agree on a leader. Raises ServerFailed."""
+        """Start all members and wait until they are healthy and agree on a leader. Raises ServerFailed."""
         for member in self.members:
             member.begin()
         for member in self.members:
@@ -103,7 +103,7 @@ class Cluster:
         self.leader()
 
     def leader(self) -> Member:
-        """The one that all members follow. Raises ServerFailed."""
+        """Wait for a member that all members follow, and return it. Raises ServerFailed."""
         deadline = time.monotonic() + READY_TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             told = [(member, member.status()) for member in self.members]

@@ -1,5 +1,5 @@
-"""How long a cluster is without a leader when its leader is killed: from the signal until a survivor names
-another. The member comes back before the next round."""
+"""Measures failover: the time from killing the leader until a survivor reports a new one. The killed member
+is restarted before the next round."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def elections(settings: Settings) -> Comparison:
 
 
 def election(cluster: Cluster) -> float:
-    """Kill the leader; seconds until another is known. Raises ServerFailed."""
+    """Kill the leader and return the seconds until another is known. Raises ServerFailed."""
     leader = cluster.leader()
     known = leader.status()
     assert known is not None, "it has just answered"

@@ -69,7 +69,7 @@ def measure(programs: Programs, kind: str, rounds: int, seconds: float) -> dict[
         with grpc.insecure_channel(server.endpoint) as channel:
             for path, request in SETUP:
                 ask(channel, path, request)
-            put(programs, server, seconds, "")  # not counted: everything is warm
+            put(programs, server, seconds, "")  # warm-up, not counted
             for number in range(rounds):
                 seen[OPEN].append(put(programs, server, seconds, ""))
                 ask(channel, "AuthEnable", rpc_pb2.AuthEnableRequest())

@@ -1,6 +1,6 @@
-"""At a million keys: memory, restart, one stream of everything, paging; and 50,000 leases that end together.
+"""Measures memory, restart, streaming and paging at a million keys, and 50,000 leases expiring together.
 
-The keys are written once into each server; the rounds then alternate as everywhere.
+The keys are written once to each server. The rounds then alternate as usual.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from bench.workloads import (
     RESTART,
 )
 
-PAGE_SECONDS = 10.0  # Go needs minutes for all pages; so long is looked at how fast they come
+PAGE_SECONDS = 10.0  # Go needs minutes for all pages, so the rate is measured for this long
 MIB = 1 << 20
 
 
 def large(settings: Settings, wanted: Collection[str]) -> list[Comparison]:
-    """Those of `LARGE` that are wanted."""
+    """Run the wanted workloads of `LARGE`."""
     made = {
         name: Comparison(name, title.format(keys=f"{settings.keys:,}"))
         for name, title in LARGE.items()
@@ -94,7 +94,7 @@ def _page(settings: Settings, servers: Pair, comparison: Comparison) -> None:
 
 
 def expire(settings: Settings) -> Comparison:
-    """Leases with a key each, all ending at one moment: how late the last key goes. It takes a minute."""
+    """Measure how late the last key is deleted when many one-key leases expire at once. Takes a minute."""
     leases = max(int(settings.keys * LEASES_PER_KEY), 1)
     comparison = Comparison(EXPIRE, EXPIRE_TITLE.format(leases=f"{leases:,}"))
     with both(settings) as servers:

@@ -1,4 +1,4 @@
-"""One run of the Go load against one server, with what the server spent meanwhile."""
+"""Runs the Go load generator once against one server, and measures the server's CPU time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from bench.programs import Programs
 
 
 class System(Protocol):
-    """What is measured: a server, or a cluster as a whole."""
+    """The system under test: a server or a whole cluster."""
 
     kind: str
 
@@ -19,7 +19,7 @@ class System(Protocol):
     def endpoint(self) -> str: ...
 
     def cpu_seconds(self) -> float:
-        """Used so far by all its processes."""
+        """Return the CPU time that all its processes have used so far."""
         ...
 
 
@@ -29,7 +29,7 @@ class LoadFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """What one run measured. Latencies are 0 where a workload has none; `extra` is as it means it."""
+    """The results of one run. Latencies are 0 if not measured. Each workload defines its own `extra`."""
 
     ops: int
     seconds: float
@@ -72,7 +72,7 @@ def run(programs: Programs, server: System, workload: str, **options: float | st
 
 
 def parse_result(line: str, cpu: float) -> Sample:
-    """The line of JSON a load ends with."""
+    """Parse the JSON line that the load generator prints last."""
     seen = json.loads(line)
     return Sample(
         ops=int(seen["ops"]),

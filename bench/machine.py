@@ -1,4 +1,4 @@
-"""The machine a run was made on, as far as it matters to whoever compares: no names, no paths."""
+"""Describes the hardware and software of a run, without host names or paths."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""A picture of a run: one row for each workload, pyetcd : Go on a logarithmic scale, the targets as ticks.
+"""Plots a run: one row per workload, the ratio pyetcd : Go on a logarithmic scale, and targets as ticks.
 
-Every measure is drawn so that to the right of 1 pyetcd is better; what the axis says is how many times.
+For every metric, a bar to the right of 1 means that pyetcd is better by that factor.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def advantage(comparison: Comparison, metric: str) -> float:
 
 
 def rows(run: Run, metrics: Sequence[str]) -> list[Row]:
-    """What one panel shows."""
+    """Return the rows of one panel."""
     found = []
     for comparison in run.comparisons:
         for metric in metrics:
@@ -67,7 +67,7 @@ def rows(run: Run, metrics: Sequence[str]) -> list[Row]:
 
 
 def target_of(name: str, metric: str) -> float | None:
-    """How many times better than Go this is to be, if anything was said about it."""
+    """Return the factor by which pyetcd should beat Go, or None if there is no such target."""
     for target in TARGETS:
         if (target.name, target.metric) == (name, metric) and not target.absolute:
             return target.bound if target.at_least else 1 / target.bound

@@ -1,8 +1,7 @@
-"""What a process costs, read from /proc: CPU time and anonymous memory.
+"""Reads a process's CPU time and anonymous memory from /proc.
 
-CPU time is that of the whole process, all its threads, user and system together: what somebody pays for who
-runs the server. Memory is what belongs to the process alone (RssAnon); pages of a mapped database file can be
-had back at any time and are not counted.
+CPU time is the user and system time of all threads, which is what an operator pays for. Memory is RssAnon.
+Pages of a mapped database file are not counted, because the kernel can reclaim them at any time.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ def cpu_seconds(pid: int) -> float:
 
 
 def anonymous_bytes(pid: int) -> int:
-    """Resident memory that no file stands behind."""
+    """Resident memory that is not backed by a file."""
     return parse_anonymous_bytes(Path(f"/proc/{pid}/status").read_text())
 
 

@@ -1,7 +1,6 @@
-"""The Go programs of a run: real etcd from its own packages, and the load that drives both servers.
+"""Builds the benchmark's Go programs: real etcd, and the load generator that drives both servers.
 
-They are built on demand from `bench/go`, whose go.mod pins etcd 3.7.4; what is missing comes from the module
-proxy.
+They are built on demand from `bench/go`, whose go.mod pins etcd 3.7.4. Go downloads any missing modules.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ class Programs:
 
 
 def build() -> Programs:
-    """Build all programs, at once when nothing has changed. Raises NotBuilt."""
+    """Build all programs, which is quick if nothing has changed. Raises NotBuilt."""
     if shutil.which("go") is None:
         raise NotBuilt(
             "The benchmark needs Go 1.26 or later to build real etcd and the load that drives both servers: "

@@ -1,4 +1,4 @@
-"""A run as files: everything as JSON, and a text with tables that people read."""
+"""Formats a run as complete JSON and as a Markdown report."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ def _others(rows: Sequence[tuple[Comparison, str]]) -> list[str]:
 
 
 def figure(value: float) -> str:
-    """Three digits that count, thousands apart."""
+    """Format with about three significant digits and thousands separators."""
     if value >= 100:
         return f"{value:,.0f}"
     return f"{value:.1f}" if value >= 10 else f"{value:.2f}"

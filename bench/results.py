@@ -1,4 +1,4 @@
-"""What a run has measured: for each workload both servers' rounds, their medians, and the ratio of these."""
+"""The results of a run: for each workload, both servers' rounds, their medians and the ratio of those."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Comparison:
         self.figures[kind].setdefault(metric, []).append(value)
 
     def note_sample(self, kind: str, sample: Sample) -> None:
-        """Take over what a run of the load brought; latencies only where it measured any."""
+        """Record one run of the load generator, with latencies only if it measured any."""
         self.errors[kind] += sample.errors
         self.note(kind, THROUGHPUT, sample.throughput)
         self.note(kind, CPU, sample.cpu_us_per_op)
@@ -38,14 +38,14 @@ class Comparison:
 
     @property
     def metrics(self) -> list[str]:
-        """Those that were measured of both."""
+        """The metrics measured on both servers."""
         return [metric for metric in self.figures[GO] if metric in self.figures[PYETCD]]
 
     def median(self, kind: str, metric: str) -> float:
         return median(self.figures[kind][metric])
 
     def ratio(self, metric: str) -> float:
-        """pyetcd's median over Go's; infinite when Go's is nothing."""
+        """pyetcd's median divided by Go's; infinite if Go's is 0."""
         go = self.median(GO, metric)
         return self.median(PYETCD, metric) / go if go else float("inf")
 
@@ -68,7 +68,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """How a target fared. `missed_by`: the factor that is lacking, 1 or less when it is met."""
+    """The outcome for a target. `missed_by` is the shortfall as a factor: 1 or less if it is met."""
 
     target: Target
     title: str

@@ -1,7 +1,7 @@
-"""Alternating rounds: Go, pyetcd, Go, pyetcd, … so that whatever else the machine does meets both alike.
+"""Runs rounds that alternate between Go and pyetcd, so that background noise affects both alike.
 
-Both servers of a workload run all the time; the one that is not asked is idle. Nothing is pinned to a core:
-the load and the server share the machine as they would anywhere.
+Both servers stay up for a whole workload, and the one not being measured is idle. Nothing is pinned to a
+core: the load generator and the server share the machine.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Pair = dict[str, Server]
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """`keys`: of the large data set. `seconds`: of one round of a repeated operation."""
+    """Settings of a run. `keys` is the size of the large data set, `seconds` the length of one round."""
 
     programs: Programs
     rounds: int
@@ -41,7 +41,7 @@ def progress(text: str) -> None:
 
 @contextmanager
 def running(made: Mapping[str, Server | Cluster]) -> Iterator[None]:
-    """All of `made` run, over empty data directories, and are gone in the end."""
+    """Start all of `made` on empty data directories, and discard them on exit."""
     try:
         for one in made.values():
             one.start()

@@ -1,8 +1,7 @@
-"""The two servers that are compared, as processes: started, waited for, stopped.
+"""Starts and stops the two server processes under comparison.
 
-Both get the same settings: one member, a data directory of its own on disk, ports the kernel gave, log level
-warn, the same quota and snapshot count. Ready is when /health answers that a linearizable read went through,
-asked in the same way of both.
+Both get the same settings: one member, its own data directory on disk, free ports, log level warn, and the
+same quota and snapshot count. A server is ready when /health reports a successful linearizable read.
 """
 
 from __future__ import annotations
@@ -64,14 +63,14 @@ class Server:
         return self.wait_healthy()
 
     def begin(self) -> None:
-        """Start it, and wait for nothing."""
+        """Start the process without waiting for it."""
         assert self._process is None, "a server is started once at a time"
         with (self._directory / "log").open("ab") as log:
             self._began = time.monotonic()
             self._process = subprocess.Popen(self._command(), stdout=log, stderr=log)
 
     def wait_healthy(self) -> float:
-        """Seconds since it began. Raises ServerFailed."""
+        """Wait until it is healthy, and return the seconds since it was started. Raises ServerFailed."""
         assert self._process is not None, "only what has begun gets healthy"
         while not is_healthy(self.port):
             if self._process.poll() is not None or time.monotonic() - self._began > READY_TIMEOUT_SECONDS:
@@ -90,7 +89,7 @@ class Server:
             f"--quota-backend-bytes={QUOTA_BYTES}",
             f"--snapshot-count={SNAPSHOT_COUNT}",
         ]
-        if self.kind == GO:  # takes the rest from these, and warn as its log level
+        if self.kind == GO:  # it derives the other flags from these, and logs at warn
             return [str(self._programs.goetcd), *common]
         return [
             str(REPOSITORY / ".venv" / "bin" / "etcd"),

@@ -1,7 +1,7 @@
-"""How long a start takes until the member, or the cluster, serves a read that went through its log.
+"""Measures the time from a start until the member or cluster serves a linearizable read.
 
-`first`: one member in an empty directory. `together`: three members that were killed at once, as by a power
-cut, until all of them serve.
+`first` starts one member in an empty directory. `together` kills three members at once, like a power cut,
+restarts them, and waits until all serve.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ ALONE, SNAPSHOT, DEFRAGMENT = "alone", "snapshot", "defragment"
 
 @dataclass
 class Seen:
-    """What one server did during one kind of upkeep."""
+    """One server's measurements during one kind of upkeep."""
 
     windows: list[Sample] = field(default_factory=list)
     seconds: float = 0.0
@@ -76,7 +76,7 @@ def measure(programs: Programs, server: Server, megabytes: int) -> dict[str, See
     keys = megabytes * MIB // VALUE_BYTES
     filled = run(programs, server, "fill", clients=CLIENTS, keys=keys, value_bytes=VALUE_BYTES)
     progress(f"fill {server.kind}: {megabytes} MiB in {filled.seconds:.0f} s")
-    os.sync()  # what filling has left for the disk to do
+    os.sync()  # flush the writes left over from filling
     alone = Seen()
     for _ in range(ALONE_WINDOWS):
         alone.windows.append(window(programs, server))
@@ -93,7 +93,7 @@ def window(programs: Programs, server: Server) -> Sample:
     sample = run(programs, server, "put", clients=CLIENTS, seconds=1.0)
     if sample.ops:
         return sample
-    took = (time.monotonic() - began) * 1e6  # without any answer
+    took = (time.monotonic() - began) * 1e6  # no put was answered in this time
     return replace(sample, p50_us=took, p99_us=took, max_us=took)
 
 

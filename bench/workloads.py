@@ -1,7 +1,7 @@
-"""What is measured: the names `--only` takes, what each asks of the load, and what is to be reached.
+"""Defines the workloads: their names for `--only`, their load options and their targets.
 
-Those of the first kind (`REPEATED`) repeat one operation for some seconds on a small key space; those of the
-second (`LARGE`) share one large data set. `CLUSTERED` and `ELECT` ask clusters.
+The `REPEATED` workloads repeat one operation for some seconds on a small key space. The `LARGE` ones share
+one large data set. `CLUSTERED` and `ELECT` run against clusters.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 SMALL_KEYS = 10_000
 
-# What is measured of a workload; the first is better when higher, the others when lower.
+# The metrics. Higher is better for throughput, and lower for all others.
 THROUGHPUT, P50, P99, CPU = "throughput", "p50_us", "p99_us", "cpu_us"
 MEMORY, RESTART, LATE, ELECTION = "memory_mib", "restart_s", "late_s", "election_s"
 START = "start_s"
@@ -32,8 +32,8 @@ LABELS = {
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """`filled`: the key space is written before the first round. `options` go to the load as they are.
-    `members`: of the cluster that is asked; connections are dealt out to them in turn."""
+    """One workload. With `filled`, the key space is written before the first round. `options` are passed to
+    the load generator. `members` is the cluster size; connections are spread over the members in turn."""
 
     name: str
     title: str
@@ -108,7 +108,7 @@ GROUPS = {"alone": ALONE, "clusters": CLUSTERS}
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A ratio pyetcd : Go, or with `absolute` pyetcd's own figure, and the bound it is to keep."""
+    """A bound on the ratio pyetcd : Go or, with `absolute`, on pyetcd's own figure."""
 
     name: str
     metric: str
@@ -144,5 +144,5 @@ TARGETS = (
     Target("cluster-put-256", THROUGHPUT, 1.5),
     Target("cluster-put-256", CPU, 0.5),
     Target("cluster-get-64", THROUGHPUT, 1.2),
-    Target(ELECT, ELECTION, 1.1),  # no later than Go: a tenth is what such medians differ by chance
+    Target(ELECT, ELECTION, 1.1),  # as fast as Go: these medians vary by a tenth by chance
 )

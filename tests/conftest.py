@@ -1,5 +1,5 @@
-"""What holds for all tests: how long an example takes is the machine's business, not the code's; and compiled
-modules are those whose sources lie here."""
+"""Settings for all tests. Hypothesis has no deadlines, because timing depends on the machine. The session
+refuses to run on compiled modules that do not match their sources."""
 
 import runpy
 from pathlib import Path

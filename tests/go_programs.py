@@ -1,4 +1,4 @@
-"""Programs in Go that tests run beside ours: real etcd, its tools, and users of its libraries.
+"""Builds the Go programs that tests use: real etcd, its tools, and clients of its libraries.
 
 They are built once, for all test processes and later sessions. `make test` builds them before the tests,
 since that takes minutes where Go's cache is empty.
@@ -36,12 +36,12 @@ PROGRAMS = {
 
 
 class CannotBuild(Exception):
-    """There is no Go here, or its modules cannot be had."""
+    """Go is not installed, or its modules cannot be downloaded."""
 
 
 @cache
 def go_program(name: str) -> Path:
-    """The executable. Skips the test that asks for it where it cannot be built."""
+    """Return the executable, or skip the calling test if it cannot be built."""
     try:
         return build(name)
     except CannotBuild as error:
@@ -49,7 +49,7 @@ def go_program(name: str) -> Path:
 
 
 def build(name: str) -> Path:
-    """CannotBuild, or CalledProcessError where the source is at fault."""
+    """Build a program if it is out of date. Raises CannotBuild, or CalledProcessError on a compile error."""
     folder, package = PROGRAMS[name]
     source, target = REPOSITORY / folder, BUILT / name
     BUILT.mkdir(parents=True, exist_ok=True)
@@ -62,7 +62,7 @@ def build(name: str) -> Path:
         modules = subprocess.run(["go", "list", "-deps", package], cwd=source, capture_output=True, text=True)
         if modules.returncode:
             raise CannotBuild(f"its Go modules cannot be had: {modules.stderr[-400:]}")
-        new = target.with_suffix(".new")  # another session may be running the one there is
+        new = target.with_suffix(".new")  # another session may be running the old one
         subprocess.run(["go", "build", "-o", str(new), package], cwd=source, check=True)
         new.replace(target)
     return target

@@ -1,4 +1,4 @@
-"""The hot rooms run compiled, and from what was compiled."""
+"""The hot rooms run compiled, and the compiled modules match their sources."""
 
 import importlib
 import runpy

@@ -1,4 +1,4 @@
-"""From URLs to sockets that listen."""
+"""URLs are turned into listening sockets."""
 
 from __future__ import annotations
 

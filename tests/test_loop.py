@@ -1,4 +1,4 @@
-"""The loop that members run on keeps what asyncio promises of time."""
+"""The members' event loop keeps asyncio's timing guarantees."""
 
 from __future__ import annotations
 

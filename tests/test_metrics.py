@@ -1,4 +1,4 @@
-"""Metrics: what is written parses as Prometheus' text format, and numbers read as Go prints them."""
+"""Metrics output parses as Prometheus' text format, and numbers are printed as in Go."""
 
 import gc
 import math

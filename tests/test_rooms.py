@@ -1,4 +1,4 @@
-"""The arrows between rooms, kept: an import that ARCHITECTURE.md does not allow fails here."""
+"""Rooms import only the rooms that ARCHITECTURE.md allows."""
 
 import ast
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Files of Unix sockets: there while somebody listens, gone afterwards, as with etcd."""
+"""As with etcd, a Unix socket's file exists while it is listened on and is removed afterwards."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Members as processes, and real etcd beside one. The servers are those of tests/interop."""
+"""Fixtures that run pyetcd and real etcd as processes, using the servers of tests/interop."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BUILD_SECONDS = 900
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Whoever uses real etcd first waits for its build."""
+    """Extend the timeout of tests that may have to build real etcd first."""
     for item in items:
         if "pair" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.timeout(BUILD_SECONDS))
@@ -26,7 +26,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """Real etcd and pyetcd, fresh; for tests that look at what changes."""
+    """Real etcd and pyetcd, shared by the tests that compare how their metrics change."""
     executable = go_program("goetcd")
     go = GoEtcd(executable, tmp_path_factory.mktemp("go"))
     ours = Etcd(tmp_path_factory.mktemp("ours"))

@@ -1,4 +1,4 @@
-"""Scraping a server, and what to make of the text."""
+"""Scrapes a server's metrics and parses them."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def scrape_url(url: str) -> Scrape:
 
 
 def scrape_until(server: Server, enough: Callable[[Scrape], bool]) -> Scrape:
-    """What is counted a moment after the client knows: the end of a stream it has left."""
+    """Scrape until `enough` holds. Some events, such as the end of a stream, are counted a moment late."""
     until = time.monotonic() + WAIT_SECONDS
     while True:
         found = scrape(server)
@@ -81,7 +81,7 @@ class Pair:
     ours: Server
 
     def changes(self, names: tuple[str, ...], act: Callable[[Server], object]) -> list[Outcome]:
-        """Do the same to both; how each answered and what it counted."""
+        """Run `act` on both servers, and return each one's result and metric changes."""
         ours = _outcome(self.ours, names, act)
         return [_outcome(self.go, names, act, ours.changes), ours]
 
@@ -92,7 +92,7 @@ def _outcome(
     act: Callable[[Server], object],
     awaited: tuple[int, ...] | None = None,
 ) -> Outcome:
-    """`awaited`: changes to wait a little for, since real etcd counts some only after it has answered."""
+    """Run `act` and wait briefly for the `awaited` changes, since etcd counts some after responding."""
     before = scrape(server).values
     answer = act(server)
     code, text = answer if isinstance(answer, tuple) else (str(answer), "")

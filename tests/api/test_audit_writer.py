@@ -1,4 +1,4 @@
-"""The audit log's writer: bounded, in order, and honest about what it lost."""
+"""The audit log's writer is bounded, keeps lines in order, and reports those it drops."""
 
 from __future__ import annotations
 

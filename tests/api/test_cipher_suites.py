@@ -1,4 +1,4 @@
-"""Which cipher suites are served, where some of those that were named cannot be had."""
+"""The cipher suites that are served when some of the configured ones are unsupported."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keep-alive streams by themselves: the order of answers, what holds a stream up, how it ends."""
+"""Keep-alive streams in isolation: the order of responses, blocking, and how streams end."""
 
 from __future__ import annotations
 

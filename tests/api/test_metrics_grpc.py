@@ -1,4 +1,4 @@
-"""Counts of gRPC calls: what the wire counted becomes what etcd's interceptors would have."""
+"""The wire's gRPC call counts are converted to those that etcd's interceptors would report."""
 
 from pyetcd.api.grpc_metrics import (
     BIDI_STREAM,

@@ -1,4 +1,4 @@
-"""The same requests to real etcd and to pyetcd move the same numbers by as much."""
+"""The same requests change the same metrics by the same amounts in real etcd and in pyetcd."""
 
 from __future__ import annotations
 

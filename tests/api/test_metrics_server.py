@@ -1,4 +1,4 @@
-"""What a running member tells of itself: its metrics, its slow requests, its separate ports."""
+"""A running member's metrics, slow-request lines and separate ports."""
 
 from __future__ import annotations
 

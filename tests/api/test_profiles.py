@@ -1,4 +1,4 @@
-"""What a running member tells of where its time and its memory go."""
+"""A running member's CPU and memory profiles."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients that are refused below every service are counted, and the log names them."""
+"""Clients that the wire refuses are counted, and the log names them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the span of a stream ends with."""
+"""The final status of a stream's span."""
 
 from __future__ import annotations
 

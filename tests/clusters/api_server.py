@@ -1,8 +1,8 @@
-"""What a Kubernetes API server asks of etcd: guarded writes, lists in pages at one revision, watch caches
-that begin at a list's revision and are proven fresh by progress notifications, and its compactor.
+"""Imitates a Kubernetes API server's use of etcd: guarded writes, paged lists at one revision, a compactor,
+and watch caches that start at a list's revision and rely on progress notifications.
 
-A cache checks every event against what it holds: none missing, none twice, none out of order. What it holds
-whenever the server says "you have seen everything up to R" is kept, to be compared with the list at R.
+A cache checks that no event is missing, repeated or out of order. Whenever the server reports progress up to
+revision R, the cache's contents are saved for comparison with a list at R.
 """
 
 from __future__ import annotations
@@ -53,8 +53,8 @@ class Requests:
         self.client = client
 
     def put(self, key: bytes, value: bytes, revision: int, lease: int = 0) -> tuple[bool, KeyValue | None]:
-        """Create (revision 0) or update a key that is still as it was at `revision`. Whether it was written,
-        and otherwise what is there."""
+        """Create a key (revision 0), or update one that is unchanged since `revision`. Return whether it was
+        written and, if not, its current state."""
         put = RequestOp(request_put=PutRequest(key=key, value=value, lease=lease))
         return self._guarded(key, revision, put)
 
@@ -94,7 +94,7 @@ class Requests:
             start = page.kvs[-1].key + b"\0"
 
     def list(self, prefix: bytes, revision: int = 0) -> tuple[int, dict[bytes, KeyValue]]:
-        """All there is, and the revision at which that was so. What the pages say of the rest must add up."""
+        """Return the list's revision and all its items. Check that the pages' counts add up."""
         items: dict[bytes, KeyValue] = {}
         whole = -1
         for page in self.pages(prefix, revision):
@@ -106,13 +106,13 @@ class Requests:
         return revision, items
 
     def current(self, prefix: bytes) -> int:
-        """The revision of now, as a consistent read from a cache asks for it."""
+        """Return the current revision, using the request that a consistent read from a cache makes."""
         request = RangeRequest(key=prefix, range_end=end_of(prefix), count_only=True)
         return self.client.ask("KV/Range", request, RangeResponse).header.revision
 
     def compact(self, turn: int, revision: int) -> tuple[bool, int]:
-        """One round of the compactor: only who finds the key as it knew it may compact. Whether it did, and
-        the version of the key to go on with."""
+        """Run one round of the compactor, which compacts only if its key is still at version `turn`. Return
+        whether it did, and the key's version for the next round."""
         known = Compare(
             target=Compare.CompareTarget.VERSION,
             result=Compare.CompareResult.EQUAL,
@@ -135,8 +135,8 @@ class Requests:
 
 @dataclass(slots=True)
 class Cache:
-    """One resource as a watch cache holds it. `proven`: what it held at the revisions that the server has
-    vouched for, the list's own first."""
+    """The watch cache of one resource. `proven` has its contents at each revision that the server has
+    confirmed, starting with that of the list."""
 
     prefix: bytes
     revision: int
@@ -172,16 +172,16 @@ class Cache:
 
 
 class WatchCaches:
-    """Several resources listed at one revision and then watched over one stream, from `with` on. `wrong`: the
-    first thing that was."""
+    """A context manager that lists several resources at one revision and then watches them on one stream.
+    `wrong` is the first error found."""
 
     def __init__(self, client: Client, prefixes: Sequence[bytes], *, notified: bool) -> None:
-        """`notified`: also take the notifications that come by themselves."""
+        """`notified` also subscribes to periodic progress notifications."""
         self.requests = Requests(client)
         self.caches: list[Cache] = []
         self.wrong: BaseException | None = None
         self.answered = 0  # progress requests
-        self.told = 0  # notifications that came by themselves
+        self.told = 0  # periodic notifications
         self._notified = notified
         self._prefixes = prefixes
         self._changed = threading.Condition()
@@ -251,8 +251,8 @@ class WatchCaches:
         self._asked.put(WatchRequest(progress_request=WatchProgressRequest()))
 
     def wait_fresh(self, revision: int) -> None:
-        """Until every cache is known to have all up to `revision`: asks for progress again and again, as etcd
-        answers only when all watches of the stream have caught up."""
+        """Wait until every cache is confirmed up to `revision`. Progress is requested repeatedly, because
+        etcd answers only once all watches of the stream have caught up."""
         for _ in range(int(WAIT_SECONDS / 0.1)):
             self.ask_progress()
             with self._changed:
@@ -267,7 +267,7 @@ class WatchCaches:
         return all(max(cache.proven) >= revision for cache in self.caches)
 
     def take_proven(self) -> list[tuple[Cache, int, Items]]:
-        """What is to be compared with lists. What was vouched for last stays known to the caches."""
+        """Take the saved contents, for comparison with lists. Each cache keeps its latest one."""
         with self._changed:
             if self.wrong is not None:
                 raise self.wrong
@@ -277,7 +277,7 @@ class WatchCaches:
             return taken
 
     def wait_told(self) -> None:
-        """Until a notification has come by itself to each cache since now."""
+        """Wait for one more periodic notification per cache."""
         seen = self.told
         with self._changed:
             came = self._changed.wait_for(

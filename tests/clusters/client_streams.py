@@ -1,4 +1,4 @@
-"""Streams of clients that are kept open: what comes on each is collected, and how it ends."""
+"""Long-lived client streams that record their responses and how they end."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ WAIT_SECONDS = 10.0
 
 
 class Stream:
-    """One stream to one member, from `with` on. `ended`: code and words, once it has ended."""
+    """A stream to one member, as a context manager. `ended` is its final code and message."""
 
     def __init__(self, member: Member, path: str, kind: type[Message]) -> None:
         self.member = member
@@ -98,7 +98,7 @@ class Watching(Stream):
 
 
 class KeepingAlive(Stream):
-    """A lease is kept alive all `every` seconds. `renewed`: what it had to live, and when that was said."""
+    """Renews a lease every `every` seconds. `renewed` has the TTL and arrival time of each response."""
 
     def __init__(self, member: Member, lease: int, every: float) -> None:
         self.renewed: list[tuple[int, float]] = []
@@ -115,7 +115,7 @@ class KeepingAlive(Stream):
         self.renewed.append((answer.TTL, time.monotonic()))
 
     def wait(self, since: float) -> None:
-        """Until it has been renewed after `since`."""
+        """Wait for a renewal after `since`."""
         with self._news:
             came = self._news.wait_for(
                 lambda: any(at > since for _, at in self.renewed) or self.ended is not None, WAIT_SECONDS

@@ -1,4 +1,4 @@
-"""A cluster of members, each of either implementation, and what is done to clusters from outside."""
+"""Runs a cluster of pyetcd and real etcd members, changes its membership, and injects faults."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ UNSYNCED_MEMBER = "etcdserver: can only promote a learner member which is in syn
 
 
 def until(happened: Callable[[], bool], what: str, seconds: float = SETTLE_SECONDS) -> None:
-    """Wait for what nothing announces."""
+    """Poll for a condition that has no event to wait on."""
     deadline = time.monotonic() + seconds
     while not happened():
         assert time.monotonic() < deadline, f"{what}: not within {seconds} s"
@@ -103,7 +103,7 @@ class Cluster:
         if self.network is not None:
             self.network.close()
 
-    # Who is who
+    # Finding members
 
     @property
     def answering(self) -> list[Member]:
@@ -111,7 +111,7 @@ class Cluster:
 
     @property
     def voters(self) -> list[Member]:
-        """Those who answer and are no learners."""
+        """The responsive members that are not learners."""
         return [member for member in self.answering if not member.client.status().isLearner]
 
     def id_of(self, member: Member) -> int:
@@ -121,7 +121,7 @@ class Cluster:
         return [member for member in self.members if member not in members]
 
     def leader(self, among: Iterable[Member] | None = None, seconds: float = SETTLE_SECONDS) -> Member:
-        """The leader that all of `among` (default: all who answer) agree on, in one term."""
+        """Wait until `among` (default: all responsive members) agree on a leader and term. Return it."""
         asked = list(among) if among is not None else self.answering
         deadline = time.monotonic() + seconds
         seen: list[str] = []
@@ -160,9 +160,9 @@ class Cluster:
     # Changes of members
 
     def begin_restart(self, member: Member, kind: str | None = None) -> None:
-        """Start it again on its directory, as another implementation if `kind` says so; wait for nothing."""
+        """Restart a member on its directory without waiting. `kind` may switch its implementation."""
         member.kind = kind or member.kind
-        member.begin(self.initial(), "new")  # what the flags say of the cluster does not matter any more
+        member.begin(self.initial(), "new")  # a restart ignores the initial cluster
 
     def restart(self, member: Member, kind: str | None = None) -> None:
         self.begin_restart(member, kind)
@@ -189,7 +189,7 @@ class Cluster:
         self._learn_ids()
 
     def promote(self, learner: Member) -> None:
-        """As soon as it has caught up."""
+        """Promote a learner as soon as it has caught up."""
         id = self.id_of(learner)
 
         def promoted() -> bool:
@@ -204,7 +204,7 @@ class Cluster:
         self.retried(lambda: until(promoted, f"promotion of {learner!r}"))
 
     def remove(self, member: Member, *, stop: bool = True) -> None:
-        """Remove it; a running member hears of it and ends by itself, which is waited for."""
+        """Remove a member and, with `stop`, wait for it to exit by itself."""
         id = self.id_of(member)
         asked = next(other for other in self.answering if other is not member)
         self.retried(lambda: asked.client.member_remove(id))
@@ -215,9 +215,9 @@ class Cluster:
 
     @staticmethod
     def retried(change: Callable[[], object], seconds: float = SETTLE_SECONDS) -> None:
-        """With strict reconfiguration a change is refused while a member is not known to have been connected
-        for five seconds, or while there is no leader. And etcd drops one, without a word to whoever waits,
-        when a new leader has not applied all it had in its log."""
+        """Retry a membership change. Strict reconfiguration refuses one until members have been connected for
+        five seconds, or while there is no leader. etcd also drops one silently while a new leader has not
+        applied its whole log."""
         deadline = time.monotonic() + seconds
         may_be_done = False
         while True:
@@ -236,17 +236,17 @@ class Cluster:
     # Links; for proxied clusters
 
     def isolate(self, member: Member, state: State) -> None:
-        """Both ways, from everybody."""
+        """Set all of a member's links, in both directions, to `state`."""
         assert self.network is not None, "only a proxied cluster has links"
         self.network.between([member.name], [other.name for other in self.others(member)], state)
 
     def hush(self, member: Member, state: State) -> None:
-        """What it sends is not heard; it hears the others."""
+        """Set only a member's outgoing links to `state`."""
         assert self.network is not None, "only a proxied cluster has links"
         self.network.set([member.name], [other.name for other in self.others(member)], state)
 
     def deafen(self, member: Member, state: State) -> None:
-        """It does not hear the others; they hear it."""
+        """Set only a member's incoming links to `state`."""
         assert self.network is not None, "only a proxied cluster has links"
         self.network.set([other.name for other in self.others(member)], [member.name], state)
 
@@ -254,10 +254,10 @@ class Cluster:
         assert self.network is not None, "only a proxied cluster has links"
         self.network.heal()
 
-    # What must be equal
+    # Consistency checks
 
     def wait_revision(self, revision: int, members: Iterable[Member] | None = None) -> None:
-        """All (who answer) have applied up to a revision."""
+        """Wait until `members` (default: all responsive ones) have applied `revision`."""
 
         def there() -> bool:
             try:
@@ -270,7 +270,7 @@ class Cluster:
         until(there, f"revision {revision} on all members")
 
     def same_hashes(self) -> HashKVResponse:
-        """HashKV at the current revision, the same on all who answer it, which learners do not."""
+        """Assert that all voters have the same HashKV at the current revision. Learners do not serve it."""
         revision = self.leader().client.range(b"\0").header.revision
         self.wait_revision(revision)
         hashes = {member: member.client.hash_kv(revision) for member in self.voters}

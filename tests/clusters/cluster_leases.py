@@ -32,7 +32,7 @@ def time_to_live(client: Client, lease: int) -> LeaseTimeToLiveResponse:
 
 
 def keep_alive(client: Client, lease: int) -> int:
-    """What it has to live now; 0 when there is no such lease."""
+    """Renew a lease and return its TTL, or 0 if it does not exist."""
     requests = iter([LeaseKeepAliveRequest(ID=lease)])
     for answer in client.stream("Lease/LeaseKeepAlive", requests, LeaseKeepAliveResponse, seconds=10):
         return int(answer.TTL)

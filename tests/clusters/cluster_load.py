@@ -1,7 +1,7 @@
-"""Several clients at once against a cluster, a watcher on every member, and the check of all they were told.
+"""Runs concurrent clients against a cluster, with a watcher on every member, and checks every response.
 
-Clients ask any member, those that are down included, a handful of keys, so that they meet each other all the
-time. What they cannot know the outcome of is recorded as unknown and stays so. The keys are the load's own.
+Clients call any member, even one that is down. They share a handful of keys, which nothing else writes, so
+they conflict constantly. A request whose outcome a client cannot know is recorded as unknown.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ NEVER_SENT = "failed to connect to all addresses"
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a load came to."""
+    """The totals of a finished load."""
 
     outcomes: Counter[Outcome]
     writes: int  # acknowledged
@@ -68,14 +68,14 @@ class Report:
 
 
 class Load:
-    """Runs from `with` to the end of it, where everything is checked. `report` stands then."""
+    """A context manager that runs the load. On exit it checks the history and sets `report`."""
 
     prefix = b"load/"
 
     def __init__(
         self, cluster: Cluster, *, clients: int = CLIENTS, seed: int = 1, watching: bool = True
     ) -> None:
-        """Without `watching` the watchers start when the clients have ended, and look back."""
+        """Without `watching`, the watchers start after the clients have stopped, and replay the history."""
         self._cluster = cluster
         self._watching = watching
         self._stopping = threading.Event()
@@ -103,14 +103,14 @@ class Load:
                 watcher.stop()
 
     def watch_new_members(self) -> None:
-        """A watcher on every member that has none, from the load's beginning."""
+        """Start a watcher, from the load's first revision, on every member that has none."""
         for member in self._cluster.members:
             if member.name not in self._watchers:
                 self._watchers[member.name] = Watcher(member, self._first)
                 self._watchers[member.name].start()
 
     def wait_writes(self, count: int = 30, seconds: float = SETTLE_SECONDS) -> None:
-        """Until so many more writes have been acknowledged: the cluster serves."""
+        """Wait until `count` more writes are acknowledged, which shows that the cluster is serving."""
         goal = self._writes() + count
         until(lambda: self._writes() >= goal, f"{count} more writes ({self.outcomes()})", seconds)
 
@@ -252,7 +252,7 @@ ASK = {
 
 
 class Watcher(threading.Thread):
-    """Watches all keys at one member; goes on behind the last revision it saw whenever the stream ends."""
+    """Watches all keys on one member. When the stream ends, it resumes after the last revision it saw."""
 
     def __init__(self, member: Member, first: int) -> None:
         super().__init__(daemon=True)
@@ -295,7 +295,7 @@ class Watcher(threading.Thread):
 
 
 def _revisions(events: object) -> Iterator[tuple[int, Changes]]:
-    """Events by revision. One that comes in two answers is told twice, and `merge` will say so."""
+    """Group events by revision. A revision split over two responses appears twice, which `merge` reports."""
     last: tuple[int, Changes] | None = None
     for event in events:  # type: ignore[attr-defined]
         kv: KeyValue = event.kv

@@ -1,8 +1,8 @@
-"""What several tests here share: clusters of either implementation, or of both, one a test.
+"""Fixtures that give each test its own cluster of pyetcd members, real etcd members, or both.
 
-`CLUSTERS` says of which members: ours, go, mixed; by default ours, and mixed where it does not take long.
-Clusters of real etcd alone are there to prove the tests. `CLUSTERS_ROUNDS` repeats the faults so many times,
-`CLUSTERS_SEED` chooses those that are random. `CLUSTERS_ETCD` is an executable to test in place of ours.
+`CLUSTERS` selects the mixtures: ours, go, mixed. The default is ours, plus mixed for quick tests. Clusters of
+only real etcd validate the tests themselves. `CLUSTERS_ROUNDS` repeats the faults, and `CLUSTERS_SEED` seeds
+the random ones. `CLUSTERS_ETCD` names an executable to test in place of ours.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ sys.path.append(str(Path(__file__).parents[1] / "interop"))  # where certificate
 ROUNDS = int(os.environ.get("CLUSTERS_ROUNDS", "1"))
 SEED = int(os.environ.get("CLUSTERS_SEED", "7"))
 TEST_SECONDS = 120 * ROUNDS
-BUILD_SECONDS = 900  # of real etcd, where its modules must be had first
+BUILD_SECONDS = 900  # for building real etcd, including the download of its modules
 
 # Mixture, and the place of the member that leads
 LED = {
@@ -40,7 +40,7 @@ Start = Callable[..., Cluster]
 
 
 def kinds_of(mixture: str | Sequence[str], size: int) -> list[str]:
-    """Of `size` members in turn: a name in MIXTURES, or the kinds themselves."""
+    """Return `size` kinds by cycling through `mixture`, a name in MIXTURES or a list of kinds."""
     return list(islice(cycle(MIXTURES[mixture] if isinstance(mixture, str) else mixture), size))
 
 

@@ -1,18 +1,18 @@
-"""What clients of a cluster asked and were told, and the check that one single history explains all of it.
+"""Records clients' requests and responses, and checks that a single history explains them all.
 
-etcd gives every write a revision and tells with every answer the revision it was made at. So no order has to
-be searched for, as Wing and Gong or Porcupine do: the order is told, and has only to be believed or not.
-`check` takes the log of all changes, as watchers have seen it, and raises `Violation` unless
+etcd gives every write a revision, and every response carries the revision it was made at. The order therefore
+only has to be verified, not searched for as by Wing and Gong or Porcupine. `check` takes the log of all
+changes, as the watchers saw it, and raises `Violation` unless
 
-* every acknowledged write stands in the log at the revision it was told, once, and nothing else does but
-  writes whose outcome is unknown; a write that is known to have failed does not;
-* every answer is what follows from the log at the revision it tells: values, versions, revisions of a key,
-  all keys of a range at once, whether a compare held;
-* revisions respect real time over all keys and members: what is asked after an answer has come is told no
-  earlier revision, and a write a later one (serializable reads may be late).
+* every acknowledged write is in the log exactly once, at its reported revision, and the only other writes
+  there are those of unknown outcome;
+* every response matches the log at its revision: values, versions, a key's revisions, all keys of a range at
+  once, and whether a compare held;
+* revisions respect real time across all keys and members: a request sent after a response gets no earlier
+  revision, and a write gets a later one (serializable reads may be stale).
 
-Ordered by revision, writes before what was read there, the operations are thus one legal sequential history
-that contains real-time order: strict serializability, of which linearizability of every key is a part.
+Sorted by revision, with writes before reads, the operations then form a legal sequential history that
+respects real time. That is strict serializability, which implies linearizability for each key.
 """
 
 from __future__ import annotations
@@ -58,8 +58,9 @@ class Outcome(Enum):
 
 @dataclass(slots=True)
 class Operation:
-    """One request. `value` is unique among all requests. Times are of one clock; what has no answer has no
-    `returned`. `changed`: whether the answer says that something was written. `found`: what it shows."""
+    """One request. `value` is unique among all requests. All times come from one clock, and `returned` is
+    NEVER without a response. `changed` means that the response reports a write; `found` has the keys it
+    shows."""
 
     kind: Kind
     key: bytes
@@ -157,7 +158,7 @@ def check(log: Log, operations: Sequence[Operation], prefix: bytes) -> None:
 
 
 def _floors(operations: Sequence[Operation]) -> dict[int, int]:
-    """By `id` of the operation, the highest revision that anybody had been told when it was asked."""
+    """Map each operation's `id` to the highest revision that any client had seen when it was sent."""
     answers = sorted((o.returned, o.revision) for o in operations if o.outcome is Outcome.OK)
     floors: dict[int, int] = {}
     highest = at = 0
@@ -205,7 +206,7 @@ def _alone(state: KeyState | None) -> tuple[KeyState, ...]:
 def _check_unacknowledged(
     operation: Operation | None, key: bytes, value: bytes, revision: int, log: Log, floors: Mapping[int, int]
 ) -> None:
-    """A value nobody was told of is that of a write of unknown outcome, which may have been done."""
+    """Check that an unacknowledged value comes from a write of unknown outcome that could have made it."""
     if operation is None or operation.key != key:
         raise Violation(f"nobody has written {value!r} to {key!r}, which stands at revision {revision}")
     if operation.outcome is not Outcome.UNKNOWN:
@@ -220,7 +221,7 @@ def _check_unacknowledged(
 def _check_deletions(
     key: bytes, revisions: Sequence[int], operations: Sequence[Operation], floors: Mapping[int, int]
 ) -> None:
-    """Deletions nobody was told of: for each there is a request of unknown outcome, asked early enough."""
+    """Check that each unacknowledged deletion has a request of unknown outcome that was sent in time."""
     asked = sorted(
         floors[id(o)]
         for o in operations
@@ -232,12 +233,13 @@ def _check_deletions(
 
 
 Watched = Sequence[tuple[int, Changes]]
-"""Revisions and their changes, as one watcher was told them, over all its connections."""
+"""The revisions and changes that one watcher received, across all its connections."""
 
 
 def merge(first: int, last: int, complete: Mapping[str, Watched], others: Mapping[str, Watched]) -> Log:
-    """The log that all watchers have seen from revision `first` + 1 on: each revision once, in order, none
-    left out, the same by all. `complete` must have come to `last`; `others` may have ended anywhere."""
+    """Return the log from revision `first` + 1 on, checking that all watchers saw the same revisions, in
+    order, without gaps or repeats. Those in `complete` must have reached `last`; `others` may stop
+    anywhere."""
     longest: Watched = ()
     for name, watched in {**complete, **others}.items():
         for at, (revision, changes) in enumerate(watched):

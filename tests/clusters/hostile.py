@@ -1,8 +1,8 @@
-"""Those who talk to a peer port and mean no good, over bare sockets: as peers talk, and as nobody does.
+"""Tools that send well-formed and malformed peer traffic to a test cluster over raw sockets.
 
-`converse` says to a port whatever it is given and hears what comes back. `Pretender` writes the requests of
-one who says it is a certain member. `FakeMember` is what stands at the peer URL of a member that was added
-and is nobody's: our members dial it, and it answers as it is told to. Nothing here waits without a deadline.
+`converse` sends arbitrary bytes to a port and reads the response. `Pretender` builds requests that claim to
+come from a given member. `FakeMember` listens at the peer URL of a member that was added but never started,
+and gives scripted responses to our members. Nothing here waits without a deadline.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Headers = tuple[tuple[str, str], ...]
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """What came back. `ended`: the other side has closed the connection."""
+    """The bytes received. `ended` means that the other side has closed the connection."""
 
     data: bytes
     sent: int
@@ -38,7 +38,7 @@ class Heard:
 
     @property
     def status(self) -> int | None:
-        """Of an HTTP answer; None for anything else."""
+        """The HTTP status, or None if this is not an HTTP response."""
         first = self.data.split(b"\r\n", 1)[0].split(b" ")
         return int(first[1]) if first[0].startswith(b"HTTP/1.") and len(first) > 1 else None
 
@@ -60,8 +60,8 @@ class Heard:
 
 
 def converse(port: int, pieces: Iterable[bytes], *, seconds: float = REPLY_SECONDS, then_end: bool) -> Heard:
-    """Send `pieces` until there is an answer, and with `then_end` say that no more will come. Over when the
-    answer is whole, the other side has ended, or after `seconds`."""
+    """Send `pieces` and, with `then_end`, close the sending side. Return when the response is complete, the
+    other side has closed, or `seconds` have passed."""
     deadline = time.monotonic() + seconds
     with socket.create_connection(("127.0.0.1", port), timeout=seconds) as connection:
         connection.setblocking(False)
@@ -83,7 +83,7 @@ def converse(port: int, pieces: Iterable[bytes], *, seconds: float = REPLY_SECON
                 elif writable:
                     count = connection.send(rest[:PIECE])
                     rest, sent = rest[count:], sent + count
-            except OSError:  # reset: it wants no more of this
+            except OSError:  # the other side has reset the connection
                 ended = True
             heard = Heard(bytes(received), sent, ended)
             if heard.whole or len(received) > RECEIVED_BYTES_MAX:
@@ -99,7 +99,7 @@ def say_no_more(connection: socket.socket) -> None:
 
 
 def request(method: str, path: str, headers: Headers, body: bytes | None = b"") -> bytes:
-    """`body` None: no length is given, the head alone."""
+    """Build an HTTP request. If `body` is None, build only the head, without a length."""
     lines = [f"{method} {path} HTTP/1.1", "Host: peer", *(f"{name}: {value}" for name, value in headers)]
     if body is not None and (body or method == "POST"):
         lines.append(f"Content-Length: {len(body)}")
@@ -107,7 +107,7 @@ def request(method: str, path: str, headers: Headers, body: bytes | None = b"") 
 
 
 def chunked(method: str, path: str, headers: Headers, chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """A request whose body has no known length; it has no end, but for that of `chunks`."""
+    """Yield a chunked request. It is terminated only if `chunks` ends with an empty one."""
     yield request(method, path, (*headers, ("Transfer-Encoding", "chunked")), None)
     for chunk in chunks:
         yield b"%x\r\n%s\r\n" % (len(chunk), chunk)
@@ -119,7 +119,7 @@ def framed(data: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Pretender:
-    """Says it is `id`, to `to`, of a cluster."""
+    """Builds requests that claim to come from member `id` of `cluster` and are addressed to `to`."""
 
     id: int
     to: int
@@ -139,7 +139,7 @@ class Pretender:
         )
 
     def message(self, message: Message) -> bytes:
-        """The request that brings a message of raft's."""
+        """Return the request that carries a raft message."""
         return self.bytes(encode_message(message))
 
     def bytes(self, body: bytes) -> bytes:
@@ -164,14 +164,14 @@ class Pretender:
 STREAM_HEAD = f"HTTP/1.1 200 OK\r\nX-Server-Version: {VERSION}\r\nTransfer-Encoding: chunked\r\n\r\n".encode()
 NO_CONTENT = b"HTTP/1.1 204 No Content\r\n\r\n"
 ENOUGH_POSTS = 3
-Answer = Callable[[str, int], Iterable[bytes]]  # of a kind of stream, and the ID of the member that asks
+Answer = Callable[[str, int], Iterable[bytes]]  # takes the kind of stream and the requester's ID
 
 
 class FakeMember:
-    """Answers what is asked at its port: streams as it is told by `say`, everything else with 204.
+    """A fake peer. It serves streams as scripted by `say`, and answers other requests with 204.
 
-    What a member is told by `say` it is told on new streams; those there are end. `post` is what a message
-    that is posted is answered with, on connections that end with it.
+    `say` closes the open streams, so that its script runs on new ones. `post` scripts the response to posted
+    messages, after which their connections are closed.
     """
 
     def __init__(self, port: int) -> None:
@@ -198,8 +198,8 @@ class FakeMember:
         self._hang_up()
 
     def say(self, answer: Answer, to: Iterable[int], kinds: Iterable[str], seconds: float = 5.0) -> None:
-        """Until each of the members `to` has heard it twice on a stream of each kind, so that the first has
-        been read to its end."""
+        """Serve `answer` until each member in `to` has received it twice on each kind of stream. The second
+        time proves that the first was read to its end."""
         with self._changed:
             self._answer = answer
             self._served.clear()
@@ -210,7 +210,7 @@ class FakeMember:
             assert told, f"streams asked for: {self._served}, wanted {wanted}"
 
     def post(self, answer: bytes, seconds: float = 5.0) -> None:
-        """Until some messages have been answered so."""
+        """Respond to posted messages with `answer` until several have got it."""
         with self._changed:
             self._post, self._posts = answer, 0
             answered = self._changed.wait_for(lambda: self._posts > ENOUGH_POSTS, seconds)
@@ -218,7 +218,7 @@ class FakeMember:
             assert answered, f"{self._posts} messages"
 
     def be_quiet(self) -> None:
-        """Streams stay open and nothing is said."""
+        """Keep streams open without sending anything."""
         with self._changed:
             self._answer = lambda kind, to: (STREAM_HEAD, b"")
         self._hang_up()
@@ -249,7 +249,7 @@ class FakeMember:
             with connection:
                 self._converse(connection)
         except OSError:
-            pass  # the other side has had enough
+            pass  # the other side has disconnected
         finally:
             with self._changed:
                 self._open.discard(connection)
@@ -277,7 +277,7 @@ class FakeMember:
             data += chunk
 
     def _posted(self, connection: socket.socket) -> bool:
-        """Whether the connection goes on."""
+        """Respond to a posted message. Return whether the connection stays open."""
         with self._changed:
             answer = self._post
         try:
@@ -300,7 +300,7 @@ class FakeMember:
             with self._changed:
                 self._served[kind, int(name, 16)] += 1
                 self._changed.notify_all()
-        if not last:  # an empty piece at the end: stay
+        if not last:  # an empty last piece keeps the stream open
             connection.recv(1)
 
 

@@ -1,9 +1,8 @@
-"""What raft is told at a peer port by those who mean no good, case by case, and the answer that is right.
+"""A table of hostile raft messages for the peer port, with the correct response to each.
 
-A `Scene` is one member that is attacked and all that is known of its cluster. A `Case` says what is sent, and
-with which HTTP status it must be answered; None: the connection is ended without a word, or says that it
-waits. Cases are independent of each other and of their order. Other paths than raft's messages are in
-`hostile_requests`.
+A `Scene` describes the member under test and its cluster. A `Case` has the bytes to send and the acceptable
+HTTP statuses. None stands for no response: the connection is closed or left waiting. Cases are independent
+and may run in any order. Cases for other paths are in `hostile_requests`.
 """
 
 from __future__ import annotations
@@ -25,8 +24,8 @@ STRANGER = 0xBAD0BAD
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """IDs of the member that is attacked, of one that was removed, of a learner whose place we hold; another
-    member, 0 where there is none; term and index as the member reports them."""
+    """The member under test, with its term and index. `removed` is the ID of a removed member, `learner` that
+    of a learner played by the test, and `other` that of another member, or 0."""
 
     id: int
     cluster: int
@@ -45,7 +44,7 @@ Telling = Callable[[Scene, int], Message]  # the message to the scene's member b
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """`unsettles`: it is what a member may say, so the leader or the term may be others afterwards."""
+    """One request. `unsettles` marks a legitimate message, which may change the leader or the term."""
 
     name: str
     pieces: Callable[[Scene], Iterable[bytes]]
@@ -73,7 +72,7 @@ def _proposal(*entries: tuple[int, bytes]) -> Telling:
 
 
 def _append(ahead: int, commit: int, kind: int, data: Callable[[Scene], bytes]) -> Telling:
-    """One entry, so far ahead of the end of the log, all of this term."""
+    """Build an append of one entry in the current term, `ahead` entries past the end of the log."""
 
     def told(scene: Scene, by: int) -> Message:
         before, term = scene.index + ahead, scene.term
@@ -108,7 +107,7 @@ FOR_SURE: dict[str, object] = {**UP_TO_DATE, "context": b"CampaignTransfer"}
 OVERWRITTEN = [Entry(1, 2, 0, b"x")]
 QUESTION = [Entry(0, 0, 0, b"12345678")]
 
-# What raft may be told, by whom it is not to be told so.
+# Raft messages, which the cases send from senders that have no right to them.
 MESSAGES: dict[str, Telling] = {
     "a proposal of garbage": _proposal((0, b"\xff\xff")),
     "a proposal of nothing": _proposal(),
@@ -139,7 +138,7 @@ MESSAGES: dict[str, Telling] = {
 
 Statuses = tuple[int | None, ...]
 
-# Of these no member's word counts either: raft refuses them, or there is nothing in them.
+# These have no effect even from a member: raft refuses them, or they change nothing.
 REFUSED_OF_ALL: dict[str, Statuses] = {
     "a proposal of nothing": (500,),
     "an impossible change": (500,),
@@ -169,7 +168,7 @@ WHO: dict[str, Callable[[Scene], int]] = {
 
 
 def refusal(name: str) -> Statuses:
-    """A removed member must end, at 403; others may be members we do not know of yet."""
+    """Return 403 for a removed member, which must exit, and 503 for others, which may have just joined."""
     return (403,) if name == "a removed member" else (503,)
 
 

@@ -1,4 +1,4 @@
-"""Other requests to a peer port by those who mean no good: snapshots, streams, every path ill asked for."""
+"""Hostile cases for the rest of the peer port: snapshots, streams, and malformed requests to every path."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from pyetcd.raft import MessageType, Snapshot
 
 OTHER_CLUSTER = 0xC0FFEE
 MEGABYTE = bytes(1 << 20)
-ENDLESS = 200  # megabytes; who takes so much takes all
+ENDLESS = 200  # megabytes; a server that accepts this much has no limit
 
 Pieces = Callable[[Scene], Iterable[bytes]]
 Statuses = tuple[int | None, ...]

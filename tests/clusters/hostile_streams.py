@@ -1,8 +1,8 @@
-"""What a member that is not what it seems says on the streams that others ask of it.
+"""Hostile responses that a fake member sends on the streams that real members open to it.
 
-A `Lie` makes what is sent to one member on one stream, answer head included. None of them is a message that a
-learner may send, so after each everything is as before. Not among them is 410, by which a member is told that
-it was removed: of members that is believed, as by etcd.
+A `Lie` produces the bytes for one stream, including the response head. None is a message that a learner may
+send, so none may change anything. Status 410, which tells a member that it was removed, is left out: as in
+etcd, it is believed when it comes from a member.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def _told(*messages: Callable[[Scene], Message]) -> Lie:
 
 
 def _length(size: int, *, then: int) -> Lie:
-    """A frame that says it is so long, and so many megabytes of it."""
+    """A frame that claims `size` bytes, followed by `then` megabytes."""
 
     def pieces(kind: str, scene: Scene) -> Iterator[bytes]:
         yield STREAM_HEAD
@@ -62,7 +62,7 @@ def _headers(kind: str, scene: Scene) -> Iterator[bytes]:
 
 
 def _of(sender: Callable[[Scene], int]) -> Lie:
-    """Heartbeats of a term to come, by another."""
+    """A later term's heartbeat and append, and an order to campaign, in another sender's name."""
     return _told(
         lambda scene: to_member(M.MsgHeartbeat, scene, sender(scene), term=scene.term + 1),
         lambda scene: to_member(M.MsgApp, scene, sender(scene), term=scene.term + 1, commit=LAST),
@@ -121,7 +121,7 @@ LIES: dict[str, Lie] = {
     ),
 }
 
-# What is answered to a message that was posted.
+# Hostile responses to a posted message.
 ANSWERS: dict[str, bytes] = {
     "nothing": b"",
     "garbage": b"\xff" * 1000,

@@ -43,7 +43,7 @@ def executable() -> Path:
 
 
 class ApiServer:
-    """Everybody with the token may do everything."""
+    """A kube-apiserver process. TOKEN grants full access."""
 
     def __init__(self, directory: Path, etcd_urls: Sequence[str]) -> None:
         directory.mkdir()

@@ -27,15 +27,15 @@ READY_SECONDS = 30.0
 STOP_SECONDS = 20.0
 
 
-_ports = count(os.getpid() * 2003)  # so that sessions side by side hardly ever meet
+_ports = count(os.getpid() * 2003)  # offset by PID, so that concurrent sessions rarely collide
 _workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 _worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_width = 12_000 // _workers  # and the workers of one never
+_width = 12_000 // _workers  # each worker of a session has its own range
 
 
 def free_port() -> int:
-    """One that nobody listens on, and below those that outgoing connections are given: it stays free also
-    while its member is down and others dial a lot."""
+    """Return a free port below the ephemeral range, so that no outgoing connection takes it while its member
+    is down."""
     while True:
         port = 20_000 + _worker * _width + next(_ports) % _width
         with socket.socket() as probe:
@@ -48,7 +48,7 @@ def free_port() -> int:
 
 
 class Output:
-    """What one run of a process prints, line by line: kept for waiters, and appended to the log file."""
+    """Collects the output of one run of a process, for waiters and for the log file."""
 
     def __init__(self, process: subprocess.Popen[str], log: Path) -> None:
         self._lines: list[str] = []
@@ -124,7 +124,7 @@ class Member:
         return self.running and not self._frozen
 
     def begin(self, initial_cluster: str, state: str) -> None:
-        """Start the process, and wait for nothing."""
+        """Start the process without waiting for it."""
         assert not self.running, f"{self!r} runs already"
         flags = {
             "name": self.name,
@@ -164,7 +164,7 @@ class Member:
         self.process.send_signal(number)
 
     def stop(self) -> int:
-        """SIGTERM, as a service manager stops it; the exit code, or minus the signal."""
+        """Send SIGTERM and wait. Return the exit code, or the negated signal number."""
         self.signal(signal.SIGTERM)
         return self.wait_end()
 
@@ -192,7 +192,7 @@ class Member:
         self._frozen = False
 
     def discard(self) -> None:
-        """Be gone, whatever the state, with the data; the log stays."""
+        """Kill the member if it runs, and delete its data. Keep its log file."""
         if self.running:
             self.kill()  # also ends a frozen process
         self.client.close()

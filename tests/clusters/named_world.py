@@ -1,9 +1,9 @@
-"""A world in which names mean what a test wants: run in a network and with mounts of its own, where it is the
-name server (`test_names_in_certificates` starts it). Prints what it found as JSON.
+"""Runs scenes that need control of DNS, and prints their results as JSON. `test_names_in_certificates` starts
+it in its own network and mount namespaces, where it acts as the name server.
 
     named_world.py DIRECTORY EXECUTABLES SCENE [KIND …]
 
-EXECUTABLES: JSON, path by kind of member.
+EXECUTABLES is a JSON object that maps each kind of member to its executable.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).parents[1]))
 import programs
 
-programs.executable = lambda kind: Path(json.loads(sys.argv[2])[kind])  # before anybody takes it from there
+programs.executable = lambda kind: Path(json.loads(sys.argv[2])[kind])  # before other modules import it
 sys.path.append(str(Path(__file__).parents[1] / "interop"))
 
 from authority import Authority  # noqa: E402
@@ -37,7 +37,7 @@ SECONDS = 20.0
 
 
 class Names(threading.Thread):
-    """The name server at 127.0.0.1. `records`: by name and type, the data of the answers."""
+    """A name server on 127.0.0.1. `records` maps a name and type to the data of the answers."""
 
     def __init__(self, records: Mapping[tuple[str, int], list[bytes]]) -> None:
         super().__init__(daemon=True)
@@ -75,8 +75,8 @@ def address(text: str) -> bytes:
 
 
 class Named(Cluster):
-    """Members called m1.example.test, …, of whom only DNS tells. `certificates`: by member, whose it has
-    where it is not `name`. The authority is one of the system's, unless it is `told` by its flag."""
+    """A cluster of m1.example.test, … that is discovered through DNS. Members use the certificate `name`
+    unless `certificates` assigns another. The CA is given by flag if `told`, and as a system CA otherwise."""
 
     def __init__(
         self,
@@ -135,12 +135,12 @@ def agreed(cluster: Cluster) -> object:
 
 
 def _turned_away(member: Member) -> bool:
-    """Whether it refused a certificate, or somebody its own: a call may end early for other reasons."""
+    """Whether a handshake failed over a certificate. Connections may be rejected for other reasons too."""
     return any("certificate" in str(line["error"]) for line in lines(member, REJECTED))
 
 
 def domain_alone(directory: Path, kinds: list[str]) -> object:
-    """Certificates are made out to the domain, and to no host."""
+    """Certificates are issued to the domain, not to hosts."""
     authority = Authority(directory / "authority")
     authority.issue(DOMAIN, [DOMAIN])
     with Named(directory, kinds, authority, DOMAIN, {}, told=False) as cluster:
@@ -148,7 +148,7 @@ def domain_alone(directory: Path, kinds: list[str]) -> object:
 
 
 def hosts_alone(directory: Path, kinds: list[str]) -> object:
-    """The authority is given by its flag: then the names of hosts count, as without DNS."""
+    """The CA is given by flag, so host names are verified as they are without DNS discovery."""
     authority = Authority(directory / "authority")
     authority.issue("hosts", [f"m{number + 1}.{DOMAIN}" for number in range(len(kinds))])
     with Named(directory, kinds, authority, "hosts", {}, told=True) as cluster:
@@ -177,7 +177,7 @@ def another_name(directory: Path, kinds: list[str]) -> object:
         cluster.close()
 
 
-# Names in certificates of those who come, and whether they are where they come from
+# Client certificates whose names may or may not match the address they connect from
 COMERS = {
     "here": ["here.test"],
     "one of two": ["away.test", "here.test"],
@@ -194,7 +194,7 @@ COMERS = {
 
 
 def who_comes(directory: Path, kinds: list[str]) -> object:
-    """By kind of member: who is let in by its peers' port, and why others are not."""
+    """For each kind of member, report which certificates its peer port accepts, and why it rejects others."""
     authority = Authority(directory / "authority")
     authority.issue("server", ["127.0.0.1"])
     for name, hosts in COMERS.items():
@@ -228,7 +228,7 @@ def who_comes(directory: Path, kinds: list[str]) -> object:
                 count += 1
                 wait(lambda member=member, count=count: len(lines(member, REJECTED)) == count)
                 line = lines(member, REJECTED)[-1]
-                error = str(line["error"]).replace(" on 127.0.0.1:53", "")  # whom Go has asked
+                error = str(line["error"]).replace(" on 127.0.0.1:53", "")  # Go names its DNS server
                 seen[name] = [error, line["dns-names"], line["ip-addresses"]]
             told.append(seen)
     return told

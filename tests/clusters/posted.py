@@ -1,8 +1,6 @@
-"""Members between whom every message of raft's is a request of its own, so that a test can decide what
-becomes of each.
+"""A cluster in which each raft message is a separate HTTP request, so that a test can decide its fate.
 
-Before every member's peer port stands an HTTP proxy. It gives out no streams, and members that have none post
-their messages one by one.
+An HTTP proxy in front of each peer port refuses streams, which makes the members post messages one by one.
 """
 
 from __future__ import annotations
@@ -31,7 +29,7 @@ class Fate(Enum):
 
 
 class PostedCluster(Cluster):
-    """`fate(message)` is asked of each message, from many threads at once; by default all arrive."""
+    """Calls `fate(message)` for each message, from many threads at once. By default all arrive."""
 
     def __init__(self, directory: Path, kinds: Sequence[str], **flags: object) -> None:
         self.fate: Callable[[Message], Fate] = lambda message: Fate.ARRIVES
@@ -88,7 +86,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._answer(*answer)
 
     def _pass_on(self, body: bytes) -> tuple[int, list[tuple[str, str]], bytes]:
-        """OSError where the member does not answer, which ends the connection."""
+        """Forward the request. If the member does not respond, OSError ends the connection."""
         port = self.server.member_port
         member = http.client.HTTPConnection("127.0.0.1", port, timeout=UPSTREAM_SECONDS)
         try:

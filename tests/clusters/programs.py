@@ -14,5 +14,5 @@ OUR_ETCD = Path(os.environ.get("CLUSTERS_ETCD", Path(sys.executable).parent / "e
 
 
 def executable(kind: str) -> Path:
-    """Of one kind of member. Skips the test when it is real etcd and that cannot be had."""
+    """Return the executable for a kind of member. Skip the test if real etcd cannot be built."""
     return OUR_ETCD if kind == OURS else go_program({GO: "etcd", GO36: "etcd36"}[kind])

@@ -1,9 +1,8 @@
-"""The network between members: one TCP proxy before every member's peer port, and what happens on each link.
+"""Injects network faults between members, with a TCP proxy in front of each peer port.
 
-A link is what flows from one member to another, whoever dialled: etcd sends its messages both in requests of
-the sender and in answers to requests of the receiver. Whose a connection is, is read from the first request
-that carries the header `X-Server-From`. Probes and questions about versions, which carry none, may have gone
-before it on the same connection, and always pass.
+A link is all traffic from one member to another, regardless of which one dialled: etcd sends messages both in
+its own requests and in responses to the receiver's. A connection's source is read from its first
+`X-Server-From` header. Probes and version requests lack that header; until it is seen, they always pass.
 
 A link is in one of these states:
 
@@ -40,7 +39,7 @@ class State(Enum):
 
 @dataclass(slots=True)
 class Link:
-    """What flows from one member to another."""
+    """The state of the traffic from one member to another."""
 
     state: State = State.OPEN
     delay: float = 0.0
@@ -49,7 +48,7 @@ class Link:
 
 @dataclass(eq=False, slots=True)
 class Connection:
-    """One to `target`; `source_id` is empty as long as whoever dialled has not said who it is."""
+    """A connection to `target`. `source_id` is empty until the dialler has identified itself."""
 
     target: str
     ends: tuple[asyncio.StreamWriter, asyncio.StreamWriter]
@@ -75,29 +74,29 @@ class Network:
         self._servers: list[asyncio.Server] = []
         self._tasks: set[asyncio.Task[None]] = set()
 
-    # What tests say
+    # Called by tests
 
     def listen(self, name: str, port: int) -> int:
-        """A proxy before a member's peer port; its own port."""
+        """Start a proxy for a member's peer port, and return the proxy's port."""
         return self._run(self._listen(name, port))
 
     def know(self, name: str, id: int) -> None:
-        """Which ID a member's requests carry."""
+        """Register the ID that a member's requests carry."""
         self._names[f"{id:x}"] = name
 
     def set(self, sources: Iterable[str], targets: Iterable[str], state: State, delay: float = 0.0) -> None:
-        """The state of all links from any of `sources` to any of `targets`."""
+        """Set the state of all links from any of `sources` to any of `targets`."""
         pairs = [(one, other) for one in sources for other in targets if one != other]
         self._run(self._set(pairs, state, delay))
 
     def between(self, some: Iterable[str], others: Iterable[str], state: State, delay: float = 0.0) -> None:
-        """The state of all links between two groups, both ways."""
+        """Set the state of all links between two groups, in both directions."""
         some, others = list(some), list(others)
         self.set(some, others, state, delay)
         self.set(others, some, state, delay)
 
     def heal(self) -> None:
-        """All links are open again, without delay."""
+        """Open all links and remove their delays."""
         self._run(self._set(list(self._links), State.OPEN, 0.0))
 
     def close(self) -> None:
@@ -136,11 +135,11 @@ class Network:
         return State.CUT in states or (connection.lost and State.LOSSY not in states)
 
     def _there(self, connection: Connection) -> Link:
-        """What the requests of a connection are part of."""
+        """Return the link that carries a connection's requests."""
         return self._link(self._source(connection), connection.target)
 
     def _back(self, connection: Connection) -> Link:
-        """What the answers on a connection are part of."""
+        """Return the link that carries a connection's responses."""
         return self._link(connection.target, self._source(connection))
 
     def _source(self, connection: Connection) -> str:
@@ -184,7 +183,7 @@ class Network:
                     connection.reset()
                     return
             if delay := link_of(connection).delay:
-                await asyncio.sleep(delay)  # what comes meanwhile goes on with the next chunk
+                await asyncio.sleep(delay)  # bytes that arrive meanwhile go with the next chunk
             while (link := link_of(connection)).state is State.STALLED:
                 await link.changed.wait()
             if link.state is State.LOSSY:

@@ -33,7 +33,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 
 CALL_SECONDS = 10.0
-CHANGE_SECONDS = 3.0  # etcd leaves one that it has dropped unanswered
+CHANGE_SECONDS = 3.0  # short, because etcd never answers a membership change that it drops
 OPTIONS = (
     ("grpc.max_receive_message_length", -1),
     ("grpc.enable_retries", 0),
@@ -56,7 +56,7 @@ class Client:
         self._channel = grpc.insecure_channel(address, options=OPTIONS)
 
     def reconnect(self) -> None:
-        """Forget the connection to what served here before."""
+        """Drop the connection to the previous process at this address."""
         with self._lock:
             old, self._channel = self._channel, grpc.insecure_channel(self._address, options=OPTIONS)
         old.close()
@@ -73,8 +73,8 @@ class Client:
         metadata: tuple[tuple[str, str], ...] = (),
         wait: bool = True,
     ) -> Answer:
-        """`path` without its package, as "KV/Range". Waits for a connection, but with `wait` false. Raises
-        grpc.RpcError."""
+        """Make a unary call. `path` omits the package, as in "KV/Range". With `wait`, it waits for a
+        connection. Raises grpc.RpcError."""
         with self._lock:
             method = self._channel.unary_unary(
                 f"/etcdserverpb.{path}",
@@ -151,7 +151,7 @@ class Client:
         )
 
     def move_leader(self, id: int) -> MoveLeaderResponse:
-        """To be asked of the leader."""
+        """Transfer the leadership. This client must be connected to the leader."""
         return self.ask("Maintenance/MoveLeader", MoveLeaderRequest(targetID=id), MoveLeaderResponse)
 
 

@@ -1,4 +1,4 @@
-"""Members that listen elsewhere than they say they can be reached, and peers on Unix sockets."""
+"""Members whose listen and advertised addresses differ, and peers on Unix sockets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is served while an alarm is raised, by ours and by real etcd in one cluster: the same."""
+"""In a mixed cluster, pyetcd and real etcd serve the same requests while an alarm is raised."""
 
 from __future__ import annotations
 

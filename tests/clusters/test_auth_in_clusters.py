@@ -1,5 +1,5 @@
-"""Authentication in a cluster of both kinds: a token from one member is good on every other at once, whoever
-is behind; users, keys and what is refused are the same everywhere; leases of locked keys run out."""
+"""Authentication in a mixed cluster. A token from one member is valid on all others at once, even lagging
+ones. Users, keys and refusals are the same everywhere, and leases of protected keys still expire."""
 
 from __future__ import annotations
 

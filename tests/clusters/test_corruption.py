@@ -1,5 +1,5 @@
-"""A member whose data were changed behind its back is found by the others' hashes: before it takes part
-again, by the leader's comparisons, and by what compactions leave. Then hardly anything is served."""
+"""Hash comparisons find a member whose data was altered: at its start, in the leader's periodic check, and
+after compactions. The cluster then serves almost nothing."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""A cluster goes down to 3.6 and comes back: what it agrees on and what its members say of it is what real
-etcd's members say, and executables of 3.6 take the data directories over under load."""
+"""A cluster is downgraded to 3.6 and upgraded again. It reports the same versions as real etcd, and 3.6
+executables take over its data directories under load."""
 
 from __future__ import annotations
 

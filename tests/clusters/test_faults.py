@@ -1,5 +1,5 @@
-"""Members that die, freeze or are cut off under load, one at a time: the cluster serves on, nobody is told
-anything wrong, and all members end with the same data."""
+"""Members are killed, frozen or partitioned under load, one at a time. The cluster keeps serving, no client
+gets a wrong response, and all members end with the same data."""
 
 from __future__ import annotations
 

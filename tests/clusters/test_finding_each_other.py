@@ -1,4 +1,4 @@
-"""Members begin together through another etcd cluster, ours and real ones, whichever keeps the registry."""
+"""pyetcd and real etcd members bootstrap through a discovery cluster of either implementation."""
 
 from __future__ import annotations
 

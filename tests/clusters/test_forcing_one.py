@@ -1,4 +1,4 @@
-"""`--force-new-cluster` on copies of one member's data directory: ours and real etcd go on alike."""
+"""pyetcd and real etcd behave alike with `--force-new-cluster` on copies of one data directory."""
 
 from __future__ import annotations
 

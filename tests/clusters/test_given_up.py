@@ -1,5 +1,5 @@
-"""What a client has given up does not happen later: not when the member that has it finds a leader again, and
-not when it wakes up. With CLUSTERS=go these are tests of real etcd."""
+"""A request that its client has abandoned is not applied later, when its member finds a leader again or wakes
+from a pause. With CLUSTERS=go these are tests of real etcd."""
 
 from __future__ import annotations
 

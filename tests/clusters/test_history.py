@@ -1,4 +1,4 @@
-"""The checker catches what it is for: a true history passes, and every kind of forgery of it does not."""
+"""The history checker accepts a true history and rejects every kind of forged one."""
 
 from __future__ import annotations
 

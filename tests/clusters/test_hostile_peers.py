@@ -1,10 +1,10 @@
-"""What crashes real etcd, some of it for good, or makes it grow without bound, is refused at the peer port.
+"""The peer port refuses input that crashes real etcd, sometimes permanently, or exhausts its memory.
 
-A cluster of three and a sole member, both under light load, hear every case of the table and go on: a
-put and a linearizable read after each, the same leader in the same term unless a member may say what was
-said, bounded memory; and after all that, and a kill of whom it was said to, nobody's data has changed. Both
-clusters have a learner whose place is held by a `FakeMember`, so that hostile things can be said in the name
-of a member, also on the streams that our members ask of it.
+Every case is sent to a cluster of three and to a sole member, both under light load. After each case a put
+and a linearizable read must succeed, and memory must stay bounded. Leader and term must be unchanged unless
+the message was legitimate. At the end the target is killed, and no member's data may have changed. A
+`FakeMember` plays a learner in both clusters, so that hostile input can come from a member, also on the
+streams opened to it.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""A follower that is killed while a snapshot takes the place of its database is as the others after the next
-start, whatever it was just about."""
+"""A follower killed at any step of installing a snapshot matches the others after its next start."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A request that reached another member, and whose answer was lost: nobody sends it again."""
+"""A request that reached another member is not sent again when its response is lost."""
 
 from __future__ import annotations
 

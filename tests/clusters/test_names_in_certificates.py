@@ -1,5 +1,5 @@
-"""Certificates that are made out to names, among members: the domain of `--discovery-srv` stands in them, and
-who comes to the peers' port is looked up. Each scene has a network and name servers of its own."""
+"""Peer certificates with DNS names: they carry the domain of `--discovery-srv`, and clients of the peer port
+are verified by lookup. Each scene has its own network and name server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Members that reach each other over TLS, with generated certificates and with those of an authority."""
+"""Members that connect over TLS, with self-signed certificates and with those of a CA."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The network between members does what its rules say: to open connections and new ones, either way."""
+"""The fault-injecting proxies apply each link state to open and new connections, in both directions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What keeps a member from beginning is told in etcd's words: the same flags, ours and real etcd."""
+"""Given the same bad bootstrap flags, pyetcd and real etcd refuse to start with the same errors."""
 
 from __future__ import annotations
 

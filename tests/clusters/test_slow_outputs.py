@@ -1,4 +1,4 @@
-"""A member whose log file takes no more lines for a while, as on a disk that hangs, serves and leads on."""
+"""A member keeps serving and leading while writes to its log output block, as on a hung disk."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lines about slow requests: those of etcd (CLUSTERS=go proves that), and which phase the time went to."""
+"""Slow requests are logged as by etcd (CLUSTERS=go verifies that), with the phase that took the time."""
 
 from __future__ import annotations
 

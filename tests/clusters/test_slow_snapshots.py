@@ -1,4 +1,4 @@
-"""Snapshots that are on their way for long, or several at once, hold nobody up and are not held in memory."""
+"""Slow or concurrent snapshot transfers block nothing and are not buffered in memory."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Full databases, and what members do unasked about them and about learners.
+"""Full databases, `--auto-disarm` and `--auto-promote-learners`.
 
-A database is full: writes are refused everywhere with etcd's error, reads and deletions go on, also after a
-restart, until there is room again and the alarm is cleared, by people or by `--auto-disarm`.
+When a database is full, all members refuse writes with etcd's error but still serve reads and deletions. This
+lasts across restarts, until there is room and an operator or `--auto-disarm` clears the alarm.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A member that does not know yet who has joined takes part in electing it."""
+"""A member helps to elect a new member that it has not learned of yet."""
 
 from __future__ import annotations
 

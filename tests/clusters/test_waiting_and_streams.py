@@ -1,5 +1,5 @@
-"""Locks and elections of a cluster, and which streams its members take: a learner, and one that knows no
-leader. With CLUSTERS=go these are tests of real etcd."""
+"""Locks and elections in a cluster, and the streams that a learner or a leaderless member accepts. With
+CLUSTERS=go these are tests of real etcd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One member of three alone: what needs the others fails as and when etcd says, and the rest goes on."""
+"""With one member of three left, requests that need a quorum fail as and when in etcd. The rest work."""
 
 from __future__ import annotations
 

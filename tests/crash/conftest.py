@@ -1,4 +1,4 @@
-"""What several tests here share. The servers as processes are those of tests/interop."""
+"""Fixtures for the crash tests. The server processes come from tests/interop."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""After a crash: is everything there that must be, and nothing else?"""
+"""Checks that a member has all acknowledged data after a crash, and nothing else."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ WATCH_SECONDS = 30
 
 
 def check(member: Crashable, ledger: Ledger) -> int:
-    """The member has just been started again. Settles what was unknown, and compares everything to the
-    ledger. Returns the current revision."""
+    """Compare a freshly restarted member with the ledger, after resolving the requests of unknown outcome.
+    Return the current revision."""
     revision = member.range(b"\0").header.revision
     assert revision >= ledger.seen, "the revision went back"
     base = _compacted(member, ledger)
@@ -75,7 +75,7 @@ def watching(member: Crashable, create: WatchCreateRequest) -> Iterator[Iterator
 
 
 def history(member: Crashable, start: int, end: int) -> dict[int, list[Event]]:
-    """All events of the revisions from `start` (2 or more) to `end`, as a watch tells them."""
+    """Return the watch events of the revisions from `start` (at least 2) to `end`."""
     events: dict[int, list[Event]] = {}
     if start > end:
         return events
@@ -99,7 +99,7 @@ def _compacted(member: Crashable, ledger: Ledger) -> int:
             assert next(responses).created
             if ledger.compacted:
                 found = next(responses).compact_revision
-            else:  # there may be nothing to come
+            else:  # without any compaction the watch would stay silent
                 first = RangeRequest(key=b"\0", revision=1)
                 try:
                     member.call("KV/Range", first, RangeResponse)
@@ -118,7 +118,7 @@ def _effect(events: list[Event]) -> Effect:
 
 
 def _settle(ledger: Ledger, events: dict[int, list[Event]], base: int) -> None:
-    """Find what became of the requests of unknown outcome: whole revisions that nobody else claims."""
+    """Match each unacknowledged revision to the complete effect of a request of unknown outcome."""
     unknown = ledger.unknown_effects
     for number in sorted(events):
         if number not in ledger.effects:
@@ -139,7 +139,7 @@ def _compare(found: dict[bytes, KeyValue], ledger: Ledger, revision: int) -> Non
 def _replay(
     member: Crashable, ledger: Ledger, base: int, revision: int, events: dict[int, list[Event]]
 ) -> None:
-    """The history leads from the oldest state there is to the present one, in every field."""
+    """Check that replaying the events on the oldest state gives the current one, in every field."""
     state = at(member, base) if base > 1 else {}
     for number in sorted(events):
         for event in events[number]:

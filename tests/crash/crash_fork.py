@@ -1,9 +1,8 @@
-"""`etcd` as a forked process: the whole of it but its imports.
+"""Runs `etcd` in a forked process, to save the time of its imports.
 
-A start of the executable takes 0.7 s of CPU, nearly all of it imports. Damage wants many starts; so these
-fork from a process that has imported what `etcd` imports, and run the same `main`. What runs is a whole
-member in a process of its own, killed and waited for as any other. This module is imported there anew for
-each start, so it imports little.
+Starting the executable takes 0.7 s of CPU, nearly all for imports, and the damage tests need many starts.
+They fork from a process that has done the imports, and run the same `main`. The result is a complete member
+in its own process. This module is imported again for each start, so it imports little.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ def _child(
 
 
 class ForkedProcess:
-    """`etcd` without its imports; looks like the `Popen` that `servers` knows. `prepare` runs in it first."""
+    """A forked `etcd` with the `Popen` interface that `servers` uses. `prepare` runs in the child first."""
 
     def __init__(self, command: list[str], prepare: Prepare | None = None, *values: object) -> None:
         reader, writer = _context.Pipe(duplex=False)

@@ -1,9 +1,9 @@
 """A load of several concurrent clients, and the ledger that says what must be found after a crash.
 
-Every client works on keys of its own and has one request under way, so after a crash at most one request a
-client is of unknown outcome. Each write makes exactly one revision, whose number its answer carries. So the
-ledger can be complete: for every revision up to the current one it knows what happened there. What is found
-after a crash must be that, and for each unknown request either all of it or nothing (`crash_check`).
+Each client has its own keys and one request in flight, so a crash leaves at most one request of unknown
+outcome per client. Each write creates exactly one revision, which its response reports. The ledger therefore
+knows the effect of every revision. After a crash the data must match it, with each unknown request applied
+completely or not at all (`crash_check`).
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ Effect = dict[bytes, bytes | None]  # of one revision: values put, None for keys
 
 @dataclass
 class Ledger:
-    """What is known over all starts of one member."""
+    """The expected state of one member, across all its restarts."""
 
     effects: dict[int, Effect] = field(default_factory=dict)  # by revision
     leases: set[int] = field(default_factory=set)
-    seen: int = 1  # the highest revision any answer told
+    seen: int = 1  # the highest revision in any response
     compacted: int = 0  # the highest revision of an acknowledged compaction
-    # Of each client the request whose outcome is not known.
+    # Requests of unknown outcome, at most one per client.
     unknown_effects: list[Effect] = field(default_factory=list)
     unknown_grants: set[int] = field(default_factory=set)
     unknown_revokes: set[int] = field(default_factory=set)
@@ -70,7 +70,7 @@ class Ledger:
 
 
 class Client(ABC):
-    """Requests one after the other until the server is gone."""
+    """Sends one request at a time until the server is gone."""
 
     def __init__(self, name: str, member: Crashable, ledger: Ledger, lock: threading.Lock, seed: int) -> None:
         self.name = name.encode()
@@ -134,7 +134,7 @@ class Putter(Client):
 
 
 class Mover(Client):
-    """Moves amounts between two keys, whose sum stays."""
+    """Moves amounts between two keys, keeping their sum constant."""
 
     def requests(self) -> Iterator[None]:
         left, right = self.name + b"/left", self.name + b"/right"
@@ -206,7 +206,7 @@ class Leaser(Client):
 
 
 class Ranger(Client):
-    """Reads; what it is told of the revision never goes back."""
+    """Reads, and checks that the revision never decreases."""
 
     def requests(self) -> Iterator[None]:
         last = 0
@@ -220,7 +220,7 @@ class Ranger(Client):
 
 
 class Compactor(Client):
-    """Compacts what is a hundred revisions old."""
+    """Compacts all but the last hundred revisions."""
 
     def requests(self) -> Iterator[None]:
         pause = threading.Event()
@@ -233,7 +233,7 @@ class Compactor(Client):
                 self.call("KV/Compact", CompactionRequest(revision=revision), CompactionResponse)
                 self.ledger.compacted = revision
                 self.ledger.unknown_compaction = 0
-            else:  # with nothing to ask for it would never hear of the server's end
+            else:  # it must send something to notice that the server is gone
                 self.call("KV/Range", RangeRequest(key=b"c"), RangeResponse)
             yield
 
@@ -268,7 +268,7 @@ class Load:
             self._failures.append(failure)
 
     def end(self) -> int:
-        """The server is gone; wait for all clients. How many requests were answered."""
+        """Wait for all clients once the server is gone. Return the number of answered requests."""
         for thread in self._threads:
             thread.join(40)
             assert not thread.is_alive(), "a client hangs"

@@ -1,6 +1,6 @@
-"""Members to be killed, damaged and refused: as the real executable, or as its `main` in a forked process.
+"""Runs members for crash and damage tests, as the real executable or as its `main` in a forked process.
 
-Nothing here waits without a deadline, and whatever was started is gone when it is closed.
+Nothing here waits without a deadline, and closing a member ends its process.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from crash_fork import ForkedProcess, Prepare
 from google.protobuf.message import Message
 from servers import CHANNEL_OPTIONS, READY_SECONDS, STOP_SECONDS, Etcd, Printed, free_port
 
-ROUNDS = int(os.environ.get("CRASH_ROUNDS", "1"))  # how much more than usual
+ROUNDS = int(os.environ.get("CRASH_ROUNDS", "1"))  # multiplies the number of rounds
 SEED = int(os.environ.get("CRASH_SEED", "20"))
 CALL_SECONDS = 60.0
 REFUSAL_SECONDS = 10.0  # "within seconds"; generous, since the machine may be busy
@@ -25,7 +25,7 @@ REFUSAL_SECONDS = 10.0  # "within seconds"; generous, since the machine may be b
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """How a start that came to nothing ended."""
+    """The outcome of a failed start."""
 
     code: int
     lines: list[dict[str, object]]
@@ -69,7 +69,7 @@ class Crashable(Etcd):
         self.channel = grpc.insecure_channel(f"127.0.0.1:{self.port}", options=CHANNEL_OPTIONS)
 
     def begin(self, prepare: Prepare | None = None, *values: object) -> None:
-        """Start it, and wait for nothing."""
+        """Start the process without waiting for it."""
         command = [*self.command(), *(f"--{name}={value}" for name, value in self.flags.items())]
         self.process: subprocess.Popen[str] | ForkedProcess  # type: ignore[assignment]
         if self._forked:
@@ -83,13 +83,13 @@ class Crashable(Etcd):
         self._started = True
 
     def refused(self, prepare: Prepare | None = None, *values: object) -> Refusal:
-        """Start it where it cannot, and see how it ends."""
+        """Make a start that is expected to fail, and return its outcome."""
         began = time.monotonic()
         self.begin(prepare, *values)
         return self.ending(began, REFUSAL_SECONDS)
 
     def ending(self, began: float, seconds: float) -> Refusal:
-        """Wait for its end, which comes by itself."""
+        """Wait for the process to exit by itself."""
         try:
             code = self.process.wait(seconds)
         except subprocess.TimeoutExpired:
@@ -103,7 +103,7 @@ class Crashable(Etcd):
         return Refusal(code, lines, text, took)
 
     def call(self, path: str, request: Message, response: type[Message]) -> Message:
-        """`path` without its package, as "KV/Range". Generous: a busy machine makes no test fail."""
+        """Make a unary call such as "KV/Range". The timeout is generous, because the machine may be busy."""
         method = self.channel.unary_unary(
             f"/etcdserverpb.{path}",
             request_serializer=lambda message: message.SerializeToString(),
@@ -122,8 +122,8 @@ class Crashable(Etcd):
             self.end()
 
     def refuses(self, *words: str) -> Refusal:
-        """A start is refused as it should be: at once, with exit code 1 and one clear line that has `words`,
-        and the directory stays as it was."""
+        """Assert that a start is refused promptly, with exit code 1 and one fatal line that contains `words`,
+        and that the directory is unchanged."""
         before = contents(self.data)
         refusal = self.refused()
         assert refusal.code == 1, refusal.text

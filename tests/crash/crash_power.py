@@ -1,10 +1,10 @@
-"""A disk that loses power: what a whole data directory may look like after any moment.
+"""Simulates power loss: produces the states that a data directory could be left in at any moment.
 
-The files are real (the database maps them), nothing of them is synced; beside them the order of everything
-that changes the disk is kept, over all files, the appender's included. An `Image` goes along that order and
-knows what is durable: of a file what was synced, of a directory the names it had when it was synced. What is
-not durable may be there or not: of a file any sectors, each as it was at some moment; of a directory's names
-the older before the newer ones, as journals keep them.
+The files are real, because the database maps them, but they are never synced. Every change to the disk is
+recorded in one global order, including those of the appender. An `Image` replays that record and tracks the
+durable state: a file's synced data, and a directory's names at its last sync. Anything else may or may not
+survive. Each sector of a file may be in any of its states since the sync. A directory's changes survive
+oldest first, as in a journal.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ROOT = -1
 
 
 class Sectors:
-    """The content of a file of which most is holes."""
+    """The content of a sparse file."""
 
     def __init__(self, size: int = 0, sectors: dict[int, bytes] | None = None) -> None:
         self.size = size
@@ -74,11 +74,11 @@ class Operation:
     data: bytes = b""
     name: str = ""
     other: str = ""  # the new name
-    child: int = 0  # what is linked
+    child: int = 0  # the file or directory being linked
 
 
 class PowerFiles(OsFiles):
-    """`OsFiles` on `root` that notes what would change the disk. Any thread."""
+    """An `OsFiles` that records every change under `root`. It is thread-safe."""
 
     def __init__(self, root: Path) -> None:
         self.operations: list[Operation] = []
@@ -187,7 +187,7 @@ class PowerFiles(OsFiles):
 
 
 class PowerAppender:
-    """As the native one, but on the loop: writes what is queued, syncs it a little later, calls `on_news`."""
+    """Imitates the native appender on the loop: it writes, syncs a little later, and calls `on_news`."""
 
     def __init__(self, files: PowerFiles, loop: asyncio.AbstractEventLoop, chance: random.Random) -> None:
         self.on_news: Callable[[], None] = lambda: None
@@ -212,7 +212,7 @@ class PowerAppender:
         return self._done
 
     def close(self) -> None:
-        """What is queued is lost."""
+        """Stop, dropping all queued writes."""
         self._closed = True
 
     def _write(self) -> None:
@@ -237,7 +237,7 @@ class PowerAppender:
 
 
 class Image:
-    """What is durable, and what is on its way, after some of the operations."""
+    """The durable state and the unsynced changes after a prefix of the operations."""
 
     def __init__(self, files: PowerFiles) -> None:
         self._contents = {number: content.copy() for number, content in files.contents.items()}
@@ -260,8 +260,8 @@ class Image:
             self._pending.setdefault(number, []).append(operation)
 
     def lose_power(self, chance: random.Random, how: str, target: Path) -> None:
-        """Make `target` what is found afterwards. `how`: "none" of what was not synced is there, "all" of it,
-        or "some"."""
+        """Write the state after a power loss to `target`. `how` says how many of the unsynced changes
+        survive: "none", "some" or "all"."""
         self._place(ROOT, target, chance, how)
 
     def _place(self, directory: int, target: Path, chance: random.Random, how: str) -> None:
@@ -280,7 +280,7 @@ class Image:
     def _content(self, number: int, chance: random.Random, how: str) -> Sectors:
         content = self._contents[number].copy()
         share = {"none": 0.0, "all": 1.0}.get(how, chance.choice([0.1, 0.5, 0.9]))
-        lost: set[int] = set()  # a sector is written as it is in memory: never what came later alone
+        lost: set[int] = set()  # sectors are written whole, so a lost write takes later ones with it
         for each in self._pending.get(number, ()):
             if each.kind == "truncate":
                 if chance.random() < share:

@@ -1,4 +1,4 @@
-"""A member's data directory as tests here need it: with a past, small, and copied quickly."""
+"""Builds data directories for the crash tests: small, with some history, and quick to copy."""
 
 from __future__ import annotations
 
@@ -44,8 +44,8 @@ Keys = dict[bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class Seed:
-    """`early` was stopped cleanly; in `late` more was written, then it was killed. So the database of
-    `early` and the log of `late` are a member that has entries to replay, whatever was committed when."""
+    """Two states of one member. `early` was stopped cleanly; `late` got more writes and was then killed. The
+    early database with the late log always has entries to replay, regardless of commit timing."""
 
     early: Path
     late: Path
@@ -54,7 +54,7 @@ class Seed:
     revision: int
 
     def place(self, target: Path) -> None:
-        """A copy: the early database, the late log in small segments."""
+        """Copy the early database and the late log, which has small segments, to `target`."""
         copy(self.late, target)
         for name in ("db", "db.sum"):
             copy_file(self.early / "member/snap" / name, target / "member/snap" / name)
@@ -90,7 +90,7 @@ def make_seed(directory: Path) -> Seed:
 
 
 def filled(directory: Path, puts: Iterator[tuple[bytes, bytes]]) -> Path:
-    """The data directory of a stopped member, with all these put into its database by the store itself."""
+    """Return a stopped member's data directory, with `puts` written directly through the store."""
     member = Crashable(directory)
     member.start()
     member.stop()
@@ -114,7 +114,7 @@ def many_revisions(directory: Path) -> Path:
 
 
 def copy(source: Path, target: Path) -> None:
-    """A copy in which what takes no space does not take any either."""
+    """Copy a directory, keeping sparse files sparse."""
     for path in [source, *sorted(source.rglob("*"))]:
         new = target / path.relative_to(source)
         if path.is_dir():
@@ -135,7 +135,7 @@ def copy_file(source: Path, target: Path) -> None:
 
 
 def data_of(fd: int) -> Iterator[tuple[int, int]]:
-    """Where a file has anything but holes."""
+    """Yield the ranges of a file that are not holes."""
     size = os.fstat(fd).st_size
     at = 0
     while at < size:
@@ -148,7 +148,7 @@ def data_of(fd: int) -> Iterator[tuple[int, int]]:
 
 
 def recut(directory: Path, segment_bytes: int, marker_at: int = 0) -> None:
-    """Write a log again in small segments; `marker_at`: an index behind which a snapshot's marker goes."""
+    """Rewrite a log in small segments, with a snapshot marker after index `marker_at` if given."""
     files = OsFiles()
     replay = read_only(files, str(directory), entry=LogEntry)
     assert replay.hard_state is not None
@@ -179,7 +179,7 @@ def edit(data: Path, bucket: bytes, key: bytes, value: bytes) -> None:
 
 
 def append(data: Path, entries: list[tuple[int, bytes]]) -> None:
-    """Have the log of a stopped member say that these (type, data) were committed."""
+    """Append committed (type, data) entries to the log of a stopped member."""
     files = OsFiles()
     wal, replay = Wal.open(files, str(data / "member/wal"), DirectAppender(files), entry=LogEntry)
     hard = replay.hard_state

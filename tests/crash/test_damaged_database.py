@@ -1,4 +1,4 @@
-"""A damaged database: refused where it cannot be read, healed where nothing is lost, never served wrongly."""
+"""A damaged database is refused if unreadable, repaired if nothing is lost, and never served wrongly."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A disk that is full or fails: the member says so in one clear line and ends, or never starts; then goes on.
+"""On a full or failing disk, a member logs one clear line and exits or refuses to start. It recovers once the
+disk does.
 
-The disk is a small tmpfs where one can be mounted, and besides a limit on the length of files, which makes
-single writes fail.
+The tests use a small tmpfs if one can be mounted, and also a file size limit, which makes single writes fail.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Entries that cannot be applied are applied as nothing, logged, and the member goes on; and starts again.
+"""An entry that cannot be applied is logged and has no effect. The member keeps running, and restarts.
 
 They are written into the log of a stopped member, as a leader of another version or a bug would have done.
 In Go etcd some of them keep the member from ever starting again.

@@ -1,8 +1,8 @@
-"""Power fails at any moment: the member as a whole, log, database and all, has what was acknowledged.
+"""A member keeps every acknowledged write through a power loss at any moment.
 
-A member runs in this process over a disk that remembers what was synced (`crash_power`). Its whole history
-is known. Then it is started again from what the disk may have kept at many moments; from one of these it
-goes on, and power fails again.
+A member with a known history runs in this process, on a disk that tracks syncs (`crash_power`). It is then
+restarted from many states that the disk could have been left in. It continues from one of them, and the power
+fails again.
 """
 
 from __future__ import annotations

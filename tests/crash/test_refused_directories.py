@@ -1,4 +1,4 @@
-"""Directories that are not this member's to use: refused in one clear line at once, and left as they were."""
+"""A directory that this member must not use is refused at once, in one clear line, and left unchanged."""
 
 from __future__ import annotations
 

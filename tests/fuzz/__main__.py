@@ -1,4 +1,4 @@
-"""Fuzz what faces the network: `python tests/fuzz SECONDS [SEED] [TARGET …]`, 600 seconds by default."""
+"""Fuzzes network-facing code: `python tests/fuzz SECONDS [SEED] [TARGET …]`, 600 seconds by default."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changes at random to bytes that were good: what fuzzing feeds to parsers."""
+"""Mutates valid input at random, for the fuzz targets."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ BOUNDS = (0, 1, 0x7F, 0x80, 0xFF)
 
 
 def changed(data: bytes, chance: random.Random, others: list[bytes]) -> bytes:
-    """`data` with a few changes; `others` lend pieces of theirs."""
+    """Return `data` with a few mutations, which may splice in pieces of `others`."""
     made = bytearray(data)
     for _ in range(chance.choice((1, 1, 1, 2, 3, 8))):
         _change(made, chance, others)

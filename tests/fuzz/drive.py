@@ -1,7 +1,7 @@
-"""Runs the targets of fuzzing.
+"""Runs the fuzz targets.
 
-Each target has its share of the time in a process of its own; one that ends badly or says that something
-panicked fails the run. What it prints names the target and the seed that bring the failure back.
+Each target runs in its own process for an equal share of the time. The run fails if one exits with an error,
+hangs or reports a panic. The output names the target and the seed that reproduce the failure.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ HANGS_SECONDS = 60.0  # beyond its share
 
 
 def run_one(targets: Targets, name: str, seconds: float, seed: int) -> int:
-    """In the target's own process. Every round has a seed of its own, so that one brings a failure back."""
+    """Run one target in this process. Each round has its own seed, so it can be reproduced alone."""
     target = targets[name]()
     deadline = time.monotonic() + seconds
     rounds = 0

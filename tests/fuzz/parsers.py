@@ -1,8 +1,8 @@
-"""Parsers that face the network and are called directly: requests, the gateway's JSON, what other members
-send, tokens, certificates and revocation lists.
+"""Fuzz targets that call parsers directly: requests, the gateway's JSON, peer messages, tokens, certificates
+and revocation lists.
 
-A target is made once and then called with a generator of chance, again and again. It returns when whatever it
-fed was taken or refused as it should be, and raises for everything else.
+A target is created once and then called repeatedly with a random generator. It returns if its input was
+properly accepted or refused, and raises otherwise.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ REQUESTS: list[Message] = [
 
 
 def requests() -> Target:
-    """Payloads of gRPC calls: refused by name, or the same when they are written and read again."""
+    """A gRPC payload is refused with a known error, or survives a round trip."""
     seeds = [request.SerializeToString() for request in REQUESTS]
 
     def run(chance: random.Random) -> None:
@@ -91,7 +91,7 @@ def requests() -> Target:
 
 
 def gateway() -> Target:
-    """Bodies of the JSON gateway: refused by name, or a message that protobuf reads."""
+    """A gateway body is refused with a known error, or becomes a valid protobuf message."""
     known = sorted(rpcs().items())
     seeds = [
         json.dumps(body).encode()
@@ -135,7 +135,7 @@ def _finished(job: Generator[None, None, Result]) -> Result:
 
 
 def peers() -> Target:
-    """What members send each other: refused by name, or the same when it is written and read again."""
+    """A peer message is refused with a known error, or survives a round trip."""
     entries = [Entry(2, index, 0, b"d" * index) for index in range(1, 5)]
     messages = [
         RaftMessage(MessageType.MsgHeartbeat, to=1, from_=2, term=2, commit=3),
@@ -172,7 +172,7 @@ def peers() -> Target:
 
 
 def tokens() -> Target:
-    """A token that was changed stands for nobody, or, where only its padding was, for the same user."""
+    """A mutated token is invalid or, if only its padding changed, identifies the same user."""
     key = ec.generate_private_key(ec.SECP256R1())
     secret = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -200,7 +200,7 @@ def tokens() -> Target:
 
 
 def kubernetes_values() -> Target:
-    """What `etcdctl get --decode k8s` makes of values that anybody may have written: an object, or none."""
+    """`etcdctl get --decode k8s` turns any value into an object, or raises NoObject."""
     entry = b"\x0a\x03app\x12\x03web"
     metadata = b"\x0a\x03web\x1a\x07default\x42\x06\x08\x80\xe2\xcf\xaa\x06\x5a\x0a" + entry
     container = b"\x0a\x04main\x12\x05nginx\x1a\x05sleep\x22\x01\x31"
@@ -226,7 +226,7 @@ def kubernetes_values() -> Target:
 
 
 def certificates() -> Target:
-    """Files of certificates, keys, authorities and revocation lists: taken, or refused with ValueError."""
+    """Certificate, key, CA and revocation files are accepted, or refused with ValueError."""
     with TemporaryDirectory() as directory:
         authority = Authority(Path(directory))
         authority.issue("server", ["localhost", "127.0.0.1"])

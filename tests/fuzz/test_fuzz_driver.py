@@ -1,4 +1,4 @@
-"""The driver of fuzzing finds what is wrong, and says how to bring it back."""
+"""The fuzz driver detects failures and says how to reproduce them."""
 
 from __future__ import annotations
 

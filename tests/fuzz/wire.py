@@ -1,4 +1,4 @@
-"""The native wire, over real connections: HTTP/1.1, HTTP/2 and handshakes with certificates at random.
+"""Fuzzes the native wire over real connections: HTTP/1.1, HTTP/2 and handshakes with random certificates.
 
 After each bad client a good one must be answered; a panic in the crate is seen by the driver, on stderr.
 """
@@ -71,7 +71,7 @@ SEEDS = [
 
 
 def connections() -> Target:
-    """Bytes at random to a plain port."""
+    """Send mutated requests to a plaintext port."""
     harness = Harness(Limits(header_timeout=1.0, http_body_bytes=1 << 16, keepalive_min_time=0))
     harness.listen()
 
@@ -86,7 +86,7 @@ def connections() -> Target:
                 while client.recv(1 << 16):
                     pass
             except OSError:
-                pass  # sent away
+                pass  # the server has closed the connection
         _is_answered(harness.port)
         harness.seen.clear()
 
@@ -105,7 +105,7 @@ def _is_answered(port: int, context: ssl.SSLContext | None = None) -> None:
 
 
 def handshakes() -> Target:
-    """Clients whose certificates bear, well signed, whatever a certificate should not."""
+    """Connect with correctly signed certificates that have malformed names and extensions."""
     key = ec.generate_private_key(ec.SECP256R1())
     directory = Path(mkdtemp(prefix="fuzz-"))
     secret = key.private_bytes(

@@ -1,5 +1,5 @@
-"""Real etcd and pyetcd side by side, asked by users: each has tokens of its own, handed out to the same names
-at the same moments."""
+"""Sends the same authenticated requests to real etcd and pyetcd. Each server issues its own tokens, to the
+same users at the same moments."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class MainGoEtcd(GoEtcd):
 
 
 class AuthTwins(Twins):
-    """`tokens`: ours and theirs, by name."""
+    """Twins with logins. `tokens` maps a user's name to its pyetcd token and its etcd token."""
 
     def __init__(self, executable: Path, directory: Path, **flags: object) -> None:
         (directory / "go").mkdir()
@@ -70,7 +70,7 @@ class AuthTwins(Twins):
         self.tokens: dict[str, tuple[str, str]] = {}
 
     def authenticate(self, name: str, password: str) -> None:
-        """Both hand out a token, or refuse alike."""
+        """Log in on both servers, which must both issue a token or refuse alike."""
         request = AuthenticateRequest(name=name, password=password)
         ours, theirs = self.exchange(AUTH + "Authenticate", request.SerializeToString())
         self._same_status(f"Authenticate {name} {password}", ours, theirs)
@@ -81,7 +81,7 @@ class AuthTwins(Twins):
             assert told[0].header.revision == told[1].header.revision
 
     def ask_as(self, name: str | None, request: Message) -> Message | None:
-        """Both answer the same; the response, or None when the call failed on both. `name` None: nobody."""
+        """Call both as user `name` (None: anonymous) and compare. Return the response, or None on error."""
         path, response_type = MORE_PATHS.get(type(request)) or PATHS[type(request)]
         ours, theirs = (
             outcome_of(call, bodies)

@@ -1,4 +1,4 @@
-"""Certificates for tests: an authority that issues, and revokes."""
+"""A certificate authority for tests, which issues and revokes certificates."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ USES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 
 
 class Authority:
-    """Its files lie in `directory`: ca.pem, NAME.pem and NAME.key of whom it issued to, revoked.crl."""
+    """Keeps its files in `directory`: ca.pem, revoked.crl, and NAME.pem and NAME.key for each certificate."""
 
     def __init__(self, directory: Path, name: str = "authority") -> None:
         directory.mkdir(parents=True, exist_ok=True)
@@ -59,8 +59,8 @@ class Authority:
         file: str | None = None,
         days: tuple[int, int] = (-1, 1),
     ) -> tuple[Path, Path]:
-        """A certificate with this common name, if any, for server and client, valid between these days from
-        now; its file and its key's, replaced in one step each."""
+        """Issue a server and client certificate with the common name `name`, valid between `days` from now.
+        Return the certificate file and the key file, each of which is replaced atomically."""
         key = ec.generate_private_key(ec.SECP521R1() if p521 else ec.SECP256R1())
         self._next += 1
         self._serials[name] = self._next
@@ -82,11 +82,11 @@ class Authority:
         return cert_file, key_file
 
     def serial(self, name: str) -> int:
-        """Of the certificate issued to it last."""
+        """Return the serial number of the latest certificate issued to `name`."""
         return self._serials[name]
 
     def key_pem(self) -> bytes:
-        """Its own key."""
+        """Return the CA's private key."""
         return self._key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.TraditionalOpenSSL,
@@ -94,7 +94,7 @@ class Authority:
         )
 
     def revoke(self, *names: str | int) -> None:
-        """A new list, which holds these: the certificates issued last to names, or those with serials."""
+        """Write a new revocation list. Each item is a serial number, or a name for its latest certificate."""
         now = datetime.now(UTC)
         builder = x509.CertificateRevocationListBuilder().issuer_name(self._name)
         builder = builder.last_update(now - DAY).next_update(now + DAY)

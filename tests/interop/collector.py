@@ -62,12 +62,12 @@ class Collector:
         return ExportTraceServiceResponse()
 
     def spans(self) -> list[Span]:
-        """In the order they ended."""
+        """Return the spans in the order they ended."""
         with self._changed:
             return sorted(self._spans.values(), key=lambda span: span.end_time_unix_nano)
 
     def wait(self, count: int, seconds: float = 20.0) -> None:
-        """Until there are so many spans."""
+        """Wait until there are `count` spans."""
         with self._changed:
             enough = self._changed.wait_for(lambda: len(self._spans) >= count, seconds)
         assert enough, f"{len(self._spans)} spans, not {count}"

@@ -1,4 +1,4 @@
-"""What several tests here share: executables built once a session, and one pyetcd member a test."""
+"""Fixtures: Go executables, built once per session, and one pyetcd member per test."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BUILD_SECONDS = 900
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Whoever uses a Go program first waits for its build, and perhaps for the modules it is made of."""
+    """Extend the timeout of tests that may first have to download and build a Go program."""
     for item in items:
         if PROGRAMS.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.timeout(BUILD_SECONDS))
@@ -46,7 +46,7 @@ def gowal() -> Path:
 
 @pytest.fixture(scope="session")
 def goclient() -> Path:
-    """A program that does what Go programs do with etcd, by etcd's own client library."""
+    """A program that makes typical calls through etcd's own Go client library."""
     return go_program("goclient")
 
 

@@ -1,4 +1,4 @@
-"""Open requests and websockets of the JSON gateway, read line by line."""
+"""Clients for the JSON gateway's streaming responses and websockets."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Lines:
         return self._response
 
     def next(self) -> dict[str, Any] | None:
-        """None: it has ended."""
+        """Return the next line, parsed, or None at the end of the stream."""
         line = self.response.readline()
         if not line:
             return None
@@ -55,7 +55,7 @@ class Lines:
 
 
 class Socket:
-    """A websocket; `head` is what answered the handshake."""
+    """A websocket. `head` has the lines of the handshake response."""
 
     def __init__(self, server: Server, path: str, *headers: str) -> None:
         self._frames = Connection(ConnectionType.CLIENT)
@@ -90,7 +90,7 @@ class Socket:
         self._socket.sendall(self._frames.send(TextMessage(what) if isinstance(what, str) else what))
 
     def next(self) -> str | Event | None:
-        """The next whole text, a pong or a goodbye; None: the connection is closed."""
+        """Return the next complete text, pong or close frame, or None if the connection is closed."""
         text = ""
         while True:
             while not self._events:

@@ -1,8 +1,8 @@
-"""The JSON gateways of real etcd and pyetcd side by side: the same plain request to both.
+"""Sends the same HTTP request to the JSON gateways of real etcd and pyetcd, and compares the responses.
 
-An answer is status, headers and body as they are, but for three things: the spaces Go's protojson puts here
-and there by the build, the numbers two clusters differ in (IDs, terms, sizes), and what the transport decides
-(Date, Content-Length, Transfer-Encoding).
+Status, headers and body must match exactly, with three exceptions: the build-dependent spaces of Go's
+protojson, numbers that differ between clusters (IDs, terms, sizes), and the transport's headers (Date,
+Content-Length, Transfer-Encoding).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """What came back, comparable."""
+    """A response, normalized for comparison."""
 
     status: int
     headers: Sequence[tuple[str, str]] = field(default=())
@@ -57,7 +57,7 @@ def ask(server: Server, asked: Asked) -> Told:
 
 
 def comparable(body: bytes) -> bytes:
-    """Without what may differ."""
+    """Remove the parts of a body that may differ."""
     body = body.replace("proto:\xa0".encode(), b"proto: ")
     body = _STRING_OR_SPACE.sub(lambda match: match[1] or b"", body) if body[:1] == b"{" else body
     return _CLUSTERS.sub(rb'"\1":"_"', body)
@@ -71,7 +71,7 @@ class GatewayTwins:
         self.ours = ours
 
     def same(self, asked: Asked) -> Told:
-        """Ask both and compare; what ours said."""
+        """Send the request to both, compare, and return pyetcd's response."""
         theirs, ours = ask(self.go, asked), ask(self.ours, asked)
         assert ours == theirs, f"{asked}\n ours: {ours}\nGo's: {theirs}"
         return ours

@@ -1,7 +1,7 @@
-"""Patroni nodes as processes: each a real Patroni with a PostgreSQL of its own, meeting at one etcd.
+"""Runs real Patroni nodes, each with its own PostgreSQL, against one etcd.
 
-Patroni is looked for on the PATH and beside the interpreter, PostgreSQL where Debian puts it. PostgreSQL does
-not run as root: there its processes bear the name of the user `postgres`.
+Patroni is looked for beside the interpreter and on the PATH, and PostgreSQL where Debian puts it. PostgreSQL
+refuses to run as root, so under root its processes appear as the user `postgres`.
 """
 
 from __future__ import annotations
@@ -59,9 +59,9 @@ def what_is_missing() -> str:
 
 
 def _as_somebody() -> list[str]:
-    """What to begin a command with, so that it does not run as root, which PostgreSQL refuses.
+    """Return a command prefix that avoids running as root, which PostgreSQL refuses.
 
-    In a namespace of its own root bears the name of PostgreSQL's user, and may read what root may.
+    In a user namespace, root appears as PostgreSQL's user but can still read root's files.
     """
     if os.geteuid():
         return []
@@ -75,7 +75,7 @@ def eventually(
     until = time.monotonic() + seconds
     while not is_so():
         assert time.monotonic() < until, f"{what}\n{details()}"
-        time.sleep(0.2)  # neither Patroni nor PostgreSQL tells of itself
+        time.sleep(0.2)  # neither Patroni nor PostgreSQL has an event to wait on
 
 
 class Node:
