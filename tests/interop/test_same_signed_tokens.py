@@ -174,7 +174,7 @@ def test_either_takes_the_tokens_of_the_other_and_its_own(files: Files, start: S
 
 
 def odd_tokens(files: Files) -> Mapping[str, str]:
-    """Each with the key that both have, in a way of its own."""
+    """Return unusual tokens made with the servers' key, by name. It is long because it is one table."""
     rsa_key = serialization.load_pem_private_key(files.rsa, None)
     assert isinstance(rsa_key, rsa.RSAPrivateKey)
 

@@ -1,19 +1,20 @@
-"""From wire events to handlers and back: one turn of the loop handles one batch.
+"""Dispatches the wire's events to their handlers, one batch per turn, and collects the responses.
 
 Rules that hold here:
 
 * A **unary** handler is a plain function `(call, payload, meta) -> Body | None`, where a body is bytes or a
-  sequence of bytes. It returns the encoded answer, or None when it answers through `Outbox.reply` or
-  `Outbox.fail`. It raises `EtcdError` to fail the call. No task and no future is made per request: that is
-  what keeps a put below 15 us of Python.
-* An **async** handler is a coroutine function of the same parameters that returns the body; for rare calls.
+  sequence of bytes. It returns the encoded response, or None if it responds through `Outbox.reply` or
+  `Outbox.fail`. It raises `EtcdError` to fail the call. No task or future is created per request, which keeps
+  a put below 15 us of Python.
+* An **async** handler is a coroutine function with the same parameters that returns the body. Use it only for
+  infrequent calls.
 * A **stream** method is a class (or function) called with `(call, meta)` at OPEN, which returns a `Stream`.
-* Whatever a handler raises finishes its own call with a clear status and harms nobody else. A payload that
-  is no message (protobuf's DecodeError) gets what grpc-go says of it.
-* A request ends with its client: what a handler has proposed for a call that ends in the same turn, or later
-  while it still waits, does not go out.
-* Answers gather in the `Outbox` and leave in one `reply_many` at the end of the turn. The wire counts the
-  calls, keeps their time and says which were slow.
+* An exception in a handler fails only that call, with a clear status. A payload that cannot be decoded
+  (protobuf's DecodeError) gets grpc-go's error.
+* A request ends with its client. If the call ends while its proposal is still queued, the proposal is
+  dropped.
+* Responses collect in the `Outbox` and leave in one `reply_many` at the end of the turn. The wire counts and
+  times the calls, and reports the slow ones.
 """
 
 from __future__ import annotations
@@ -57,23 +58,23 @@ Body = bytes | Sequence[bytes]
 Unary = Callable[[int, bytes, Meta], Body | None]
 AsyncUnary = Callable[[int, bytes, Meta], Coroutine[None, None, Body]]
 Admit = Callable[[str, bytes, Meta], None]
-"""Refuses a unary call, by its method, payload and meta, with an EtcdError."""
+"""`(method, payload, meta)`: raises EtcdError to refuse a unary call."""
 
 Defer = Callable[[Meta, Callable[[], None], Callable[[Exception], None]], bool]
-"""Whether a call must wait before anything is done about it; then the first is called when it need not any
-more, or the second with why it fails."""
+"""`(meta, run, fail)`: returns whether a call must wait. If so, it later calls `run`, or `fail` with an
+error."""
 
 Event = tuple[int, int, int, bytes | HttpRequest | HttpResponse | None, Meta | None]
 """`(kind, call, method, payload, meta)`, as the wire hands it over."""
 
 OnSlow = Callable[[Event, Body | None, float, int, str], None]
-"""Told of a unary call that was slow: what came, the answer (None: an error), seconds, gRPC status."""
+"""`(event, response, seconds, code, message)`: reports a slow unary call. A failed one has no response."""
 
 OnStreamEnd = Callable[[int, int, str], None]
-"""Told of a stream that has ended, whoever ended it: call, gRPC status."""
+"""`(call, code, message)`: reports a stream that either side has ended."""
 
 MAX_EVENTS_PER_TURN: Final = 512
-UNKNOWN: Final = 2  # grpc code for an error nobody foresaw
+UNKNOWN: Final = 2  # the gRPC code for an unexpected error
 BAD_REQUEST: Final = "grpc: error unmarshalling request: "
 BAD_MESSAGE: Final = "grpc: failed to unmarshal the received message: "
 TOO_LATE: Final = "context deadline exceeded"
@@ -95,8 +96,8 @@ HttpHandler = Callable[[int, HttpRequest, Meta], None]
 
 
 class Outbox:
-    """Answers of this turn. Flushed at its end by who runs it, soon by itself when filled outside of one;
-    `begin_turn` says that a turn has begun."""
+    """Collects responses. During a turn, which `begin_turn` announces, the turn flushes them at its end.
+    Outside a turn the outbox schedules its own flush."""
 
     def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self._server = server
@@ -108,13 +109,13 @@ class Outbox:
         self.on_stream_end: OnStreamEnd | None = None
         self._loop = loop
         self._ends: list[tuple[int, int, str]] = []
-        self._scheduled = False  # or held: a flush will come
+        self._scheduled = False  # a flush is due, by callback or at the end of the turn
 
     def begin_turn(self) -> None:
         self._scheduled = True
 
     def reply(self, call: int, body: Body) -> None:
-        """Finish a unary call well."""
+        """Finish a unary call with a response."""
         if call < 0:
             self.local.reply(call, body)
             return
@@ -123,7 +124,7 @@ class Outbox:
             self._schedule()
 
     def finish(self, call: int, code: int, message: str) -> None:
-        """Finish a call or stream with a gRPC status. No more events of it come."""
+        """Finish a call or stream with a gRPC status. It gets no more events."""
         if self.streams.pop(call, None) is not None and self.on_stream_end is not None:
             self.on_stream_end(call, code, message)
         if call < 0:
@@ -195,7 +196,7 @@ class Dispatcher:
         self._deferred: set[int] = set()  # unary calls that wait for their token to be known
         self._ended: list[int] = []  # unary calls whose clients have gone, in this turn
         self.has_more = False  # the last batch was full, so more events may be waiting
-        self.malformed = [0] * len(methods)  # unary requests that are no message, by method
+        self.malformed = [0] * len(methods)  # undecodable unary requests, by method
 
     def handle_events(self) -> None:
         """Handle one batch of the wire's events. This is step 2 of `Turn.run`."""
@@ -245,13 +246,13 @@ class Dispatcher:
                     self._answer(call, method, payload, meta)
             else:
                 self._other(kind, call, method, payload, meta)
-                if self._ended:  # there may be no turn whose end would tell of it
+                if self._ended:  # no turn may follow that would report it
                     self._tell_ended()
         except Exception as error:
             self._failed(kind, call, method, error)
 
     def _answer(self, call: int, method: int, payload: bytes, meta: Meta) -> None:
-        """One unary call, outside of a turn."""
+        """Handle one unary call outside a batch."""
         admit = self._admission()
         if admit is not None:
             admit(self._names[method], payload, meta)
@@ -315,7 +316,7 @@ class Dispatcher:
         return f"unknown service {service}"
 
     def _failed(self, kind: int, call: int, method: int, error: Exception) -> None:
-        """A handler raised."""
+        """Fail the call whose handler raised `error`."""
         stream = self._streams.get(call)
         if stream is not None:
             stream.on_cancel()
@@ -405,7 +406,7 @@ class Dispatcher:
             self._tasks.pop(call, None)
 
     async def close(self) -> None:
-        """Cancel what is still under way."""
+        """Cancel all open streams and running tasks."""
         for call in list(self._streams):
             self._drop(call)
         tasks = list(self._tasks.values())
@@ -415,7 +416,7 @@ class Dispatcher:
 
 
 def _decode_text(error: DecodeError) -> str:
-    """What Go's protobuf says of it."""
+    """Return the text that Go's protobuf has for this error."""
     if "UTF-8" in str(error):
         return "string field contains invalid UTF-8"
     return "proto: cannot parse invalid wire-format data"

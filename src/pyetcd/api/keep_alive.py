@@ -34,7 +34,7 @@ _log = logs.get("api")
 
 
 class Answers:
-    """What a turn has to say on keep-alive streams, sent in one call of the wire."""
+    """Collects a turn's keep-alive responses and sends them in one call to the wire."""
 
     def __init__(self, server: Wire, loop: Loop) -> None:
         self._server = server
@@ -100,9 +100,9 @@ class KeepAlive:
         self._is_held = False
         self._is_going = False
         self._is_open = True
-        self._end: EtcdError | None = None  # how it ends once all that waits is answered
+        self._end: EtcdError | None = None  # the final status, sent once all renewals are answered
 
-    # What happens to it
+    # Stream events
 
     def on_message(self, payload: bytes) -> None:
         if self._end is not None or not self._is_open:
@@ -133,14 +133,14 @@ class KeepAlive:
         self._go_on()
 
     def end(self, error: EtcdError) -> None:
-        """Finish the stream, behind the answers given."""
+        """Flush the pending responses and finish the stream."""
         if self._is_open:
             self.on_cancel()
             self._answers.flush()
             self._outbox.finish(self.call, error.code, error.message)
 
     def _end_behind(self, error: EtcdError) -> None:
-        """Finish the stream when all that was asked for is answered."""
+        """Finish the stream once all its requests are answered."""
         if self._end is None:
             self._end = error
             self._go_on()
@@ -148,8 +148,8 @@ class KeepAlive:
     # Renewals, one after the other
 
     def _go_on(self) -> None:
-        """Renew what waits, as far as that goes."""
-        if self._is_going:  # from below, by a renewal that had to wait for nothing
+        """Process the queued renewals until one has to wait."""
+        if self._is_going:  # re-entered by a renewal that finished at once
             return
         self._is_going = True
         while self._waiting and not self._is_held and not self.is_full:

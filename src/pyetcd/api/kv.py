@@ -193,7 +193,7 @@ class KV:
         return None
 
     def _compacted(self, call: int, answer: Answer | None, error: Exception | None) -> None:
-        """A physical compaction answers once the space is free on disk, also that of an earlier one."""
+        """Answer a physical compaction once it, or the earlier one that covers it, is complete on disk."""
         if answer is not None:
             body = answer.body
             self._member.upkeep.after_compaction(

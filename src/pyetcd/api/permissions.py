@@ -13,7 +13,7 @@ from pyetcd.member.identity import Identity
 
 RPCS: Final[Mapping[str, Need]] = {rpc.path: rpc.need for rpc in TABLE}
 
-# Plain HTTP of the client port. Paths of the gateway need what their RPCs need: they are calls of these.
+# Plain HTTP on the client port. Gateway paths call RPCs, and need the permissions of those.
 HTTP_PATHS: Final[Mapping[str, Need]] = {
     "/version": Need.NOBODY,
     "/health": Need.NOBODY,
@@ -25,8 +25,8 @@ HTTP_PATHS: Final[Mapping[str, Need]] = {
     "/config/local/log": Need.NOBODY,
 }
 
-# The peers' port: who reaches it is a member as far as authentication goes (certificates guard it); but a
-# promotion is a client's wish handed on, with the client's token.
+# The peer port is guarded by certificates, so any caller counts as a member. The exception is a promotion,
+# which is a client's forwarded request and carries the client's token.
 PEER_PATHS: Final[Mapping[str, Need]] = {
     "/raft": Need.NOBODY,
     "/raft/probing": Need.NOBODY,
@@ -43,7 +43,7 @@ PEER_PATHS: Final[Mapping[str, Need]] = {
 
 
 class PermissionInterceptor:
-    """Stands in front of what needs a name or a root, whatever is asked."""
+    """Wraps the handlers of RPCs that always need an authenticated user or the root role."""
 
     def __init__(self, identity: Identity) -> None:
         self._checks = {Need.NAMED: identity.require, Need.ROOT: identity.require_admin}

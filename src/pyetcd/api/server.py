@@ -60,13 +60,13 @@ from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch_hub import WatchHub
 
 STOP_GRACE_SECONDS = 1.0
-GOODBYE_SECONDS = 3.0  # for answers that are still to come; a lock that nobody frees would take for ever
+GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call may never end
 GOODBYE_INTERVAL_SECONDS = 0.01
 STREAM_BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which a stream counts as slow
 GRPC_OVERHEAD_BYTES = 512 << 10  # what etcd allows a message beyond max-request-bytes
 MAX_UINT32 = 0xFFFFFFFF
-HTTP_BODY_BYTES = 4 << 20  # a message in JSON takes a third more than it has bytes, and the spaces between
-HEADER_BYTES = (1 << 20) + 4096  # of an HTTP request, as Go's server takes
+HTTP_BODY_BYTES = 4 << 20  # JSON is a third larger than the message, plus whitespace
+HEADER_BYTES = (1 << 20) + 4096  # limit on an HTTP request's headers, as in Go's server
 
 _log = logs.get("api")
 
@@ -89,8 +89,8 @@ class ClientServer:
         audit_lines: Lines | None = None,
         authorities: Authorities | None = None,
     ) -> None:
-        """`hashing`: where passwords are hashed. `connections`: of clients at once, 0 for any number.
-        `audit_lines`: where it is noted who asks for what. `authorities`: notes all calls."""
+        """`hashing` runs the password hashes. `connections` limits concurrent client connections; 0 means no
+        limit. `audit_lines` receives the audit log. `authorities` logs each call's `:authority`."""
         config = member.config
         self._member = member
         self._wake = wake
@@ -249,7 +249,7 @@ class ClientServer:
         bind_wire(metrics, lambda: counts.with_bytes(server.message_bytes()), self.hub)
 
     def listen(self, entrances: Entrances) -> None:
-        """Accept; what clients ask waits until `serve`, metrics are told at once."""
+        """Accept connections. Client requests wait until `serve`, but the metrics port responds at once."""
         self._entrances = entrances.clients
         for entrance in entrances.clients:
             entrance.open(self._server)
@@ -258,7 +258,7 @@ class ClientServer:
         self._loop.add_reader(self._wake.fileno(), self._on_wake)
 
     def serve(self) -> None:
-        """Answer from now on."""
+        """Start handling client requests."""
         self._serving = True
         self._health.set_serving(True)
         self._check_leadership()
@@ -281,7 +281,7 @@ class ClientServer:
             self._loop.call_soon(self._on_wake)
 
     async def say_goodbye(self) -> None:
-        """Send clients elsewhere, and answer what they have asked by then, for a bounded time."""
+        """Send GOAWAY, and keep serving the open calls for at most GOODBYE_SECONDS."""
         self._server.stop_accepting()
         self._server.say_goodbye()
         end = self._loop.time() + GOODBYE_SECONDS
@@ -289,7 +289,7 @@ class ClientServer:
             await asyncio.sleep(GOODBYE_INTERVAL_SECONDS)
 
     async def close(self) -> None:
-        """Stop accepting, end what is under way, close."""
+        """Stop accepting, cancel the open calls, and shut the wire down."""
         self._server.stop_accepting()
         self._serving = False
         self._refusals.close()

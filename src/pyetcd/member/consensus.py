@@ -1,24 +1,23 @@
-"""The member's log: proposals in, entries on disk, committed entries out.
+"""Drives raft for a member: proposes entries, writes them to the log, and hands committed ones on to be
+applied.
 
-Drives `raft.Node` with its storage writes apart (see the docstring of `pyetcd.raft`). The unit of work is a
-batch: proposals that arrive while the last one is under way wait and become the next (`pacing`), so the
-busier the member, the fewer the fsyncs; what other members have it append meanwhile does not hold them up.
-They also wait for a leader, and while leadership is moving. What followers forward to a leader waits with its
-own proposals and goes out with them (`proposals`). Rules that hold here:
+`raft.Node` runs with asynchronous storage writes (see `pyetcd.raft`). The unit of work is a batch. Proposals
+that arrive while one batch is in flight form the next (`pacing`), so a busier member needs fewer fsyncs per
+write. Appends from other members do not delay them. Proposals also wait while there is no leader or the
+leadership is moving. A leader batches forwarded proposals with its own (`proposals`). Rules that hold here:
 
 * Nothing is applied, and so nothing answered, before it is durable here and committed.
-* Committed entries are handed on in order, each once; while `apply` says it is busy, they wait. Of a long
-  backlog each turn of the loop applies what it has time for.
-* A change of members is applied once the log says durably that it is committed. Whoever applied it and forgot
-  that in a crash would go by the members before, and might wait for ever for the vote of one that has gone.
-* A snapshot of the leader's is durable, file first, then marker, then the hard state that calls its index
-  committed, before raft hears so, and only then put in the place of the state machine, as one more thing to
-  be applied. While its file is written nothing else is appended.
-* Proposals also wait while `is_full` says that the state machine has more to store than it should; whoever
-  proposes bounds them by `waiting_bytes`.
-* Nothing leaves for a member that has been removed.
-* A failed write to the log, or a log that contradicts itself, is final: `on_failure` is told, nothing more is
-  proposed or applied.
+* Committed entries are applied in order, each once, and wait while `apply` is busy. A long backlog is spread
+  over several turns of the loop.
+* A membership change is applied only after its commit index is durable in the log. Otherwise a crash could
+  return the member to the old membership, where it might wait forever for the vote of a removed member.
+* A leader's snapshot is made durable in this order: its file, its marker, and the hard state that commits its
+  index. Only then is raft told, and the snapshot queued with the committed entries to replace the state.
+  Nothing else is appended while its file is being written.
+* Proposals wait while `is_full` reports that the database is behind. Callers bound them by `waiting_bytes`.
+* No message is sent to a removed member.
+* A failed write or an inconsistent log is fatal: `on_failure` is called, and nothing more is proposed or
+  applied.
 """
 
 from __future__ import annotations
@@ -47,9 +46,9 @@ from pyetcd.raft import (
 from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage.wal import Wal
 
-WAITING_BYTES_MAX = 64 << 20  # proposals that wait, beyond which more are refused
-APPLY_SECONDS: Final = 0.01  # in one turn, where more is to be applied
-TIMED_ENTRIES: Final = 8  # between two looks at the clock
+WAITING_BYTES_MAX = 64 << 20  # more proposals are refused once this much is queued
+APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
+TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
 Apply = Callable[[Entry], bool]  # False: the entry needs more turns; call `resume` when it is done
 
 
@@ -61,7 +60,7 @@ class Loop(Protocol):
 
 
 class Snapshots(Protocol):
-    """What is done with a leader's snapshot. Both call back on the loop, or `on_failure` is told."""
+    """Handles a leader's snapshot. Each method calls back on the loop, or calls `on_failure`."""
 
     def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
         """Write its `.snap` file."""
@@ -78,7 +77,7 @@ def is_sole_voter(node: Node) -> bool:
 
 
 class Consensus:
-    """One member's log and consensus. Every method from the loop."""
+    """One member's log and consensus. Use it only on the loop."""
 
     def __init__(
         self,
@@ -116,50 +115,50 @@ class Consensus:
         self._loop = loop
         self._disks = SlowDisks(node)
         self._proposals = Proposals(node)
-        self._as_leader: list[tuple[int, bytes]] = []  # proposals, each for one term of ours as leader
+        self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
         self._appending: deque[tuple[int, Ready]] = deque()  # by the sequence number that makes it durable
         self._markers: deque[tuple[int, Callable[[], None]]] = deque()  # the same
         self._committed: deque[Entry | Snapshot] = deque()
-        self.on_leader_found: Callable[[], None] = lambda: None  # what has waited for one goes out next
+        # Called just before the waiting proposals go out.
+        self.on_leader_found: Callable[[], None] = lambda: None
         self._is_led = False
         self._saving: Ready | None = None  # its snapshot is being written, nothing else is appended
-        self._known_commit = node.committed_index  # the log calls that committed, durably unless
-        self._waits_for_commit = False  # this is still being written
+        self._known_commit = node.committed_index  # the commit index handed to the log
+        self._waits_for_commit = False  # that index is not durable yet
         self._busy = False
         self._ended = False
-        self.begun_anew_at = 0  # index of the last snapshot of a leader that the log has a marker of
+        self.begun_anew_at = 0  # index of the last leader's snapshot that is marked in the log
         self.applied_index = node.applied_index
         self.applied_term = 0
 
     @property
     def waiting_bytes(self) -> int:
-        """Of proposals that have not gone out."""
+        """The size of the queued proposals."""
         return self._proposals.waiting_bytes
 
-    # What happens to it
+    # Inputs
 
     def propose(self, data: bytes) -> None:
         """Queue an entry; it goes out with `flush`, or waits for a leader."""
         self._proposals.add(data)
 
     def forward(self, message: Message) -> None:
-        """Queue what another member has us propose (a MsgProp that has been checked). Raises ProposalDropped,
-        also when too much waits."""
+        """Queue another member's validated MsgProp. Raise ProposalDropped if raft refuses it or the queue is
+        full."""
         entries = message.entries
         if not self._proposals.takes_forwarded or not entries or any(entry.type for entry in entries):
-            self.node.step(message)  # raft passes on, refuses, looks at each change of members
+            self.node.step(message)  # raft forwards or refuses it, and checks each membership change
             return
         if self.waiting_bytes > WAITING_BYTES_MAX:
             raise ProposalDropped
         self._proposals.add_forwarded([entry.data for entry in entries])
 
     def propose_as_leader(self, term: int, data: bytes) -> None:
-        """The same, for an entry that only the leader of `term` may propose: dropped unless that is still us
-        when it goes out."""
+        """Queue an entry that is dropped unless this member still leads in `term` when it goes out."""
         self._as_leader.append((term, data))
 
     def withdraw(self, proposals: Collection[bytes]) -> None:
-        """Forget what has not gone out of these."""
+        """Drop those of `proposals` that are still queued."""
         self._proposals.withdraw(proposals)
 
     def propose_change(self, change: AnyConfChange) -> None:
@@ -167,8 +166,8 @@ class Consensus:
         self.node.propose_conf_change(change)
 
     def flush(self) -> None:
-        """At the end of a turn, or when the log thread has news: acknowledge what has become durable, propose
-        what is queued, unless an append is under way that it can wait for, and do what raft wants done."""
+        """Acknowledge durable appends, propose the queued entries if pacing allows, and carry out raft's
+        Readys. Every turn calls this."""
         if self._ended:
             return
         try:
@@ -213,12 +212,12 @@ class Consensus:
         )
 
     def _oldest_append(self) -> int:
-        """Sequence number of what has been under way to the disk for longest; 0 for nothing."""
+        """Return the sequence number of the oldest unfinished append, or 0."""
         return self._appending[0][0] if self._appending else 0
 
     def save_snapshot(self, index: int, term: int, conf_state: bytes, saved: Callable[[], None]) -> None:
-        """Mark in the log that the database has everything up to `index`. `saved` is called when that is
-        durable; after a failure never."""
+        """Mark in the log that the database has everything up to `index`. `saved` is called once the marker
+        is durable, and never after a failure."""
         if self._ended:
             return
         try:
@@ -227,12 +226,12 @@ class Consensus:
             self._fail(error)
 
     def stop(self) -> None:
-        """Nothing is proposed, appended or applied any more. What has been appended stays so."""
+        """Stop proposing, appending and applying. Entries already appended stay in the log."""
         self._ended = True
 
     def tick(self) -> None:
-        """Time has passed. Where raft does not lead, none has for it while the log is being written: a
-        candidate cannot ask for votes before that is done, and would give up one campaign for the next."""
+        """Advance raft's clock. A non-leader skips ticks while its log is being written: a candidate cannot
+        request votes until the write is done, and would keep abandoning one campaign for the next."""
         if self._ended:
             return
         node = self.node
@@ -250,7 +249,7 @@ class Consensus:
         self._write_held()
 
     def resume(self) -> None:
-        """The entry, or the snapshot, that kept `apply` busy is done."""
+        """Continue applying, now that the entry or snapshot that took several turns is done."""
         self._busy = False
         if self._ended:
             return
@@ -261,7 +260,7 @@ class Consensus:
         self.flush()
 
     def _write_held(self) -> None:
-        """A commit index that no entries have followed since the last tick goes to the log by itself."""
+        """Write a commit index that has not gone to the log with any entries since the last tick."""
         if self._ended:
             return
         try:
@@ -270,11 +269,11 @@ class Consensus:
             self._fail(error)
 
     def _is_alone(self) -> bool:
-        """Whether nobody else could be elected first, so that no timeout is waited for. What is committed is
-        applied before, since raft refuses a campaign while a change of members is not."""
+        """Whether this member is the sole voter and may campaign without a timeout. It must have applied all
+        committed entries, because raft refuses to campaign with an unapplied membership change."""
         return is_sole_voter(self.node) and self.applied_index >= self.node.committed_index
 
-    # What it does about it
+    # Proposing, appending and applying
 
     def _propose_as_leader(self) -> None:
         waiting, self._as_leader = self._as_leader, []
@@ -305,7 +304,7 @@ class Consensus:
         while appending and appending[0][0] <= done:
             snapshot = appending[0][1].snapshot
             if snapshot is not None and (self._busy or self._committed):
-                break  # raft counts a durable snapshot as applied, so what was before it comes first
+                break  # raft counts a durable snapshot as applied, so earlier entries go first
             sequence, ready = appending.popleft()
             if ready.entries:
                 self._phases.durable()
@@ -358,7 +357,7 @@ class Consensus:
         self._appending.append((sequence, ready))
 
     def _snapshot_saved(self) -> None:
-        """The file of the snapshot is there: the log may say so."""
+        """Mark the snapshot in the log, now that its file is durable."""
         ready, self._saving = self._saving, None
         if self._ended:
             return
@@ -371,7 +370,7 @@ class Consensus:
             conf_state = encode_conf_state(snapshot.metadata.conf_state)
             self._wal.save_snapshot(snapshot.index, snapshot.term, conf_state)
             self.begun_anew_at = snapshot.index
-            # A start ignores a marker whose index is not called committed: entries behind would be a gap.
+            # A start ignores a marker beyond the commit index, which would leave a gap before later entries.
             self._wal.save(HardState(state.term, state.vote, snapshot.index), (), True)
             self._append(ready, True)
         except OSError as error:
@@ -405,7 +404,8 @@ class Consensus:
         self._on_applied()
 
     def _is_known_committed(self, index: int) -> bool:
-        """Whether the log says so durably. If not, it soon will, and applying goes on."""
+        """Return whether the log durably records `index` as committed. If not, start that write. Applying
+        resumes when it is done."""
         if index > self._known_commit:
             state, _ = self._storage.initial_state()
             self._known_commit = state.commit

@@ -1,8 +1,7 @@
-"""One member's numbers, tied to the names etcd has for them.
+"""Binds a member's counters to etcd's metric names.
 
-Nothing is counted here: rooms count in plain attributes, and this module says which of them is which metric.
-What they gather in lists (times of writes, of compactions) is fetched with `MemberMetrics.gather`, at every
-scrape and ten times a second, so that lists stay short.
+Nothing is counted here. The rooms count in plain attributes, and this module maps each to its metric. They
+collect durations in lists, which `MemberMetrics.gather` drains at every scrape and ten times a second.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from pyetcd.storage.snap import Saved
 
 
 class LogThread(Protocol):
-    """What is asked of the log's appender: durations since the last time, in seconds."""
+    """The log's appender. Each method returns the durations, in seconds, since it was last called."""
 
     def sync_seconds(self) -> list[float]: ...
     def write_seconds(self) -> list[float]: ...
@@ -141,7 +140,7 @@ class Instruments:
         return [((local, f"{member.id:x}"), 1) for member in self._member.cluster.list()]
 
     def _alarms(self) -> Iterable[Row]:
-        """An alarm that has been raised stays, at 0, once it is cleared."""
+        """Return the alarm rows. A cleared alarm keeps its row, with the value 0."""
         alarms = self._member.alarms
         raised = {(alarm.alarm, alarm.memberID) for alarm in alarms.active()}
         return [
@@ -168,7 +167,7 @@ class Instruments:
         observe("etcd_snap_fsync_duration_seconds").observe(saved.sync_seconds)
 
     def _gather(self) -> None:
-        """Fetch what has gathered in lists."""
+        """Move the collected durations into the histograms."""
         histogram = self._metrics.histogram
         member = self._member
         histogram("etcd_disk_wal_fsync_duration_seconds").observe_many(self._log.sync_seconds())

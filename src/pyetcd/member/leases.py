@@ -1,11 +1,11 @@
-"""Leases in a member: the lessor, what proposes for it, and who waits for it.
+"""Connects the lessor to the member: proposes its revocations and checkpoints, and parks waiting requests.
 
-Renewals and times to live are known to the leader alone and go through no log. So a request for one waits
-here until this member is the primary, at most for the time a request may take: between start and election,
-and during a change of leader.
+Only the leader knows renewals and remaining TTLs; they do not go through the log. Before the first election
+and during a change of leader, such a request waits here until this member is the primary, at most for the
+request timeout.
 
-A request that depends on what leases there are waits for the entries that are committed already, as
-etcd's waitAppliedIndex.
+A request that depends on which leases exist waits until the committed entries are applied, as in etcd's
+waitAppliedIndex.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Backend(Protocol):
 
 
 class Propose(Protocol):
-    """Sends through the log what only the leader of `term` may propose."""
+    """Proposes an entry that only the leader of `term` may propose."""
 
     def __call__(
         self, term: int, kind: int, payload: bytes, request: Message, done: Done[Token], token: Token, /
@@ -51,7 +51,7 @@ class Propose(Protocol):
 
 
 class Log(Protocol):
-    """How far the log is."""
+    """The log's commit and applied indexes."""
 
     @property
     def committed_index(self) -> int: ...
@@ -60,7 +60,7 @@ class Log(Protocol):
 
 
 class Parked:
-    """Callbacks that wait, each for an index and until its deadline; both ascend."""
+    """A queue of callbacks that each wait for an index until a deadline. Indexes and deadlines ascend."""
 
     def __init__(self, timeout_seconds: float, error: type[errors.KnownError]) -> None:
         self._timeout_seconds = timeout_seconds
@@ -74,7 +74,7 @@ class Parked:
         self._waiting.append((index, now + self._timeout_seconds, run, fail))
 
     def release(self, index: int) -> None:
-        """Run those that wait for `index` or less. Whoever waits again then waits for the next time."""
+        """Run the callbacks waiting for `index` or less. One that queues again waits for the next call."""
         waiting = self._waiting
         for _ in range(len(waiting)):
             if not waiting or waiting[0][0] > index:
@@ -87,14 +87,14 @@ class Parked:
             waiting.popleft()[3](self._error())
 
     def fail(self, error: Exception) -> None:
-        """All of them."""
+        """Fail all waiting callbacks."""
         waiting, self._waiting = self._waiting, deque()
         for _, _, _, fail in waiting:
             fail(error)
 
 
 class Leases:
-    """One member's leases. Every method from the loop."""
+    """One member's leases. Use it only on the loop."""
 
     def __init__(
         self,
@@ -125,22 +125,22 @@ class Leases:
         self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
         self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
 
-    # What happens to the member
+    # Member events
 
     def promote(self, term: int) -> None:
-        """This member leads in `term`, and all entries of former terms are applied."""
+        """Become the primary. This member must lead in `term` and have applied all earlier terms."""
         self._term = term
         self._background(self.lessor.promote(self._config.effective_election_timeout_seconds))
         self._until_primary.release(0)
 
     def demote(self) -> None:
-        """This member does not lead. Who has waited for it to be primary may ask elsewhere."""
+        """Stop being the primary, and wake the waiting requests so that they can go to the leader."""
         self.lessor.demote()
         if self._until_primary:
             self._until_primary.release(0)
 
     def applied(self) -> None:
-        """Entries were applied."""
+        """Wake the requests whose entries have now been applied."""
         if self._until_applied:
             self._until_applied.release(self._log.applied_index)
 
@@ -149,7 +149,7 @@ class Leases:
         self._until_applied.expire(now)
 
     def cease(self) -> None:
-        """Nobody's wait will end any more."""
+        """Fail all waiting requests with STOPPED."""
         self._until_primary.fail(errors.STOPPED())
         self._until_applied.fail(errors.STOPPED())
 
@@ -157,7 +157,7 @@ class Leases:
         self.revoker.stop()
         self.checkpointer.stop()
 
-    # What requests wait for
+    # Waiting
 
     @property
     def is_applied(self) -> bool:
@@ -179,16 +179,16 @@ class Leases:
             self._until_applied.add(self._log.committed_index, self._loop.time(), run, fail)
 
     def when_ended(self, lease_id: int, run: Run) -> None:
-        """Have an expired lease revoked before its turn, and call `run` then."""
+        """Revoke an expired lease ahead of the queue, and call `run` once it is gone."""
         self.lessor.when_ended(lease_id, run)
         self.revoker.hurry(lease_id)
 
-    # What is proposed
+    # Proposals
 
     def _revoke(self, lease: Lease) -> None:
         request = LeaseRevokeRequest(ID=lease.id)
         payload = request.SerializeToString()
-        # A member that was suspended may not know yet that another one leads, where the lease was renewed.
+        # Tied to our term: if we were suspended, a new leader may have renewed the lease without our knowing.
         self._propose(self._term, REVOKE, payload, request, self._on_revoked, lease)
         self._flush_soon()
 
@@ -206,5 +206,5 @@ def _tell(told: Told, answer: Answer | None, error: Exception | None) -> None:
 
 
 def min_ttl_seconds(config: ServerConfig) -> int:
-    """The least a lease lives: one and a half election timeouts, so that it outlives a change of leader."""
+    """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
     return -(-(3 * config.election_ticks // 2) * config.heartbeat_interval_ms // 1000)

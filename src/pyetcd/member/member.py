@@ -93,7 +93,7 @@ class Member:
         on_removed: Callable[[], None],
         tokens: Tokens | None = None,
     ) -> None:
-        """`on_removed`: the cluster has removed this member for good. `tokens`: None for simple ones."""
+        """`on_removed` is called if the cluster removes this member. `tokens` defaults to simple tokens."""
         self.config = config
         self.id = opened.member_id
         self.cluster_id = opened.cluster_id
@@ -340,11 +340,11 @@ class Member:
 
     @property
     def log_bytes_written(self) -> int:
-        """Into the log since the start."""
+        """The bytes written to the log since the start."""
         return self._opened.wal.bytes_written
 
     def new_lease_id(self) -> int:
-        """For a lease whose client chose none: positive, and no request's ID."""
+        """Return an ID for a lease whose client chose none. It is positive and unused by any request."""
         while not (lease_id := self._request_ids.next() & MAX_INT64):
             continue
         return lease_id
@@ -380,7 +380,7 @@ class Member:
         self.reads.add(run, fail)
 
     async def current(self) -> None:
-        """Await what `when_current` waits for."""
+        """Wait until every write acknowledged before now is applied here."""
         self.turn.soon()
         await wait_for(self.reads.add)
 
@@ -406,7 +406,7 @@ class Member:
         self._read_once(self._loop.time())
 
     def _read_once(self, asked: float) -> None:
-        """What etcd's health checks read: the keys of a range that holds none."""
+        """Make the read that etcd's health checks make: a keys-only read of an empty range."""
         begun = self._loop.time()
         work = self.store.range(_HEALTH)
         assert isinstance(work, Answer), "a single key is read at once"
@@ -415,8 +415,8 @@ class Member:
     # Members
 
     async def promote(self, id: int, token: str | None) -> Sequence[ClusterMember]:
-        """Promote a learner, here or at the leader, who knows how far it is, and asks for the client's token,
-        too. All members then."""
+        """Promote a learner and return the member list. Only the leader knows the learner's progress, so a
+        follower forwards the request with the client's token."""
         seconds = self.config.request_timeout_seconds
         while True:
             try:
@@ -466,9 +466,9 @@ class Member:
         self.retention.after_apply()
 
     def _adopt(self, database: Database, snapshot: Snapshot) -> None:
-        """Let everything read the database that a snapshot has brought, in this one turn."""
-        self.jobs.abort(errors.LEADER_CHANGED())  # what is half read of the old one
-        # What the snapshot covers is never applied here: who waits for it would wait in vain.
+        """Switch all parts to a snapshot's database, within this one turn."""
+        self.jobs.abort(errors.LEADER_CHANGED())  # jobs may have read part of the old database
+        # Entries covered by the snapshot are never applied here, so their waiters would never be answered.
         self.consensus.withdraw(set(self._waiters.fail_all(errors.TIMEOUT())))
         self.state.replace(database)
         self.peers.replaced()
@@ -509,7 +509,7 @@ class Member:
             if leader == self.id:
                 self.writes.leads_since = self._loop.time()
                 self.ticker.elected()
-            if self.leader_changes > 1:  # there is no change in the first one to be heard of
+            if self.leader_changes > 1:  # the first leader is not a change
                 self.reads.leader_changed()
         self.ask_leader.changed()
         self.transfer.look()
@@ -528,18 +528,18 @@ class Member:
     # Start and stop
 
     def wait_by(self, paging: Paging) -> None:
-        """Have long work wait for pages of the database as `paging` tells."""
+        """Make jobs sleep while `paging` fetches the database pages that they need."""
         self.jobs.awaited = paging.awaited
         self.installer.paging = paging
 
     async def compare_at_first(self) -> None:
-        """Before the start: corruption.Inconsistent when the others hold something else."""
+        """Run the initial corruption check before `start`. Raises corruption.Inconsistent."""
         await self.corruption.check_initially(self.config.initial_check_timeout_seconds)
 
     def start(self) -> None:
-        """Begin to tick and campaign; then publish this member."""
+        """Connect to the peers, and start the ticks and the background tasks."""
         self._opened.wal.on_named = self._segment_named
-        self.store.resume_compaction()  # before what the log brings: there may be the next compaction
+        self.store.resume_compaction()  # before replaying the log, which may hold the next compaction
         self.peers.begin(self._opened.peers, self._opened.remotes)
         if self.applied_index:
             self._has_applied.set()
@@ -560,15 +560,18 @@ class Member:
             self.background.spawn(chore)
 
     async def publish(self) -> None:
-        """Tell the cluster this member's name and client URLs, until it is heard. Whoever is known has a log
-        to lose (see `amnesia`), so some of that is on disk first: nothing is applied before it is."""
+        """Publish this member's name and client URLs, retrying until that is applied.
+
+        A published member without a log counts as having lost it (see `amnesia`). So this first waits until
+        an entry has been applied, which proves that part of the log is on disk.
+        """
         await self._has_applied.wait()
         await self.writes.publish()
         fields = {"local-member-id": f"{self.id:x}", "cluster-id": f"{self.cluster_id:x}"}
         _log.info("published local member to cluster through raft", fields)
 
     def cease(self) -> None:
-        """Propose, apply and read nothing more, and tell everybody who waits."""
+        """Stop proposing, applying and reading, and fail all waiting requests."""
         self.consensus.stop()
         self._pause_guard.stop()
         self.reads.stop()
@@ -580,7 +583,7 @@ class Member:
         self._waiters.fail_all(errors.STOPPED())
 
     async def stop(self) -> None:
-        """`cease`, finish what is durable, commit and close the files."""
+        """Call `cease`, end the background work, commit the database and close the files."""
         self.cease()
         self.ticker.stop()
         await self.background.cancel_tasks()

@@ -1,4 +1,4 @@
-"""What this member answers its peers beside raft's messages; fulfils `peer.endpoints.Serving`."""
+"""Serves the peer requests that are not raft messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pyetcd.version import SERVER_VERSION
 
 
 class PeerService:
-    """Every method from the loop."""
+    """Implements `peer.endpoints.Serving`. Use it only on the loop."""
 
     def __init__(self, member: Member) -> None:
         self._member = member

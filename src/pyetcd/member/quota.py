@@ -1,4 +1,4 @@
-"""The space quota: what a request may cost, and whether there is room for it.
+"""The space quota: estimates the cost of a request, and checks that the database has room for it.
 
 Costs are etcd's estimates (storage/quota.go's constants), so that a member refuses when a Go member would.
 """
@@ -34,7 +34,7 @@ def _operation_cost(operation: RequestOp) -> int:
 
 
 def txn_cost(request: TxnRequest) -> int:
-    """The dearer of the two branches; 0 when nothing is written."""
+    """Return the cost of the more expensive branch, or 0 if neither writes."""
     return max(sum(map(_operation_cost, request.success)), sum(map(_operation_cost, request.failure)))
 
 
@@ -48,7 +48,7 @@ def cost_of(request: Request) -> int:
 
 
 def dearest(max_request_bytes: int) -> int:
-    """No request costs more: its bytes, and `KEY_COST` for each put, which takes seven bytes at least."""
+    """Bound the cost of any request: its bytes, plus `KEY_COST` per put. A put takes at least 7 bytes."""
     return max_request_bytes * (1 + KEY_COST // 7)
 
 

@@ -1,19 +1,19 @@
 """Linearizable reads: everything acknowledged before a read was asked for is applied before it runs.
 
-A sole voter that leads and has committed in its term is current at all times, since what it has
-acknowledged it has applied; reads there cost nothing. In a cluster, reads are confirmed in rounds
-(ReadIndex, Raft thesis section 6.4): those that have gathered while one round was on its way share the
-next. A round asks raft for the index its reads must see, and when that is applied, they run.
+A sole voter that leads and has committed in its term is always current, because it applies a write before
+acknowledging it. Its reads do not wait. In a cluster, reads are confirmed in rounds (ReadIndex, Raft thesis
+section 6.4), and those that arrive during one round share the next. A round asks raft for the index that its
+reads must see, and runs them once that index is applied.
 
 Rules that hold here:
 
-* A read waits for a round that began after it was asked for, never for one under way.
-* Each question to raft has a context of its own, so a late answer cannot be taken for that to a later
-  question; the answer to any question of the round will do.
-* A question that is not answered within half a second is asked again; one that a new leader may have dropped
-  when it first commits. When a new leader comes the round fails with "leader changed", as in etcd
-  (server/etcdserver/read).
-* Each read has its own deadline, and fails at it with "request timed out"; the round goes on for the others.
+* A read waits for a round that began after it arrived, never for one already in progress.
+* Each ReadIndex request has a unique context, so a late response cannot be mistaken for that of a later
+  round. A response to any request of the current round is enough.
+* A request is repeated after half a second without a response. It is also repeated at a leader's first
+  commit, because the leader may have dropped it until then. When the leader changes, the round fails with
+  "leader changed", as in etcd (server/etcdserver/read).
+* Each read fails at its own deadline with "request timed out". The round continues for the others.
 """
 
 from __future__ import annotations
@@ -49,10 +49,10 @@ class Reader:
 
 
 class Reads:
-    """The reads of one member that wait. Every method from the loop.
+    """One member's waiting reads. Use it only on the loop.
 
-    `ask(context)`: put a question to raft. `next_id()`: unique in the cluster. `applied()`: up to where the
-    log is applied.
+    `ask(context)` sends a ReadIndex request to raft. `next_id()` returns an ID that is unique in the cluster.
+    `applied()` returns the applied index.
     """
 
     def __init__(
@@ -77,9 +77,9 @@ class Reads:
         self._round: list[Reader] = []
         self._questions: set[bytes] = set()
         self._asked_at = 0.0
-        self._begun = 0.0  # the round
-        self._told = (0.0, 0)  # when raft said from which index on, and what was applied then
-        self._index: int | None = None  # what the round waits to be applied, once that is known
+        self._begun = 0.0  # when the round began
+        self._told = (0.0, 0)  # when the read index arrived, and the applied index at that time
+        self._index: int | None = None  # the round's read index, once known
         self._stopped = False
 
     def __len__(self) -> int:
@@ -95,7 +95,7 @@ class Reads:
             self._gathering.append(Reader(run, fail, self._clock() + self._timeout_seconds))
 
     def set_current(self, current: bool) -> None:
-        """Whether this member is, at all times, current."""
+        """Set whether reads may skip the wait. If so, run all that are waiting."""
         self.are_current = current
         if current:
             readers, self._round, self._gathering = self._round + self._gathering, [], []
@@ -104,14 +104,14 @@ class Reads:
                 reader.run()
 
     def flush(self) -> None:
-        """The end of a turn: let what has gathered begin a round, if none is under way."""
+        """Start a round for the queued reads, unless one is in progress. Every turn calls this."""
         if self._gathering and not self._round:
             self._round, self._gathering = self._gathering, []
             self._begun = self._clock()
             self._put_question()
 
     def answered(self, state: ReadState) -> None:
-        """Raft says from which index on."""
+        """Handle raft's response to a ReadIndex request."""
         if state.context not in self._questions:
             if self._round:
                 self.slow += 1
@@ -128,7 +128,7 @@ class Reads:
         self.applied()
 
     def applied(self) -> None:
-        """Entries were applied."""
+        """Run the round's reads if its index has now been applied."""
         if self._index is None or self._applied() < self._index:
             return
         index = self._index
@@ -142,19 +142,19 @@ class Reads:
             self._slow_requests.agreed(self._begun, received, now, index, applied)
 
     def first_commit_in_term(self) -> None:
-        """A leader that had not committed in its term may have dropped the question."""
+        """Repeat the request, which a leader may have dropped before its first commit."""
         if self._round and self._index is None:
             _log.info("first commit in current term: resending ReadIndex request")
             self._put_question()
 
     def leader_changed(self) -> None:
-        """A new leader is known."""
+        """Fail a round that is still waiting for its read index."""
         if self._round and self._index is None:
             self.failed += 1
             self._fail_round(errors.LEADER_CHANGED())
 
     def tick(self, now: float) -> None:
-        """Ask again, and give up those whose time is over."""
+        """Repeat an unanswered request, and fail the reads that have timed out."""
         late, self._round = _split(self._round, now)
         if late and self._index is None:
             fields = {"timeout": duration(self._timeout_seconds)}
@@ -176,7 +176,7 @@ class Reads:
         self.flush()
 
     def stop(self) -> None:
-        """No read will run any more."""
+        """Fail all waiting and future reads with STOPPED."""
         self._stopped = True
         self.are_current = False
         self._fail_round(errors.STOPPED())
@@ -229,7 +229,7 @@ class ImmediateReads:
 
 
 def _split(readers: list[Reader], now: float) -> tuple[list[Reader], list[Reader]]:
-    """Those whose time is over, and the others; deadlines ascend."""
+    """Split readers, which are sorted by deadline, into the expired ones and the rest."""
     if not readers or readers[0].deadline > now:
         return [], readers
     count = bisect_right(readers, now, key=lambda reader: reader.deadline)

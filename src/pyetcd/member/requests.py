@@ -1,21 +1,17 @@
-"""Requests under way: their IDs, their envelope in the raft log, and who waits for them.
+"""Tracks proposed requests: their IDs, their envelope in the raft log, and the callbacks that wait for them.
 
-A proposal is an `InternalRaftRequest`: a header with a request ID unique in the cluster, and one inner
-request whose bytes
-are those the client sent, spliced in. When the entry comes back committed, the header's bytes say whether
-somebody here
-waits for it; then the parsed request is used again instead of being parsed anew (1.5 us saved a put).
+A proposal is an `InternalRaftRequest`: a header with a request ID that is unique in the cluster, followed by
+the client's request bytes, spliced in unchanged. When the entry is committed, its header bytes identify the
+local waiter, if there is one. The waiter's parsed request is then reused, which saves 1.5 us per put.
 
 Rules that hold here:
 
-* An ID is never used twice: two bytes of member ID, five of start-up time in ms, one of counter that runs
-  over into the time,
-  as etcd's idutil builds them.
-* Every waiter is called exactly once: with the answer, with the error, or with a timeout. One that lasts is
-  called again with the answer if its entry is applied after that.
-* Nobody waits for longer than its client does.
-* The waiters are bounded in number and in bytes; beyond that a request is refused with etcd's "too many
-  requests".
+* An ID is never reused. As in etcd's idutil, it has two bytes of member ID, five of start-up time in ms, and
+  a one-byte counter that overflows into the time.
+* Every waiter is called exactly once: with the answer, an error or a timeout. The exception is one marked by
+  `outlast`, which is called again if its entry is applied after it has failed.
+* No waiter outlives its client's deadline.
+* The waiters are bounded in number and in bytes. Beyond that, requests get etcd's "too many requests".
 """
 
 from __future__ import annotations
@@ -35,8 +31,8 @@ Done = Callable[[Token, Answer | None, Exception | None], None]
 
 MAX_WAITING: Final = 100_000
 MAX_WAITING_BYTES: Final = 512 << 20
-LASTING_MAX: Final = 1000  # waiters that have been told an error and still want to hear of their entry
-YOUNG_SECONDS: Final = 0.1  # nobody's own deadline is looked at before
+LASTING_MAX: Final = 1000  # failed waiters that still want their entry's answer
+YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
 
 _HEADER_TAG: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest, length-delimited
 _ID_TAG: Final = b"\x08"  # field 1 of RequestHeader, varint
@@ -94,19 +90,19 @@ class Waiter(Command, Generic[Token]):
         self.token = token
         self.since = since  # loop time, seconds
         self.caller = caller
-        self.meta = meta  # of the call that asks for it
+        self.meta = meta  # of the client's call
         self.lasts = False
 
     def is_too_late(self, waited_seconds: float) -> bool:
-        """Whether its client has stopped waiting, by what it said when it asked."""
+        """Whether the timeout that the client sent has passed."""
         timeout_seconds = None if self.meta is None else self.meta.timeout_seconds
         return timeout_seconds is not None and waited_seconds >= timeout_seconds
 
 
 class Waiters:
-    """Who waits for which entry, by the bytes of the entry's header, in the order they came.
+    """The waiters, keyed by the bytes of their entry's header, in order of arrival.
 
-    `failed` counts those that were told that their entry will not come; `on_failed` is called for each.
+    `failed` counts the waiters dropped before their entry was applied. `on_failed` is called for each.
     """
 
     def __init__(self, ids: RequestIds, timeout_seconds: float) -> None:
@@ -114,7 +110,7 @@ class Waiters:
         self.header_bytes = len(_HEADER_TAG) + 1 + len(_ID_TAG) + len(ids.next_varint())
         self._timeout_seconds = timeout_seconds
         self._by_header: dict[bytes, Waiter[Any]] = {}
-        self._lasting: dict[bytes, Waiter[Any]] = {}  # those that have been told an error
+        self._lasting: dict[bytes, Waiter[Any]] = {}  # failed waiters marked by `outlast`
         self.bytes = 0
         self.failed = 0
         self.on_failed: Callable[[Waiter[Any]], object] = lambda waiter: None
@@ -147,12 +143,12 @@ class Waiters:
         return data
 
     def outlast(self, data: bytes) -> None:
-        """Whoever waits for this entry is to hear of its answer also after an error: the entry may be in the
-        log already, out of reach."""
+        """Deliver this entry's answer even after its waiter has failed, since an entry that is already in the
+        log cannot be withdrawn."""
         self._by_header[_header_of(data)].lasts = True
 
     def take(self, data: bytes) -> Waiter[Any] | None:
-        """The waiter for a committed entry, which waits no longer."""
+        """Remove and return the waiter for a committed entry, if there is one."""
         header = _header_of(data)
         waiter = self._by_header.pop(header, None)
         if waiter is not None:
@@ -162,7 +158,7 @@ class Waiters:
         return waiter
 
     def drop(self, data: bytes, error: Exception) -> None:
-        """Nobody is to wait for this entry any more: its proposal was refused, or its client has gone."""
+        """Fail this entry's waiter, because the proposal was refused, timed out or was abandoned."""
         header = _header_of(data)
         waiter = self._by_header.pop(header, None)
         if waiter is None:
@@ -177,13 +173,12 @@ class Waiters:
         waiter.done(waiter.token, None, error)
 
     def entries_of(self, calls: Collection[int]) -> set[bytes]:
-        """What these calls wait for. Looks at everybody who waits."""
+        """Return the data of the entries that these calls wait for. This scans all waiters."""
         waiting = self._by_header.values()
         return {each.data for each in waiting if isinstance(each.token, int) and each.token in calls}
 
     def expire(self, now: float, error: Callable[[Waiter[Any]], Exception]) -> list[bytes]:
-        """Fail those that have waited too long, or longer than their clients wanted to; returns the data of
-        their entries."""
+        """Fail the waiters past the request timeout or their client's. Return their entries' data."""
         late: list[Waiter[Any]] = []
         for waiter in self._by_header.values():
             waited = now - waiter.since
@@ -196,7 +191,7 @@ class Waiters:
         return [waiter.data for waiter in late]
 
     def fail_all(self, error: Exception) -> list[bytes]:
-        """Fail everybody; returns the data of their entries."""
+        """Fail all waiters, and return their entries' data."""
         entries = [waiter.data for waiter in self._by_header.values()]
         for data in entries:
             self.drop(data, error)
@@ -204,10 +199,10 @@ class Waiters:
 
 
 def _header_of(data: bytes) -> bytes:
-    """The bytes of the header of an entry; none where it begins with something else."""
+    """Return an entry's header bytes, or empty bytes if it does not begin with a header."""
     if data[:2] != _HEADER_TAG or len(data) < 4:
         return b""
     if data[2] < 0x80:
         return data[3 : 3 + data[2]]
-    behind = varint_end(data, 2, len(data))  # a long name
+    behind = varint_end(data, 2, len(data))  # a long user name needs a multi-byte length
     return data[behind : behind + varint_of(data, 2, behind)] if behind else b""

@@ -1,13 +1,12 @@
-"""A snapshot from the leader: received beside the database, made durable, then put in its place.
+"""Receives a leader's snapshot next to the database, makes it durable, and then installs it.
 
-    <snap>/<index>.snap.db       the database, proved (`storage.received`), before raft hears of the snapshot
+    <snap>/<index>.snap.db       the database, verified (`storage.received`) before raft gets the message
     <snap>/<term>-<index>.snap   the message's membership, as etcd writes it
-    the log's marker             from here on a start takes the received database (`cluster.datadir`)
-    <snap>/db                    renamed to, opened, and everything that holds state reads it anew
+    the log's marker             from here on, a start uses the received database (`cluster.datadir`)
+    <snap>/db                    the database is renamed to this and opened, and all state is reloaded
 
-The steps are in this order, each durable before the next; so a crash at any moment leaves either the old
-state with its log, or the new one. Reads go on from the old state until the last step, which is one turn of
-the loop.
+Each step is durable before the next begins, so a crash at any moment leaves either the old state with its
+log, or the new state. Reads are served from the old state until the switch, which takes one turn of the loop.
 """
 
 from __future__ import annotations
@@ -43,20 +42,18 @@ _log = logs.get("member")
 
 
 class Incoming:
-    """Where received databases go."""
+    """Stores received databases."""
 
     def __init__(self, files: Files, place: DataDir, executor: Executor) -> None:
         self._files = files
         self._place = place
         self._executor = executor
         self._attempts = 0
-        self.save_seconds: list[
-            float
-        ] = []  # of whole databases, and of their syncs; the metrics take them away
+        self.save_seconds: list[float] = []  # times to save and to sync; the metrics drain both
         self.sync_seconds: list[float] = []
 
     def receive(self, message: Message) -> SnapshotSink:
-        """The sink for the database behind `message`, which is a MsgSnap. Refused."""
+        """Return a sink for the database that follows this MsgSnap. Raises Refused."""
         if message.snapshot is None or not message.snapshot.index:
             raise Refused(BAD_REQUEST, "snapshot message without a snapshot")
         self._attempts += 1
@@ -69,8 +66,8 @@ class Incoming:
 
 
 class _Sink:
-    """Fulfils `peer.seams.SnapshotSink`. One thing at a time is done with the file: work whose task is
-    cancelled goes on in its thread, and a descriptor that is closed under it may be another file's by then.
+    """Implements `peer.seams.SnapshotSink`. File operations never overlap: a cancelled one continues in its
+    thread, and a descriptor closed under it could be reused for another file.
     """
 
     def __init__(
@@ -86,7 +83,7 @@ class _Sink:
         self._sync_seconds = sync_seconds
         self._loop = asyncio.get_running_loop()
         self._began = self._loop.time()
-        self._work: asyncio.Future[None] | None = None  # what was begun last
+        self._work: asyncio.Future[None] | None = None  # the latest file operation
 
     async def write(self, chunk: bytes) -> None:
         await self._run(lambda: self._received.write(chunk))
@@ -106,7 +103,7 @@ class _Sink:
 
     def _drop(self, work: asyncio.Future[None] | None = None) -> None:
         if work is not None and not work.cancelled():
-            work.exception()  # of what nobody waits for any more
+            work.exception()  # retrieve it, since nobody awaits the work any more
         self._loop.run_in_executor(self._executor, self._received.drop)
 
     async def _run(self, work: Callable[[], None]) -> None:
@@ -118,10 +115,10 @@ class _Sink:
 
 
 class Installer:
-    """Fulfils `consensus.Snapshots`. Every method from the loop.
+    """Implements `consensus.Snapshots`. Use it only on the loop.
 
-    `adopt(database, snapshot)`: in one turn, have everything read the new database, and go on.
-    What that turn needs is read before, in slices.
+    `adopt(database, snapshot)` switches the member to the new database in one turn, and resumes applying. The
+    key index and the leases are read beforehand, in slices.
     """
 
     def __init__(
@@ -149,7 +146,7 @@ class Installer:
         self._spawn = spawn
         self._adopt = adopt
         self._on_failure = on_failure
-        self.paging: Paging | None = None  # where no page of the database must be waited for
+        self.paging: Paging | None = None  # if set, page reads do not block the loop
         self.in_progress = 0
 
     def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
@@ -161,7 +158,7 @@ class Installer:
         loop = asyncio.get_running_loop()
         try:
             await loop.run_in_executor(self._executor, lambda: self._snapshots.save(file))
-        except Exception as error:  # nothing more would be appended
+        except Exception as error:  # fatal, because the log would stay blocked
             self._on_failure(error)
             return
         saved()
@@ -194,7 +191,7 @@ class Installer:
                 self._adopt(Database(fresh, restored, leases), snapshot)
                 # The last reference frees the file and its map: a third of a second for a gigabyte.
                 await in_thread(self._executor, replaced.clear)
-        except Exception as error:  # half of it may have happened: the next start decides by the log
+        except Exception as error:  # it may be half installed; the next start recovers from the log
             self._backend.pause_commits()  # nothing more may reach either database
             self._on_failure(error)
             return
@@ -206,12 +203,12 @@ class Installer:
         opening = asyncio.get_running_loop().run_in_executor(self._executor, self._open, index)
         try:
             return await asyncio.shield(opening)
-        except asyncio.CancelledError:  # the member stops; what the thread opens is to be closed
+        except asyncio.CancelledError:  # the member is stopping, so close the database once it is open
             (await opening).discard()
             raise
 
     def _open(self, index: int) -> Backend:
-        """Runs in the executor. What could make `adopt` fail half-way is looked at here."""
+        """Install and open the database, in the executor. Check it so that `adopt` cannot fail halfway."""
         place_received(self._files, self._place, self._place.received_database(index))
         sync = not self._config.unsafe_no_fsync
         fresh = Backend.open(self._files, self._place.database, None, sync=sync, rest=rest)

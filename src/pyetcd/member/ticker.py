@@ -79,7 +79,7 @@ class Ticker:
         return seconds >= 3 * self._interval_seconds
 
     def _ask_quorum(self) -> None:
-        """Whether this member, after it was suspended, still leads: a round of reads tells."""
+        """Start a linearizable read, to learn whether this member still leads after a suspension."""
         if self._asks_quorum:
             return
         self._asks_quorum = True
@@ -108,8 +108,7 @@ class Ticker:
             )
 
     async def advance_election(self, transport: Transport) -> None:
-        """A member that starts among others need not wait a whole election timeout for a leader's word once
-        it is connected to them (etcd's adjustTicks)."""
+        """Shorten the first election timeout once the peers are connected (etcd's adjustTicks)."""
         ticks = self._config.election_ticks - 2
         if is_sole_voter(self._node) or not self._config.initial_election_tick_advance:
             return

@@ -42,7 +42,7 @@ class Upkeep:
         self._loop = loop
 
     def after_compaction(self, run: Callable[[], None]) -> None:
-        """Call `run` when accepted compactions have removed what they remove, durably."""
+        """Call `run` once all accepted compactions have finished and are committed."""
         self._background.spawn(self._finish_compaction(run))
 
     async def _finish_compaction(self, run: Callable[[], None]) -> None:
@@ -51,7 +51,7 @@ class Upkeep:
         run()
 
     async def open_database(self) -> PinnedDatabase:
-        """The database as it is now, committed, to be read in pieces. It is to be closed."""
+        """Commit the database and pin it for reading in pieces. The caller must close it."""
         begun = self._loop.time()
         await self._backend.commit()
 
@@ -61,7 +61,7 @@ class Upkeep:
         return PinnedDatabase(self._backend.pin(), self._executor, closed)
 
     async def defragment(self) -> None:
-        """Give the space of the database's free pages back. It goes on when who asked for it has gone."""
+        """Release the space of the database's free pages. This continues if the caller is cancelled."""
         done: asyncio.Future[None] = self._loop.create_future()
 
         async def run() -> None:
@@ -82,7 +82,7 @@ class Upkeep:
         await done
 
     async def hash(self) -> tuple[int, int]:
-        """Hash over all buckets, and the revision it holds for."""
+        """Return the hash of all buckets, and the revision it was computed at."""
         begun = self._loop.time()
         await self._backend.commit()
         pinned = self._backend.pin()

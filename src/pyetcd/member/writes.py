@@ -100,9 +100,8 @@ class Writes:
         cost: int = 0,
         meta: Meta | None = None,
     ) -> bytes:
-        """Send a request through the log; `done` is called with its answer or error. Returns the data of its
-        entry, and raises what refuses it. `meta`: of the call that asks for it, which says whose request it
-        is and how long its client waits."""
+        """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
+        called later with the answer or error. `meta` identifies the caller and has its deadline."""
         if cost and not self._quota.has_room(cost):
             self._raise_no_space()
             raise errors.NO_SPACE
@@ -128,11 +127,11 @@ class Writes:
         return data
 
     def ended(self, calls: Collection[int]) -> None:
-        """The clients of these calls, which were the `token` of what they asked for, have gone."""
+        """Abandon the requests of calls whose clients have gone. Each call ID is its request's `token`."""
         self._give_up(self._waiters.entries_of(calls))
 
     def _give_up(self, entries: Set[bytes]) -> None:
-        """Nobody waits for these entries any more: what has not gone out of them is not proposed."""
+        """Cancel these entries' waiters, and withdraw the entries that are still queued."""
         if entries:
             self._consensus.withdraw(entries)
         for data in entries:
@@ -148,7 +147,7 @@ class Writes:
         self._consensus.forward(message)
 
     def _wait_for_backend(self) -> None:
-        """The database takes its time: proposals wait until it has caught up, as many as may."""
+        """Hold proposals until the database has caught up. Raise TOO_MANY_REQUESTS if no more may wait."""
         if self._backend.is_held or self._consensus.waiting_bytes > WAITING_BYTES_MAX:
             raise errors.TOO_MANY_REQUESTS
         if not self._waits_for_backend:
@@ -167,7 +166,7 @@ class Writes:
     def propose_as_leader(
         self, term: int, kind: int, payload: bytes, request: Request, done: Done[Token], token: Token
     ) -> None:
-        """The same, for what only the leader of `term` may propose; it fails once that is not this member."""
+        """Like `propose`, but the request fails unless this member still leads in `term`."""
         tag = varint(kind << 3 | 2)
         now = self._loop.time()
         data = self._waiters.add(kind, tag, payload, request, done, token, now, self._auth.root())
@@ -195,8 +194,8 @@ class Writes:
         meta: Meta | None = None,
         unheard: Callable[[Answer], None] | None = None,
     ) -> Answer:
-        """`propose` for coroutines. `unheard` is told an answer that comes after the coroutine has been
-        cancelled, or has been told that none came in time."""
+        """`propose` for coroutines. If the answer arrives after the caller was cancelled or timed out, it is
+        passed to `unheard`."""
         future: asyncio.Future[Answer] = self._loop.create_future()
 
         def done(token: None, answer: Answer | None, error: Exception | None) -> None:
@@ -218,22 +217,22 @@ class Writes:
         except asyncio.CancelledError:
             self._give_up({data})
             if future.done() and not future.cancelled() and future.exception() is None:
-                done(None, future.result(), None)  # both came in one turn
+                done(None, future.result(), None)  # the answer and the cancellation came in one turn
             raise
 
     def _proposal_failed(self, waiter: Waiter[Any]) -> None:
-        """Raft refused it, or it took too long, which is a success to etcd's count."""
+        """Record a dropped proposal's duration. etcd counts a timeout as a success."""
         waited = self._loop.time() - waiter.since
         self._times.answered(waiter.kind, waited >= self._config.request_timeout_seconds).observe(waited)
 
     def end_late(self) -> None:
-        """Whoever has waited too long is told so, and what has not gone out for them never does."""
+        """Fail the requests that have timed out, and withdraw those still queued."""
         late = self._waiters.expire(self._loop.time(), lambda waiter: self.timed_out(waiter.since))
         if late:
             self._consensus.withdraw(set(late))
 
     def timed_out(self, since: float) -> EtcdError:
-        """What a proposal of `since` that was not applied in time is told (etcd's parseProposeCtxErr)."""
+        """Return the error for a proposal made at `since` that has timed out (etcd's parseProposeCtxErr)."""
         previous_lost = self.leads_since - 2 * self._config.effective_election_timeout_seconds
         if previous_lost < since < self.leads_since:
             return errors.TIMEOUT_LEADER_FAIL()
@@ -261,7 +260,7 @@ class Writes:
                 return
             except errors.EtcdError as error:
                 _log.warn("failed to publish local member to cluster through raft", {"error": error.message})
-                # It may have been refused at once, for what only other turns of the loop can change.
+                # A refusal may be immediate, and only other turns of the loop can remove its cause.
                 await asyncio.sleep(PUBLISH_RETRY_SECONDS)
 
     async def send_alarm(self, alarm: AlarmRequest) -> None:

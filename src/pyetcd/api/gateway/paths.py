@@ -14,11 +14,11 @@ from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 PATHS: Final = {f"/v3/{path}": rpc.path for rpc in TABLE for path in rpc.json_paths}
 _HELD_OPEN: Final = ("watch", "lease/keepalive")
 STREAMED: Final = tuple(prefix + path for prefix in ("/v3/", "/v3beta/") for path in _HELD_OPEN)
-"""Where a request's body may go on while it is being answered: the wire hands it over as it comes."""
+"""Paths whose request body may continue during the response. The wire delivers it as it arrives."""
 
 
 class Rpc(NamedTuple):
-    """What the gateway must know of a method. `name` is its full gRPC path."""
+    """The gateway's description of a method. `name` is its full gRPC path."""
 
     name: str
     request: Table
