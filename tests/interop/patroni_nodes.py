@@ -139,7 +139,7 @@ class Node:
             )
 
     def kill(self) -> None:
-        """Patroni and its PostgreSQL at once, as when a machine loses power."""
+        """Kill Patroni and its PostgreSQL together, as a power loss would."""
         server = self._server()
         self._process.kill()
         self._process.wait()
@@ -147,7 +147,7 @@ class Node:
             _kill(server)
 
     def stop(self) -> None:
-        """As an operator does; the leader gives its place up."""
+        """Stop Patroni cleanly, which makes a leader resign."""
         self._process.terminate()
         try:
             self._process.wait(WAIT_SECONDS)
@@ -194,7 +194,7 @@ class Node:
 
 
 class Nodes:
-    """Two of them, in a directory that goes with them."""
+    """Two Patroni nodes in a temporary directory."""
 
     def __init__(self, etcd: str) -> None:
         self._directory = tempfile.TemporaryDirectory(prefix="patroni-", ignore_cleanup_errors=True)
@@ -202,7 +202,7 @@ class Nodes:
         self.nodes = [Node(name, etcd, places) for name in ("one", "two")]
 
     def leading(self) -> Node:
-        """The one that leads, once it does and the other follows."""
+        """Wait until one node is the primary and the other its replica. Return the primary."""
 
         def settled() -> bool:
             return sorted(self._roles()) == ["primary", "replica"] and any(
@@ -228,7 +228,7 @@ class Nodes:
 
 
 def _kill(process: int) -> None:
-    """A PostgreSQL server with its children: a server that is killed leaves them for a moment."""
+    """Kill a PostgreSQL server. Its children exit a moment later."""
     try:
         os.kill(process, signal.SIGKILL)
     except ProcessLookupError:

@@ -1,5 +1,5 @@
-"""Random requests about users and roles, and of users about keys, leases and the cluster: few names and few
-keys, so that they meet.
+"""Generates random auth requests, and users' requests for keys, leases and the cluster. There are few names
+and keys, so that the requests interact.
 
 Everything is drawn from one `random.Random`, so a seed names a sequence. Ranges that end before they begin
 are left out: whether real etcd permits one depends on the shape of its tree of permissions.

@@ -1,5 +1,5 @@
-"""Random requests for the JSON gateway, from a seed: what clients send, in all the forms Go takes, and what
-they should not send: wrong types, fields twice, broken JSON.
+"""Generates random JSON gateway requests from a seed: valid ones in every form that Go accepts, and invalid
+ones with wrong types, duplicate fields or broken JSON.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _TYPE = FieldDescriptor
 
 
 class RandomRequests:
-    """Endless; the same for the same seed."""
+    """An endless sequence of requests, determined by the seed."""
 
     def __init__(self, seed: int) -> None:
         self._random = random.Random(seed)
@@ -70,7 +70,7 @@ class RandomRequests:
         )
 
     def _json(self, value: object) -> bytes:
-        """With this and that spacing and escaping."""
+        """Serialize with random spacing and escaping."""
         chance = self._random
         separators = chance.choice([(",", ":"), (", ", ": "), (" ,\n", "\t:\r\n")])
         return json.dumps(value, separators=separators, ensure_ascii=chance.random() < 0.5).encode()
@@ -105,7 +105,7 @@ class RandomRequests:
             name = field.name if chance.random() < 0.7 else field.json_name
             found[name] = self._value(field, depth)
         if path == "/v3/lease/grant":
-            found["ID"] = chance.randint(1, 9)  # else each would choose its own
+            found["ID"] = chance.randint(1, 9)  # otherwise each server would choose its own
             found["TTL"] = chance.choice([100_000, "200000", "x", 1 << 40])  # none may end meanwhile
         if chance.random() < 0.1:
             found["unknown"] = chance.choice([1, None, [1, {"a": []}], "😀"])

@@ -1,9 +1,9 @@
-"""Random requests to the KV and Lease services: mostly sensible, often odd, of few keys, so that they meet.
+"""Generates random KV and Lease requests, mostly sensible but often odd, on few keys so that they interact.
 
-Everything is drawn from one `random.Random`, so a seed names a sequence. What a request may refer to (the
-current and compacted revision) is kept in `History`, fed with the answers.
+Everything is drawn from one `random.Random`, so a seed determines the sequence. `History` learns from the
+responses what requests may refer to, such as the current and compacted revisions.
 
-Left out are the requests that end real etcd 3.7.4 itself; `ends_go` says which.
+Requests that crash real etcd 3.7.4 are left out; see `ends_go`.
 """
 
 from __future__ import annotations
@@ -46,19 +46,19 @@ MANY_KEYS = tuple(b"k%02d" % number for number in range(40))
 
 @dataclass
 class History:
-    """What the answers so far tell: where revisions that are worth asking for lie."""
+    """The state learned from responses, used to choose interesting revisions and leases."""
 
     current: int = 1
     compacted: int = -1
     first: int = 1  # the revision this sequence began at
     leases: set[int] = field(default_factory=set)
     reborn: set[int] = field(default_factory=set)
-    """Revisions that may have deleted a key and written it again: real etcd 3.7.4 loses such a key, and ends
-    when it is read, after a compaction at just this revision."""
+    """Revisions that may have deleted a key and written it again. After a compaction at exactly such a
+    revision, real etcd 3.7.4 loses the key and crashes when it is read."""
 
     unsure: set[int] = field(default_factory=set)
     """Compacted revisions whose HashKV depends on when a compaction in the background ends."""
-    is_compacting: bool = False  # perhaps, in the background
+    is_compacting: bool = False  # a background compaction may be running
 
     def heard(self, request: Message, response: Message | None) -> None:
         """Learn from an answer."""
@@ -198,8 +198,8 @@ class Requests:
         return request
 
     def stream(self) -> RangeRequest:
-        """For RangeStream. A target other than the key with no order is left out: real etcd sorts each
-        message by it and then goes on behind the last key of the sorted message, losing keys.
+        """Draw a RangeStream request. It never has a non-key sort target without a sort order: real etcd then
+        sorts each message and continues after its last key, which loses keys.
         """
         request = self.range()
         if request.sort_order == RangeRequest.NONE and 0 < request.sort_target < 5:
@@ -315,7 +315,7 @@ class Requests:
         return HashKVRequest(revision=revision if revision not in self.history.unsure else 0)
 
     def grant(self) -> LeaseGrantRequest:
-        """With an ID, and for so long that it stays until the end."""
+        """Draw a grant with an explicit ID and a TTL that outlasts the test."""
         chance = self.chance
         lease = chance.choice(LEASES) if not self._once_in(8) else chance.choice(ODD_LEASES)
         seconds = chance.choice((3600, 100_000, 9_000_000_000, 9_000_000_001, MAX_INT64))
@@ -338,14 +338,14 @@ class Requests:
 
 
 def ends_go(request: TxnRequest) -> bool:
-    """Would real etcd 3.7.4 panic applying it: a put that takes over a value or lease behind a from-key
-    deletion of its key? Judged over all branches at once, so some harmless ones are called deadly too.
+    """Return whether real etcd 3.7.4 could panic on it: a put that keeps the value or lease of a key that an
+    earlier from-key deletion covers. All branches count together, so there are false positives.
     """
     return _ends_go(request, [])
 
 
 def _writes_again(request: TxnRequest) -> bool:
-    """Is there a from-key deletion with a put behind it?"""
+    """Return whether the transaction may contain both a from-key deletion and a put."""
     text = str(request)
     return 'range_end: "\\000"' in text and "request_put" in text and "request_delete_range" in text
 

@@ -12,7 +12,7 @@ CHOSEN_IDS = (3, 7, 100, -5, MAX_INT64, MIN_INT64)
 
 
 class Watches:
-    """Draws creations."""
+    """Draws WatchCreateRequests."""
 
     def __init__(self, chance: random.Random, history: History, requests: Requests) -> None:
         self._chance = chance

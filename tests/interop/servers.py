@@ -39,12 +39,12 @@ CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", -1),
     ("grpc.max_send_message_length", -1),
     ("grpc.enable_retries", 0),
-    ("grpc.use_local_subchannel_pool", 1),  # a restarted server is not waited for in an old one's back-off
+    ("grpc.use_local_subchannel_pool", 1),  # do not inherit the backoff from before a restart
 )
 
 
 class Printed:
-    """What a process prints, read by a thread; the last lines are kept for the message of a failure."""
+    """Reads a process's output in a thread, and keeps the last lines for failure messages."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self._lines: deque[str] = deque(maxlen=LINES_KEPT)
@@ -81,8 +81,8 @@ class Server(ABC):
     ready_seconds = READY_SECONDS
 
     def __init__(self, directory: Path, ports: tuple[int, int] | None = None, /, **flags: object) -> None:
-        """`ports`: those of clients and of peers, None for free ones. `flags`: etcd's, with underscores for
-        dashes."""
+        """`ports` are the client and peer ports, free ones by default. `flags` are etcd's, with underscores
+        for dashes."""
         self.directory = directory
         self.flags = {name.replace("_", "-"): str(value) for name, value in flags.items()}
         self.port, self.peer_port = ports or (free_port(), free_port())
@@ -90,7 +90,7 @@ class Server(ABC):
 
     @abstractmethod
     def command(self) -> list[str]:
-        """The executable and those flags that name places."""
+        """Return the executable and its directory and URL flags."""
 
     @property
     def client_url(self) -> str:
@@ -114,7 +114,7 @@ class Server(ABC):
         self.channel = grpc.insecure_channel(f"127.0.0.1:{self.port}", options=CHANNEL_OPTIONS)
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> int:
-        """Send a signal and wait for the end; the exit code, or minus the signal."""
+        """Send a signal and wait. Return the exit code, or the negated signal number."""
         self.channel.close()
         self.process.send_signal(how)
         try:
@@ -126,7 +126,7 @@ class Server(ABC):
         return code
 
     def close(self) -> None:
-        """Be gone, whatever the state."""
+        """Kill the server if it is still running."""
         if self.process.poll() is None:
             self.stop(signal.SIGKILL)
 

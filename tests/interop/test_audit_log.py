@@ -1,4 +1,4 @@
-"""The audit log of a running member: who asked for what, from where, how it ended; secrets nowhere."""
+"""A running member's audit log records the caller, request, address and outcome, but no secrets."""
 
 from __future__ import annotations
 

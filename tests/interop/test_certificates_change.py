@@ -1,5 +1,5 @@
-"""Certificates, authorities and revocation lists of a running member are replaced: new connections meet
-what is new; kept ones do not notice, but for those whose own certificate has been revoked."""
+"""A running member reloads certificates, CAs and revocation lists. New connections use the new ones. Existing
+connections are unaffected unless their certificate was revoked."""
 
 from __future__ import annotations
 

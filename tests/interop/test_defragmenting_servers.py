@@ -1,4 +1,4 @@
-"""Maintenance.Defragment on running servers: as etcd answers, logs and counts it, but nobody waits for it."""
+"""Maintenance.Defragment is answered, logged and counted as by etcd, but blocks no other requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is refused before a service is asked, and authentication that is off: said as by real etcd."""
+"""Requests refused before they reach a service, or because authentication is off, get etcd's errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A database that falls behind makes putters wait; it never refuses them."""
+"""A database that falls behind delays puts but never refuses them."""
 
 from __future__ import annotations
 

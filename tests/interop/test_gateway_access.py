@@ -1,4 +1,4 @@
-"""Who reaches the JSON gateway, and where: what the flags decide, beside real etcd's; bodies of any size."""
+"""The flags control access to the JSON gateway as in real etcd. Also covers bodies of any size."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests of the JSON gateway that are held open: what the client writes later is answered when it comes."""
+"""On a JSON gateway request that is held open, later messages are answered as they arrive."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Patroni on pyetcd, which it knows only through the JSON gateway: what it asks, and a real one with
-PostgreSQL."""
+"""Patroni works on pyetcd through the JSON gateway: its requests, and a real Patroni with PostgreSQL."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The JSON gateway says what real etcd's says: recorded requests, random ones, and streams."""
+"""The JSON gateway responds as real etcd's does to recorded requests, random ones and streams."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""One data directory, served in turns by pyetcd and by real etcd 3.7.4: each finds what the other wrote, says
-the same about it, and goes on with it.
+"""pyetcd and real etcd 3.7.4 take turns on one data directory. Each reads the other's data, reports the same
+about it, and continues from it.
 
 Segments of the log are short and snapshots frequent, so that on both sides `.snap` files are written,
 segments released and purged. Both serve on the same addresses, since a member's client URLs are part of what

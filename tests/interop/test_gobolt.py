@@ -1,5 +1,4 @@
-"""Database files go back and forth between Go's bbolt and ours: it opens, checks and changes what we wrote,
-and we what it wrote.
+"""Go's bbolt and our implementation each open, check and modify the other's database files.
 """
 
 from __future__ import annotations

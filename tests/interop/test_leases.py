@@ -1,4 +1,4 @@
-"""Leases over gRPC, on servers as processes: kept alive, run out, over kill -9, and on real etcd's disk."""
+"""Leases over gRPC on real processes: renewal, expiry, kill -9, and real etcd's data directory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A user logs in while somebody changes roles without a pause. Real etcd gives no token then."""
+"""A user can log in while roles change continuously. Real etcd issues no token in that case."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`GODEBUG=http2debug=2`: the names that calls address a member by are printed as Go prints them."""
+"""With `GODEBUG=http2debug=2`, each call's `:authority` is printed as Go prints it."""
 
 from __future__ import annotations
 

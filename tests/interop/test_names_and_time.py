@@ -1,8 +1,8 @@
-"""How long a wrong login takes does not tell whether there is such a user.
+"""The duration of a failed login does not reveal whether the user exists.
 
-Times are compared by their medians, known and unknown names in turn, on a server whose hashes take
-milliseconds: without a decoy an unknown name is told in a fraction of that. Noise may spoil a round, so there
-are some.
+The test alternates known and unknown names and compares their median times, on a server whose hashes take
+milliseconds. Without a decoy hash, an unknown name would fail in a fraction of that. Noise may spoil a round,
+so there are several.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Go programs built with old versions of etcd's client, and an old etcdctl. Each names the server it calls in
-a way of its own, which some HTTP/2 servers refuse before anybody looks at the request.
+"""Old versions of etcd's Go client and of etcdctl work. Each sends its own form of `:authority`, which some
+HTTP/2 servers refuse outright.
 """
 
 from __future__ import annotations

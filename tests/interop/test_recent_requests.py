@@ -1,4 +1,4 @@
-"""`/debug/requests`: which calls there were, and nothing that is secret."""
+"""`/debug/requests` lists recent calls and shows no secrets."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Requests a second by user and by connection, and passwords that are remembered: what a running member does
-with the flags that real etcd has not."""
+"""Flags that real etcd lacks, on a running member: rate limits by user and connection, and password
+caching."""
 
 from __future__ import annotations
 

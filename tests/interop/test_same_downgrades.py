@@ -1,5 +1,5 @@
-"""Requests for downgrades get real etcd's answers. A cluster's version is looked at every five seconds, so
-both servers are asked all they are asked just after they have started."""
+"""Downgrade requests get the same responses as from real etcd. The cluster version is re-evaluated every five
+seconds, so all requests are sent right after the servers start."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Locks and elections of users, beside real etcd: a recipe needs what the requests it is made of need, also
-when what its caller may do changes while it waits."""
+"""As in real etcd, a lock or election call needs the permissions of its underlying requests, even if the
+caller's permissions change while it waits."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""What members ask each other beside raft's messages is answered alike: status, headers and body, byte for
-byte, next to a real etcd.
+"""Peer requests other than raft messages get real etcd's status, headers and body, byte for byte.
 """
 
 from __future__ import annotations

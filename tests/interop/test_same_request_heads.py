@@ -1,5 +1,5 @@
-"""Requests of HTTP/1.1 whose length, host or line can be read in two ways, with a second one behind: wherever
-real etcd does not answer the second, we do not; whoever has closed his half gets no more answers than there.
+"""HTTP/1.1 requests with an ambiguous length, host or request line, each followed by a second request. We
+answer the second only if real etcd does. A client that half-closes gets no more responses than from etcd.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Signed tokens beside real etcd: either takes the other's, both refuse the same ones for the same reasons,
-and `--auth-token` is taken or refused in the same words."""
+"""pyetcd and real etcd accept each other's signed tokens, refuse the same ones for the same reasons, and
+validate `--auth-token` with the same errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whom a member with certificates lets in, and what it says of the others, beside real etcd."""
+"""A member with TLS accepts the same clients as real etcd, and logs the same about the others."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Certificates, keys and authorities that cannot be used: beside real etcd, the same words before the end."""
+"""Unusable certificates, keys and CAs end the start with the same errors as in real etcd."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Whoever waits for a lock or an election: the same callers of real etcd and pyetcd at the same time, the
-same answers, and the same keys left behind when they go away, lose their connection or their lease.
+"""Callers that wait for a lock or an election get the same responses from real etcd and pyetcd. They leave
+the same keys behind when they cancel, disconnect or lose their lease.
 
-`test_same_locks` has those who need not wait.
+`test_same_locks` covers callers that need not wait.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""The same watchers on real etcd and on pyetcd are told the same events, in the same order, and the same
-about themselves.
+"""Watchers on real etcd and on pyetcd get the same events and control responses, in the same order.
 
 `INTEROP_WATCH_SEQUENCES` says how many random sequences there are, `INTEROP_SEED` at which seed they begin.
 """

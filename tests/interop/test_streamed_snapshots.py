@@ -1,4 +1,4 @@
-"""Maintenance.Snapshot: what is streamed is a database etcdctl saves, that restores and that etcd serves."""
+"""Maintenance.Snapshot streams a database that etcdctl can save, that restores, and that etcd can serve."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Requests that end real etcd 3.7.4, or make its members lose keys, are refused here before they are logged,
-or do what they should; the member goes on, and starts again.
+"""Requests that crash real etcd 3.7.4, or make it lose keys, are refused before they are logged, or work
+correctly. The member keeps running and can restart.
 
-Real etcd is not asked: with most of these, it would never start on its data again.
+They are not sent to real etcd, which after most of them could never start on its data again.
 """
 
 from __future__ import annotations

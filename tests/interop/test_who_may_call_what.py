@@ -1,5 +1,5 @@
-"""Every RPC, gateway path and HTTP path: what nobody, a stranger, a low user and root are told, as the table
-of permissions says; and that the table leaves nothing out."""
+"""Every RPC, gateway path and HTTP path treats an anonymous caller, a stranger, an unprivileged user and root
+as the table of permissions says, and the table is complete."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Servers with certificates, ours and real etcd alike, and clients that knock with certificates of theirs."""
+"""Runs pyetcd and real etcd with TLS, and connects to them with client certificates."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KNOCK_SECONDS = 5.0
 
 
 class TlsServer(Server):
-    """A member that listens with https. `executable` None: ours."""
+    """A member that listens with https. If `executable` is None, it is pyetcd."""
 
     def __init__(self, executable: Path | None, directory: Path, **flags: object) -> None:
         self.executable = executable or ETCD
@@ -41,7 +41,7 @@ class TlsServer(Server):
         ]
 
     def rejected(self, count: int, endpoint: str = "client") -> list[dict[str, object]]:
-        """What the log says of those turned away, once they are so many; without times and ports."""
+        """Wait for `count` log lines about rejected connections. Return them without times and ports."""
         deadline = time.monotonic() + LINE_SECONDS
         while True:
             found = []
@@ -60,7 +60,7 @@ class TlsServer(Server):
 def context(
     authority: Authority | None, name: str | None = None, *, alpn: Sequence[str] = ("http/1.1",)
 ) -> ssl.SSLContext:
-    """A client's. Without authority it takes any server."""
+    """Return a client's TLS context. Without `authority`, it accepts any server."""
     made = ssl.create_default_context(cafile=str(authority.ca) if authority is not None else None)
     made.check_hostname = False
     if authority is None:
@@ -90,7 +90,7 @@ def connected(port: int, how: ssl.SSLContext, server_name: str = "localhost") ->
 
 
 def ask(secured: ssl.SSLSocket) -> bytes:
-    """One request on a kept connection."""
+    """Make one request on an open connection."""
     secured.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
     answer = b""
     while b"}" not in answer:

@@ -113,10 +113,10 @@ def unary_call(
 
 
 class Twins:
-    """One member of each kind, both fresh. A divergence marks them, since all that follows would diverge."""
+    """A fresh member of each kind. After a difference they are marked `diverged` and must not be reused."""
 
     def __init__(self, goetcd: Path, directory: Path, **flags: object) -> None:
-        """`flags`: those of both."""
+        """`flags` are passed to both."""
         (directory / "go").mkdir()
         (directory / "py").mkdir()
         self.theirs = GoEtcd(goetcd, directory / "go", **flags)
@@ -127,7 +127,7 @@ class Twins:
         self.title = ""
 
     def begin(self, title: str) -> None:
-        """A new sequence, without keys and leases but at the revision where the last one ended."""
+        """Start a new sequence: delete all keys and leases. The revision carries over."""
         self.title = title
         self.said = []
         self.ask(DeleteRangeRequest(key=b"\0", range_end=b"\0"))
@@ -150,13 +150,13 @@ class Twins:
     # Asking
 
     def exchange(self, path: str, payload: bytes, metadata: Metadata = ()) -> tuple[Outcome, Outcome]:
-        """Ours and theirs, to any method, of bytes that need not be a request."""
+        """Send any bytes to any method on both servers. Return pyetcd's outcome and etcd's."""
         calls = [unary_call(server, path, payload, metadata) for server in (self.ours, self.theirs)]
         ours, theirs = (outcome_of(call, bodies) for call, bodies in calls)
         return ours, theirs
 
     def ask(self, request: Message, metadata: Metadata = ()) -> Message | None:
-        """Both answer the same; the response, or None when the call failed (on both)."""
+        """Assert that both respond alike. Return the response, or None if the call failed on both."""
         path, response_type = PATHS[type(request)]
         ours, theirs = self.exchange(path, request.SerializeToString(), metadata)
         self._same_status(f"{path}\n{shown(request)}", ours, theirs)
@@ -199,7 +199,7 @@ class Twins:
             self._same_response(ours, theirs)
 
     def ask_raw(self, path: str, payload: bytes, metadata: Metadata = ()) -> Outcome:
-        """The same status; the responses are not compared. Returns theirs."""
+        """Compare only the statuses, and return real etcd's outcome."""
         ours, theirs = self.exchange(path, payload, metadata)
         self._same_status(f"{path} {payload[:200]!r} {metadata}"[:1000], ours, theirs)
         return theirs
@@ -281,7 +281,7 @@ def joined(bodies: Sequence[bytes]) -> RangeResponse:
 
 
 def settle_clock(ours: Message, theirs: Message) -> None:
-    """What is left of a lease's time depends on when it is asked."""
+    """Ignore a small difference in a lease's remaining TTL, which depends on timing."""
     if not isinstance(ours, LeaseTimeToLiveResponse) or not isinstance(theirs, LeaseTimeToLiveResponse):
         return
     if min(ours.TTL, theirs.TTL) > 0 and abs(ours.TTL - theirs.TTL) <= CLOCK_SECONDS:
@@ -297,8 +297,7 @@ SORT_FIELDS = {
 
 
 def settle_order(request: Message, response: Message) -> None:
-    """Put what may come in any order in one: rows that Go's unstable sort finds equal, the keys of a lease,
-    leases, alarms.
+    """Sort whatever may come in any order: ties in Go's unstable sort, a lease's keys, leases and alarms.
     """
     if isinstance(response, LeaseTimeToLiveResponse):
         response.keys.sort()
@@ -319,14 +318,14 @@ def settle_order(request: Message, response: Message) -> None:
 
 
 def settle_leases(request: RangeRequest, response: RangeResponse) -> None:
-    """Of keys without values, real etcd tells the leases in few cases; we always do."""
+    """Clear the leases in a keys-only response. Real etcd rarely includes them; we always do."""
     if request.keys_only:
         for row in response.kvs:
             row.ClearField("lease")
 
 
 def _settle_range(request: RangeRequest, response: RangeResponse) -> None:
-    """With a limit, which of the last equal rows are in is left to chance as well: these are taken out."""
+    """Sort ties by key. If a limit cuts through the last tie, its rows are arbitrary, so drop them."""
     settle_leases(request, response)
     field = SORT_FIELDS.get(request.sort_target)
     if field is None or response.count <= SORTED_BY_INSERTION:

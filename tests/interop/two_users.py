@@ -1,4 +1,4 @@
-"""Whom tests of authentication begin with: root, and low, who may read and write keys from `own` on."""
+"""The initial users of the auth tests: root, and low, who may read and write keys with the prefix `own`."""
 
 from __future__ import annotations
 

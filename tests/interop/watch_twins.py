@@ -1,10 +1,9 @@
-"""Watch streams to real etcd and to pyetcd at once, and what came on them, compared.
+"""Opens the same watch streams to real etcd and pyetcd, and compares their responses.
 
-How events are gathered into messages is each server's own business, and so is the order of messages about
-different watchers. What is compared is a *transcript*: for each watch ID what was said about it, in order,
-and apart from that the notices about no watcher. Both servers may take their time (real etcd looks after
-watchers that are behind ten times a second), so a comparison waits until the transcripts are equal, at most
-`SETTLE_SECONDS`.
+Servers may differ in how they batch events and interleave watchers. The comparison therefore uses a
+*transcript*: the responses for each watch ID in order, plus the notices for the whole stream. Either server
+may lag (real etcd serves slow watchers ten times a second), so a comparison waits up to `SETTLE_SECONDS` for
+the transcripts to match.
 """
 
 from __future__ import annotations
@@ -40,13 +39,13 @@ Item: TypeAlias = tuple[object, ...]
 
 @dataclass
 class Transcript:
-    """What one stream has said."""
+    """The responses received on one stream."""
 
     watchers: dict[int, list[Item]] = field(default_factory=lambda: defaultdict(list))
     refusals: list[Item] = field(default_factory=list)
     notices: set[int] = field(default_factory=set)  # revisions of progress notices for the whole stream
     ids: set[int] = field(default_factory=set)  # those that a client may still cancel
-    complaints: list[str] = field(default_factory=list)  # what no server may say
+    complaints: list[str] = field(default_factory=list)  # responses that are wrong from any server
 
     def add(self, response: WatchResponse) -> None:
         revision = response.header.revision
@@ -78,7 +77,7 @@ class Transcript:
             said.append(("event", event.SerializeToString(deterministic=True)))
 
     def creations(self) -> int:
-        """How many have been answered."""
+        """Count the create requests that have been answered."""
         created = sum(item[0] == "created" for said in self.watchers.values() for item in said)
         return created + len(self.refusals)
 
@@ -121,7 +120,7 @@ class Stream:
         self._requests.put(request if isinstance(request, bytes) else request.SerializeToString())
 
     def wait_for(self, holds: Callable[[Transcript], bool], seconds: float = SETTLE_SECONDS) -> bool:
-        """Wait until something is true of what was said; False when it is not in time."""
+        """Wait until `holds` is true of the transcript. Return False on timeout."""
         with self.changed:
             return self.changed.wait_for(lambda: holds(self.transcript), seconds)
 
@@ -149,7 +148,7 @@ class TwinStreams:
         self.theirs.send(request)
 
     def create(self, request: WatchCreateRequest) -> None:
-        """Ask, and wait for the answer of both."""
+        """Create a watcher on both servers and wait for their responses."""
         self.send(WatchRequest(create_request=request))
         self.created += 1
         for stream in (self.ours, self.theirs):
@@ -158,8 +157,8 @@ class TwinStreams:
         self.settle()
 
     def cancel(self, watch_id: int) -> None:
-        """Ask, and wait for the answer of both; of an ID that is not in use there is none. A watcher that is
-        behind would not hear all it wants.
+        """Cancel a watcher on both servers and wait for their responses; an unused ID gets none. Slow
+        watchers catch up first, or they would miss events.
         """
         wait_for_watchers(self._twins.theirs)
         self.settle()
@@ -169,7 +168,7 @@ class TwinStreams:
         self.settle()
 
     def request_progress(self) -> None:
-        """Ask until both have said how far they are, since a server is silent while a watcher is behind."""
+        """Request progress until both have reported it. A server stays silent while a watcher is behind."""
         self._twins.said.append(f"Watch {id(self):x} progress")
         current = self._twins.history.current
         deadline = time.monotonic() + SETTLE_SECONDS
@@ -183,7 +182,7 @@ class TwinStreams:
         self.settle()
 
     def settle(self) -> None:
-        """Wait until both have said the same; fail if they do not."""
+        """Wait until the transcripts match, and fail if they do not."""
         deadline = time.monotonic() + SETTLE_SECONDS
         while not self._are_equal() and time.monotonic() < deadline:
             with self.ours.changed:
@@ -213,10 +212,10 @@ class TwinStreams:
 
 
 def wait_for_watchers(server: Server) -> None:
-    """Until no watcher of real etcd is behind: what is written next is then no past to any."""
+    """Wait until real etcd has no slow watchers, so that all of them see the next write live."""
     deadline = time.monotonic() + SETTLE_SECONDS
     while slow_watchers(server) and time.monotonic() < deadline:
-        time.sleep(0.02)  # nothing tells when it is so
+        time.sleep(0.02)  # there is no event to wait on
 
 
 def slow_watchers(server: Server) -> int:

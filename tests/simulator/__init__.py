@@ -1,6 +1,6 @@
-"""Whole clusters of the shipped member code in one process, in virtual time, from one seed.
+"""Simulates whole clusters of the production member code in one process, in virtual time, from one seed.
 
-What surrounds a member is simulated: its clock and loop (`world`), disk (`disk`), threads (`threads`) and
-network (`network`, `wire`). What a member does is the code that ships: `cli.etcd.run` composes it here as it
-does in production (`machine`, `surroundings`).
+A member's environment is simulated: its clock and loop (`world`), disk (`disk`), threads (`threads`) and
+network (`network`, `wire`). The member itself is real: `cli.etcd.run` assembles it as in production
+(`machine`, `surroundings`).
 """

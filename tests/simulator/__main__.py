@@ -14,7 +14,7 @@ from pathlib import Path
 TESTS = Path(__file__).parents[1]
 
 if __name__ == "__main__":
-    if os.environ.get("PYTHONHASHSEED") != "0":  # the order of sets is part of a run
+    if os.environ.get("PYTHONHASHSEED") != "0":  # a run depends on the iteration order of sets
         os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONHASHSEED": "0"})
     sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
     from simulator.drive import main

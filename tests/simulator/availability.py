@@ -1,8 +1,8 @@
-"""Whether the cluster serves whenever it can: a majority of sound members on a sound network is enough. And
-whether one member leads at a time: in each term there is one leader at most.
+"""Checks that the cluster accepts writes whenever a majority of members and the network are healthy, and that
+each term has at most one leader.
 
-Somebody writes a key all the time, at members that are sound. Where such a majority has lasted for
-`PATIENCE_SECONDS` and no write has succeeded meanwhile, the members that are at fault hold up the others.
+A probe keeps writing a key through healthy members. If such a majority lasts for `PATIENCE_SECONDS` without a
+successful write, the faulty members are blocking the others.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ from simulator.surroundings import Surroundings
 
 PATIENCE_SECONDS = 12.0
 LOOK_SECONDS = 0.5
-SYNC_SECONDS_MAX = 0.2  # of a disk that one can work with
+SYNC_SECONDS_MAX = 0.2  # a slower disk counts as unhealthy
 KEY = b"probe"
 
 
 class Availability:
-    """`around`: of a machine that no fault concerns."""
+    """The probe. `around` belongs to a machine that no fault affects."""
 
     def __init__(self, around: Surroundings, cluster: Cluster) -> None:
         self._around = around
         self._cluster = cluster
         self._voters: frozenset[str] = frozenset(machine.peer_url for machine in cluster.machines)
-        self._known = 0  # index of the entry up to which they are known
+        self._known = 0  # the applied index at which `_voters` was read
         self._leaders: dict[int, int] = {}  # by term
         self._since = 0.0  # when the last write succeeded, or the last majority came together
         self.is_stopped = False
 
     async def run(self) -> None:
-        """Violation."""
+        """Probe until stopped. Raises Violation."""
         world = self._around.world
         self._since = world.now
         while not self.is_stopped:
@@ -52,7 +52,7 @@ class Availability:
             await asyncio.sleep(LOOK_SECONDS)
 
     def _look(self) -> None:
-        """Who leads, and who votes, as the member tells that knows most."""
+        """Check the leaders, and take the voters from the member that has applied the most."""
         for machine in self._cluster.machines:
             machine.look()
             member = machine.member
@@ -75,7 +75,8 @@ class Availability:
                 self._around, machine.client_address, "/etcdserverpb.KV/Put", request, PutResponse, 1.0
             )
         except CallFailed as error:
-            return "database space exceeded" in error.message  # it is the cluster that says so
+            # This refusal shows that the cluster is serving.
+            return "database space exceeded" in error.message
         return True
 
 

@@ -1,4 +1,4 @@
-"""What a client program does: calls with deadlines, streams, and the next endpoint when one fails."""
+"""A simulated gRPC client: unary calls with deadlines, and streams."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Answer = TypeVar("Answer", bound=Message)
 
 
 class CallFailed(Exception):
-    """A gRPC status other than OK. `call`: what its client has given up; the member may answer it yet."""
+    """A gRPC status other than OK. `call` is set if the client timed out; the member may still answer it."""
 
     def __init__(self, code: int, message: str, call: GrpcCall | None = None) -> None:
         super().__init__(f"{code}: {message}")
@@ -39,7 +39,7 @@ async def unary(
     timeout_seconds: float,
     metadata: Headers = (),
 ) -> Answer:
-    """One call. CallFailed."""
+    """Make one call. Raises CallFailed."""
     future: asyncio.Future[bytes] = around.loop.create_future()
     bodies: list[bytes] = []
 
@@ -64,7 +64,7 @@ async def unary(
         raise CallFailed(DEADLINE_EXCEEDED, "context deadline exceeded", call) from None
     except CallFailed as error:
         if error.code == UNAUTHENTICATED:
-            around.metadata = ()  # who looks after users logs in again
+            around.metadata = ()  # makes `Users` log in again
         raise
     finally:
         call.cancel()
@@ -84,7 +84,7 @@ class Stream:
         self._call.message(request.SerializeToString())
 
     async def receive(self) -> bytes:
-        """The next message. CallFailed once there is none."""
+        """Return the next message. Raise CallFailed once the stream has ended."""
         while not self._messages:
             if self._end is not None:
                 raise self._end
@@ -105,8 +105,8 @@ class Stream:
 
 
 def may_have_happened(error: CallFailed) -> bool:
-    """Whether a write that has ended so can have had its effect. What exceeds one member's quota has it, as
-    others may have room."""
+    """Return whether a write that failed with `error` may have been applied. One that exceeds a member's
+    quota may, because other members may have room."""
     return (
         error.code in (CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, UNAVAILABLE)
         or "database space exceeded" in error.message

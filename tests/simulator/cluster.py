@@ -1,4 +1,4 @@
-"""A cluster of simulated machines, and what an operator does to it."""
+"""A cluster of simulated machines, with the means to start and heal them."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ NOISE = (
 
 
 class Cluster:
-    """`size` members, started. `settings` are those of `ServerConfig`, for all of them. `quotas`: of each, in
-    bytes, or nothing."""
+    """Starts `size` members. `settings` are `ServerConfig` fields for all of them. `quotas` optionally gives
+    each its own quota in bytes."""
 
     def __init__(
         self, world: World, root: Path, size: int, settings: dict[str, object], quotas: Sequence[int] = ()
@@ -40,7 +40,7 @@ class Cluster:
         ]
         self.lines: list[tuple[float, str, int, bytes]] = []
         self.lost: Machine | None = None  # its disk was emptied; it has to be removed and added again
-        self.replaced: Machine | None = None  # that is being done to it, or to a sound one
+        self.replaced: Machine | None = None  # the machine being replaced, lost or healthy
         for machine, quota in zip(self.machines, quotas, strict=False):
             machine.own_settings["quota_backend_bytes"] = quota
         initial = ",".join(f"{machine.name}={machine.peer_url}" for machine in self.machines)
@@ -51,7 +51,7 @@ class Cluster:
             self.start(machine)
 
     def start(self, machine: Machine) -> None:
-        """Nothing happens where one runs, or where none belongs. Where one is ending, the next waits."""
+        """Start a member unless one runs or the machine is out. If one is stopping, start after it."""
         if machine.is_up or machine.is_out:
             machine.goes_on = machine.is_ending
             return
@@ -59,7 +59,7 @@ class Cluster:
         machine.start()
 
     def _restart(self, machine: Machine) -> None:
-        """As a service manager does with what has failed."""
+        """Restart a failed member after a delay, as a service manager would."""
         self.world.after(RESTART_SECONDS, self.start, machine)
 
     def _line(self, machine: Machine, level: int, line: bytes) -> None:
@@ -68,7 +68,7 @@ class Cluster:
             machine.is_removed = True
 
     def until(self, holds: Callable[[], bool], seconds: float) -> bool:
-        """Let time pass until something holds. False: it does not within this time."""
+        """Advance time until `holds()`, at most by `seconds`. Return whether it holds."""
         self.world.advance(self.world.now + seconds, holds)
         return holds()
 
@@ -77,7 +77,7 @@ class Cluster:
         return [machine.name for machine in self.machines]
 
     def heal(self) -> None:
-        """All machines are up, all links and disks are sound."""
+        """Repair all links and disks, and start all machines."""
         self.network.heal()
         for machine in self.machines:
             machine.disk.is_full = machine.disk.is_broken = machine.disk.hangs = False
@@ -90,7 +90,7 @@ class Cluster:
             self.start(machine)
 
     def story(self) -> list[str]:
-        """What members logged, but for what they say of each other's silence."""
+        """Return the members' log lines, without the noise about unreachable peers."""
         told = []
         for now, name, _, line in self.lines:
             fields = json.loads(line)

@@ -1,12 +1,12 @@
-"""A machine's disk: real files, below one directory, and what of them would be lost with the power.
+"""A simulated disk: real files in one directory, plus a record of what a power loss could undo.
 
-Beside each file stand the sectors that have changed since it was last synced, as they were, and beside each
-directory the names that have changed. When the power fails, any part of that goes back. Rules that hold here:
+For each file it keeps the old contents of the sectors changed since the last sync, and for each directory the
+unsynced changes of names. A power loss reverts a random part of these. Rules that hold here:
 
-* Of a file that is not synced any subset of sectors survives, and its old length or the new one.
-* Of the changes to a directory the first so many survive, as a journal has them.
-* `cut_after` changes from now the power fails in the middle of whatever is going on.
-* A process that is dead changes nothing any more: `SimulatedFiles` of it raise `PowerCut`.
+* Any subset of a file's unsynced sectors may survive, with either the old or the new length.
+* A prefix of a directory's unsynced changes survives, as in a journal.
+* After `cut_after` more changes the power fails, in the middle of whatever is going on.
+* A dead process changes nothing: its `SimulatedFiles` raise `PowerCut`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class PowerCut(BaseException):
 
 @dataclass(slots=True)
 class _File:
-    """What has changed since the last sync: sectors as they were, the length it had (-1: unchanged)."""
+    """The synced contents of a file's changed sectors, and its synced length (-1 if unchanged)."""
 
     sectors: dict[int, bytes] = field(default_factory=dict)
     length: int = -1
@@ -38,14 +38,14 @@ class _File:
 
 @dataclass(slots=True)
 class _Change:
-    """A change of names in a directory that is not synced, and how it is taken back there."""
+    """An unsynced change of names. `undo` takes the directory's path and reverts it."""
 
     number: int
     undo: Callable[[str], object]
 
 
 class Disk:
-    """Of one machine. `root` is an empty directory. What a sync costs is `sync_seconds()`."""
+    """One machine's disk. `root` is an empty directory. `sync_seconds()` is the duration of a sync."""
 
     def __init__(self, root: Path, rnd: random.Random) -> None:
         self.root = root / "disk"
@@ -53,13 +53,13 @@ class Disk:
         self._trash = root / "trash"
         self._trash.mkdir()
         self._random = rnd
-        self._files: dict[str, _File] = {}  # by path as it is now, those with changes
+        self._files: dict[str, _File] = {}  # files with unsynced changes, by current path
         self._names: dict[str, list[_Change]] = {}  # by directory
         self._count = 0
         self.sync_seconds: Callable[[], float] = _quick
         self.cut_after = -1  # changes; -1: never
         self.on_cut: Callable[[], object] = lambda: None
-        self.locks: dict[str, SimulatedFiles] = {}  # by path: a mapping would keep the system's own too long
+        self.locks: dict[str, SimulatedFiles] = {}  # by path; an mmap would hold a real lock too long
         self.is_full = False
         self.hangs = False  # no sync ends
         self.is_broken = False  # every write fails
@@ -68,7 +68,7 @@ class Disk:
         self.sync_seconds = _quick
 
     def step(self) -> None:
-        """A change is about to be made."""
+        """Call before each change. It raises if the disk is broken or the power fails now."""
         if self.is_broken:
             raise OSError(errno.EIO, os.strerror(errno.EIO))
         if self.cut_after >= 0:
@@ -95,7 +95,7 @@ class Disk:
         self._names.pop(directory, None)
 
     def move(self, old: str, new: str) -> None:
-        """What is known of a path, or of what lies below it, is known of another."""
+        """Move the records of a path, and of everything below it, to a new path."""
         for path in [path for path in self._files if path == old or path.startswith(old + "/")]:
             self._files[new + path[len(old) :]] = self._files.pop(path)
         for path in [path for path in self._names if path == old or path.startswith(old + "/")]:
@@ -104,7 +104,7 @@ class Disk:
             self.locks[new + path[len(old) :]] = self.locks.pop(path)
 
     def discard(self, path: str) -> str:
-        """Keep a file whose name is gone; returns where."""
+        """Move a deleted file aside so that it can be restored. Return its new path."""
         self._count += 1
         kept = str(self._trash / str(self._count))
         os.rename(path, kept)
@@ -112,7 +112,7 @@ class Disk:
         return kept
 
     def lose_power(self) -> None:
-        """What was not synced is left as chance will have it."""
+        """Revert a random part of the unsynced changes."""
         rnd = self._random
         for path, file in self._files.items():
             self._revert(path, file, rnd.random())
@@ -121,7 +121,7 @@ class Disk:
             survive = rnd.randint(0, len(changes))
             lost += [(-change.number, directory, change) for change in changes[survive:]]
         for _, directory, change in sorted(lost, key=lambda item: item[0]):
-            if os.path.isdir(directory):  # else it is lost itself
+            if os.path.isdir(directory):  # the directory itself may have been lost
                 change.undo(directory)
         self.forget()
 
@@ -131,7 +131,7 @@ class Disk:
         self.forget()
 
     def forget(self) -> None:
-        """All that is there stays there."""
+        """Treat the current state as durable."""
         self._files.clear()
         self._names.clear()
         self.cut_after = -1
@@ -142,7 +142,7 @@ class Disk:
                 path.unlink()
 
     def _revert(self, path: str, file: _File, lost: float) -> None:
-        """Each sector goes back with the probability `lost`."""
+        """Revert each unsynced sector with the probability `lost`."""
         rnd = self._random
         with open(path, "r+b") as opened:
             for sector, old in sorted(file.sectors.items()):
@@ -158,7 +158,7 @@ def _quick() -> float:
 
 
 class SimulatedFiles(OsFiles):
-    """`Files` of one process. `spent`: seconds of waiting for the disk that nobody has paid for yet."""
+    """One process's `Files`. `spent` is disk time not yet charged to the loop or a thread."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
@@ -252,7 +252,7 @@ class SimulatedFiles(OsFiles):
         os.ftruncate(fd, length)
 
     def _keep(self, fd: int, start: int, end: int) -> None:
-        """Remember the sectors of this part as they are, unless that is known."""
+        """Save the current contents of this range's sectors, unless they are saved already."""
         path = self._fds[fd]
         sectors = self._disk.file(path).sectors
         first, last = start // SECTOR, (end - 1) // SECTOR

@@ -1,4 +1,4 @@
-"""Runs seed after seed on all cores, counts, and tells the story of the first that fails."""
+"""Runs many seeds on all cores, totals the results, and prints the story of the first failure."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from simulator import shrinking
 from simulator.run import Report, Run
 from simulator.surroundings import collect, install, prepare
 
-MEMORY = Path("/dev/shm")  # where files cost no disk
+MEMORY = Path("/dev/shm")  # keeps the files in memory
 RUN_SECONDS = 60.0
-RUNS_PER_PROCESS = 40  # then a new one begins, with new memory
+RUNS_PER_PROCESS = 40  # then the worker is replaced, to free its memory
 
 Outcome = tuple[int, Report | str, float]
-"""Of a run: its seed, what it came to or which promise was broken, and the CPU time that it took."""
+"""A run's seed, its report or the text of its violation, and its CPU time."""
 
 
 @dataclass(slots=True)
 class Total:
-    """Of all runs so far."""
+    """The totals of all runs so far."""
 
     runs: int = 0
     seconds: float = 0.0
@@ -53,7 +53,7 @@ def main(arguments: list[str]) -> int:
     options = _parser().parse_args(arguments)
     install()
     prepare()
-    # One directory for all runs, so that nothing stays of those that are ended because another has failed.
+    # All runs share one directory, so that those aborted by another's failure leave nothing behind.
     with TemporaryDirectory(prefix="simulated-", dir=MEMORY if MEMORY.is_dir() else None) as directory:
         tempfile.tempdir = directory
         if options.seed is not None:
@@ -100,7 +100,7 @@ def _one(seed: int, seconds: float, shrinks: bool) -> int:
 
 
 def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool) -> int:
-    """Exit code."""
+    """Run the seeds in a pool of workers, and return the exit code."""
     total, began = Total(), time.monotonic()
     context = multiprocessing.get_context("fork")
     with context.Pool(workers, maxtasksperchild=RUNS_PER_PROCESS) as pool:
@@ -123,7 +123,7 @@ def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool) -> 
 
 
 def _outcomes(pool: Pool, seeds: Iterator[int], seconds: float, workers: int) -> Iterator[Outcome]:
-    """Of all runs, as they end. No seed is taken before a worker is free for it."""
+    """Yield outcomes as the runs end. A seed is started only when a worker is free."""
     ended: SimpleQueue[Outcome | BaseException] = SimpleQueue()
     under_way = 0
     for seed in chain(seeds, [None] * workers):
@@ -139,7 +139,7 @@ def _outcomes(pool: Pool, seeds: Iterator[int], seconds: float, workers: int) ->
 
 
 def _attempt(seed: int, seconds: float) -> Outcome:
-    """In a worker."""
+    """Run one seed. Called in a worker."""
     began = time.process_time()
     run = Run(seed, seconds)
     outcome: Report | str
@@ -155,7 +155,7 @@ def _attempt(seed: int, seconds: float) -> Outcome:
 
 
 def _tell(seed: int, seconds: float, violation: Violation, shrinks: bool) -> None:
-    """Say what failed; look for the fewest faults that do the same, and say what happened."""
+    """Print the violation and, with `shrinks`, the story of the shortest schedule that reproduces it."""
     print(f"seed {seed} fails: {violation}", flush=True)
     if not shrinks:
         return

@@ -1,7 +1,7 @@
-"""What goes wrong: a schedule made from the seed before the run, and how each fault is done and undone.
+"""Generates a schedule of faults from the seed, and injects and undoes each fault.
 
-A schedule is data, so that a failing run can be repeated with fewer faults (`shrinking`). Faults overlap.
-Each one names machines by their place, and is undone after its time.
+A schedule is plain data, made before the run, so that a failure can be replayed with fewer faults
+(`shrinking`). Faults may overlap. Each names its machines by index and is undone after its duration.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from itertools import permutations
 from simulator.cluster import CLIENTS, Cluster
 from simulator.machine import Machine
 
-GAPS_SECONDS = (1.5, 2.5, 2.5, 8.0)  # on average, between the beginnings of two faults; one for each run
+GAPS_SECONDS = (1.5, 2.5, 2.5, 8.0)  # mean time between faults; each run picks one
 LENGTH_SECONDS = 4.0  # on average
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """`machines`: places in the cluster, the first is the victim. What `amount` means depends on the kind."""
+    """One fault. `machines` are indexes, the victim's first. The meaning of `amount` depends on `kind`."""
 
     at: float
     kind: str
@@ -34,7 +34,7 @@ class Fault:
 
 
 class Faults:
-    """Does them to one cluster."""
+    """Injects a schedule of faults into one cluster."""
 
     def __init__(self, cluster: Cluster, schedule: Sequence[Fault]) -> None:
         self._cluster = cluster
@@ -87,11 +87,11 @@ class Faults:
             self._undo(fault, lambda machine=machine: self._start(machine))
 
     def lose_disk(self, fault: Fault) -> None:
-        """The member is started again as it was, on an empty disk. It has forgotten what it acknowledged, so
-        it must not take part, and `membership` replaces it. Others who know that it has served can tell."""
+        """Restart a member on an empty disk. It has forgotten what it acknowledged, so it must stay out until
+        `membership` replaces it. The loss is detectable only if the others know that it has served."""
         cluster, machine = self._cluster, self._victim(fault)
         if len(cluster.machines) < 3 or cluster.lost is not None or cluster.replaced is not None:
-            return  # so much is not survived
+            return  # the cluster could not survive this
         member, others = machine.member, (each for each in cluster.machines if each is not machine)
         if member is None or not all(other.surely_knows(member.id) for other in others):
             return
@@ -145,7 +145,7 @@ class Faults:
         self._cluster.network.reset(names[fault.machines[0]], names[fault.machines[-1]])
 
     def frail_link(self, fault: Fault) -> None:
-        """Connections between two machines break again and again, before something arrives or behind it."""
+        """Connections between two machines break repeatedly, before or after a delivery."""
         names = self._cluster.names
         self._break_often(fault, names[fault.machines[0]], names[fault.machines[-1]])
 
@@ -159,7 +159,7 @@ class Faults:
             self._undo(fault, lambda link=link: frail.pop(link, None))
 
     def cut_off_clients(self, fault: Fault) -> None:
-        """From one member: in both directions, or its answers get lost."""
+        """Cut the clients off from one member, either in both directions or only for responses."""
         link = CLIENTS, self._cluster.names[fault.machines[0]]
         self._cut_links(fault, [link, link[::-1]] if fault.amount < 0.5 else [link[::-1]])
 
@@ -169,7 +169,7 @@ class Faults:
     # Disks
 
     def hang_disk(self, fault: Fault) -> None:
-        """What is to be synced waits until the fault is over, and longer than leaders are patient."""
+        """Block all syncs, for longer than a leader waits for its disk."""
         disk = self._victim(fault).disk
         disk.hangs = True
         self._cluster.world.after(5 + 3 * fault.seconds, lambda: setattr(disk, "hangs", False))
@@ -224,7 +224,7 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
 
 
 def schedule_of(rnd: random.Random, seconds: float, machines: int) -> list[Fault]:
-    """What goes wrong in so much time."""
+    """Return a random schedule of faults for a run of `seconds`."""
     kinds, weights = list(KINDS), [weight for weight, _ in KINDS.values()]
     schedule: list[Fault] = []
     at, gap = 0.0, rnd.choice(GAPS_SECONDS)

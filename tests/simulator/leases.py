@@ -1,10 +1,9 @@
-"""Clients that hold leases and locks, and what leases and locks promise.
+"""Simulated clients that hold leases and locks, and checks of these guarantees:
 
-* A lease does not end before its time: its key stands at least as long after a renewal was asked for as the
-  answer to it said.
-* A lock has one holder at a time, as far as its clients can know: from the answer that gave it until it was
-  given back, or until their lease may have ended.
-* Who was told that it did not get the lock does not keep it from others, even if it keeps its lease.
+* A lease does not expire early: its key lives for at least the returned TTL after the renewal was sent.
+* A lock has one holder at a time. A client holds it from the response until it unlocks, or until its lease
+  may have expired.
+* A client whose Lock call failed does not block others, even if it keeps its lease alive.
 """
 
 from __future__ import annotations
@@ -32,13 +31,13 @@ from simulator.surroundings import Surroundings
 from simulator.wire import GrpcCall
 
 LOCK = b"the lock"
-CLOCK_ERROR = 0.01  # what clocks of clients and members may differ in, of any time
+CLOCK_ERROR = 0.01  # tolerated drift between the clocks of clients and members, in percent
 GRANT, PUT = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.KV/Put"
 
 
 @dataclass(slots=True)
 class Held:
-    """A lease as its client knows it: it stands at least until `until`."""
+    """A lease as its client sees it: guaranteed to live until `until`."""
 
     id: int
     until: float
@@ -46,15 +45,15 @@ class Held:
 
 @dataclass(frozen=True, slots=True)
 class Loser:
-    """Who has given up waiting for the lock, and has kept its lease."""
+    """A client that gave up waiting for the lock but kept its lease."""
 
     held: Held
     member: Machine
-    asked: object  # the process that it asked there
+    asked: object  # the member process that it called
     call: GrpcCall
 
     def counts(self) -> bool:
-        """The member could clean up, and has not taken the client for the lock's holder."""
+        """Whether the member must clean up: it has neither restarted nor granted the lock."""
         return self.member.around is self.asked and not self.call.was_answered
 
 
@@ -67,7 +66,7 @@ class Holder:
         self._number = number
         self._random = around.chance
         self._count = 0
-        self.keys: dict[bytes, Held] = {}  # what stands as long as its lease does
+        self.keys: dict[bytes, Held] = {}  # keys attached to leases
         self.locked: list[tuple[float, float]] = []  # from when to when this client surely held the lock
         self._losers: list[Loser] = []
         self.is_stopped = False
@@ -86,7 +85,7 @@ class Holder:
                 await asyncio.sleep(0.5 * self._random.random())
 
     async def keep_losers(self) -> None:
-        """Renew, to the very end, the leases of those who did not get the lock."""
+        """Keep renewing the leases of clients that did not get the lock, until the run ends."""
         while True:
             self._losers = [loser for loser in self._losers if loser.counts()]
             for loser in self._losers:
@@ -111,7 +110,7 @@ class Holder:
             keeping.cancel()
 
     async def _put(self, held: Held) -> None:
-        """A key that ends with the lease."""
+        """Put a key that is attached to the lease."""
         self._count += 1
         key = b"leased/%d-%d" % (self._number, self._count)
         self.keys[key] = held
@@ -146,7 +145,7 @@ class Holder:
             await asyncio.sleep(0.5)
 
     async def _renew(self, held: Held) -> int:
-        """The TTL that the answer tells; 1 where there is none."""
+        """Renew once. Return the TTL, or 1 if there was no response."""
         stream = Stream(self._around, self._any(), "/etcdserverpb.Lease/LeaseKeepAlive")
         try:
             async with asyncio.timeout(1.0):
@@ -163,7 +162,7 @@ class Holder:
 
 
 def check(holders: Sequence[Holder], watchers: Sequence[Watcher]) -> None:
-    """`watchers` note when they were told of each revision. Raises Violation."""
+    """Raise Violation if a watcher saw a leased key deleted early, or two clients held the lock at once."""
     held = {key: lease for holder in holders for key, lease in holder.keys.items()}
     for watcher in watchers:
         for (revision, changes), told in zip(watcher.seen, watcher.told, strict=True):

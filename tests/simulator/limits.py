@@ -1,8 +1,7 @@
-"""What is much for a member is little here.
+"""Lowers the members' size limits, so that a small database takes the code paths of a large one.
 
-Members do long work in slices, so that others are served in between. Here a slice ends after a few keys.
-So what happens elsewhere with a large database happens here with some hundred keys, and costs as little.
-Constants that are `Final` cannot be changed, since compiled code has them built in.
+Members do long work in slices. Here a slice ends after a few keys, so a few hundred keys cheaply produce the
+interleavings of a large database. `Final` constants cannot be lowered, because compiled code inlines them.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from importlib import import_module
 
-AT_ONCE_KEYS = 24  # more of them are deleted, or asked about, in several turns
+AT_ONCE_KEYS = 24  # reading or deleting more keys takes several turns
 SLICE_KEYS = 16
 SLICE_RECORDS = 50
 
@@ -50,7 +49,7 @@ LIMITS: Mapping[str, Mapping[str, float]] = {
 
 
 def lower() -> None:
-    """Once in this Python process."""
+    """Apply the limits. Call once per Python process."""
     for room, limits in LIMITS.items():
         module = import_module(f"pyetcd.{room}")
         for name, value in limits.items():

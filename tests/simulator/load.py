@@ -1,7 +1,7 @@
-"""Clients that ask a cluster all the time, watchers on every member, and what they were told.
+"""Simulated clients that load a cluster, and watchers on every member. Both record their responses.
 
-Each client has a few requests under way, with short deadlines, at any member; what it cannot know the outcome
-of stays unknown. The keys are few, so that clients meet.
+Each client has a few requests in flight, with short deadlines, to any member. An outcome that it cannot know
+is recorded as unknown. There are few keys, so that clients conflict.
 """
 
 from __future__ import annotations
@@ -48,13 +48,13 @@ KINDS = (
 
 @dataclass(slots=True)
 class Operation(history.Operation):
-    """`never_left`: it was given up at a member that knew no leader all the time."""
+    """`never_left` marks a request abandoned at a member that had no leader for its whole duration."""
 
     never_left: bool = False
 
 
 class Client:
-    """Asks until it is told to stop."""
+    """Sends requests until `is_stopped` is set."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class Client:
         pause_seconds: float,
         at_once: int = 1,
     ) -> None:
-        """It asks for so many things at once, and pauses."""
+        """The client sends `at_once` requests together, then pauses for `pause_seconds` on average."""
         self._around = around
         self._members = members
         self._number = number
@@ -82,7 +82,7 @@ class Client:
             await asyncio.gather(*(self._ask(at) for _ in range(self._at_once)))
 
     async def _ask(self, at: int) -> None:
-        """What fails is asked again at once, of the next member, as clients with several endpoints do."""
+        """After a failure, move on to the next member at once, as a client with several endpoints does."""
         for _ in self._members:
             if await self._once(self._members[at]) is Outcome.OK:
                 return
@@ -120,7 +120,7 @@ class Client:
 
 
 def _without_leader(machine: Machine) -> object:
-    """Something that is the same as long as a member knows no leader; None where it knows one."""
+    """Return a value that stays equal while a member remains leaderless, or None if it has a leader."""
     member = machine.member
     if member is None or member.leader:
         return None
@@ -178,14 +178,14 @@ ASK: dict[Kind, Callable[[Surroundings, str, Operation, float], Coroutine[None, 
 
 
 class Watcher:
-    """Watches all keys at one member; goes on behind the last revision it saw whenever the stream ends."""
+    """Watches all keys on one member. When the stream ends, it resumes after the last revision it saw."""
 
     def __init__(self, around: Surroundings, member: Machine, first: int) -> None:
         self._around = around
         self.member = member
         self.last = first
         self.seen: list[tuple[int, Changes]] = []
-        self.told: list[float] = []  # when
+        self.told: list[float] = []  # the arrival time of each item in `seen`
         self.trouble = ""
         self.is_stopped = False
 
@@ -214,7 +214,7 @@ class Watcher:
                 self.last = max(self.last, revision)
 
     async def _next(self, stream: Stream) -> bytes:
-        """A connection that says nothing for long is made anew, as keep-alives would have it."""
+        """Return the next message. Fail after a long silence, as a keep-alive would, to force a reconnect."""
         try:
             async with asyncio.timeout(5.0):
                 return await stream.receive()
@@ -223,7 +223,7 @@ class Watcher:
 
 
 def _revisions(events: Iterable[Event]) -> Iterator[tuple[int, Changes]]:
-    """Events by revision. One that comes in two answers is told twice, and `merge` will say so."""
+    """Group events by revision. A revision split over two responses appears twice, which `merge` reports."""
     last: tuple[int, Changes] | None = None
     for event in events:
         kv = event.kv

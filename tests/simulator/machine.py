@@ -38,22 +38,22 @@ class Machine:
         self.around: Surroundings | None = None
         self.member: Member | None = None  # for checks
         self.is_ready = False
-        self.waits: list[str] = []  # where a loop that serves has waited for the disk
-        self.is_out = False  # it is no member at the moment
-        self.is_removed = False  # its member has been told that it is none any more
-        self.settings: dict[str, object] = {}  # of the member that lives here
-        self.known: tuple[frozenset[int], ...] = ()  # who has served, as its member said twice
-        self.own_settings: dict[str, object] = {}  # of every member that lives here
+        self.waits: list[str] = []  # stacks at which a serving loop blocked on the disk
+        self.is_out = False  # not a member at the moment
+        self.is_removed = False  # its member has learned that it was removed
+        self.settings: dict[str, object] = {}  # for the current member
+        self.known: tuple[frozenset[int], ...] = ()  # IDs of published members, at the last two looks
+        self.own_settings: dict[str, object] = {}  # for every member on this machine
         self.exit_code: int | None = None
         self.is_ending = False  # it was told to stop, and a hanging disk may hold it up
-        self.goes_on = False  # another process was to start here meanwhile
+        self.goes_on = False  # a start was requested while it was stopping
         self.failure: BaseException | None = None
-        self.on_exit: Callable[[Machine], object] = lambda machine: None  # another one is to start
+        self.on_exit: Callable[[Machine], object] = lambda machine: None  # requests a restart
         self.on_line: Callable[[Machine, int, bytes], object] = lambda machine, level, line: None
         self._lost: list[tuple[object, object]] = []
         self._end: Callable[[int], None] | None = None
 
-    # What is on it
+    # State and start
 
     @property
     def client_address(self) -> str:
@@ -68,13 +68,13 @@ class Machine:
         return self.around is not None
 
     def look(self) -> None:
-        """Now and then: note whom the member here knows."""
+        """Record the published members that this member knows. Call it periodically."""
         if self.member is not None and self.is_ready:
             now = frozenset(each.id for each in self.member.cluster.list() if each.client_urls)
             self.known = (*self.known[-1:], now)
 
     def surely_knows(self, id: int) -> bool:
-        """That this member has served: since two looks, so that it is on disk."""
+        """Whether the last two looks both showed that member `id` has served, so that this is on disk."""
         return len(self.known) == 2 and all(id in known for known in self.known)
 
     def start(self) -> None:
@@ -112,7 +112,7 @@ class Machine:
             if self.exit_code or self.goes_on:
                 self.on_exit(self)
 
-    # How it ends
+    # Stops and failures
 
     def stop(self) -> None:
         """SIGTERM."""
@@ -126,14 +126,14 @@ class Machine:
         self._end = end
 
     def kill(self) -> None:
-        """SIGKILL: the system lets go of its files and connections."""
+        """SIGKILL: the kernel closes the process's files and connections."""
         around = self._gone()
         if around is not None:
             for server in around.servers:
                 server.close()
 
     def lose_power(self) -> None:
-        """Nobody is told, and what is not synced may be lost."""
+        """Cut the power. Peers are not notified, and unsynced data may be lost."""
         around = self._gone()
         if around is not None:
             for server in around.servers:
@@ -141,14 +141,14 @@ class Machine:
         self.disk.lose_power()
 
     def empty(self) -> None:
-        """Nothing is left on the disk."""
+        """Erase the disk."""
         assert self.around is None, "not under a member that runs"
         self.known = ()
         self.is_removed = False
         self.disk.empty()
 
     def power_back(self) -> None:
-        """Who still talks to what ran before learns that it is gone."""
+        """Restore the power, which resets the connections left from before."""
         lost, self._lost = self._lost, []
         for connection, server in lost:
             connection.broken(server)  # type: ignore[attr-defined]

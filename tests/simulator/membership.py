@@ -1,7 +1,7 @@
-"""Members that are replaced under load: removed, their disks emptied, added again, as learners too.
+"""Replaces members under load: removes one, empties its disk, and adds it again, sometimes as a learner.
 
-A member that has lost its disk comes first. What has been begun is brought to its end, whatever fails
-meanwhile, as an operator would; and in the end all machines are members again.
+A member that has lost its disk goes first. Like an operator, this module finishes every replacement despite
+failures, so at the end all machines are members again.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Replacing:
         self.is_stopped = False
         self.has_ended = False
         self.replaced = 0
-        self.trouble = ""  # the last
+        self.trouble = ""  # the latest error
 
     async def run(self) -> None:
         cluster = self._cluster
@@ -55,9 +55,10 @@ class Replacing:
                 await self._complete(machine)
                 cluster.replaced = None
             except CallFailed as error:
-                # It may be removed all the same. Until that is known, no other member may lose its disk.
+                # The removal may have succeeded anyway. Until that is known, no other member may lose its
+                # disk.
                 self.trouble = str(error)
-        for _ in range(2):  # a removal that nobody was told of may come late
+        for _ in range(2):  # an unacknowledged removal may be applied late
             for machine in cluster.machines:
                 await self._complete(machine)
             await asyncio.sleep(1.0)
@@ -70,7 +71,7 @@ class Replacing:
             seconds -= 1.0
 
     async def _complete(self, machine: Machine) -> None:
-        """Have a machine that is no member any more, or has lost its disk, become one again."""
+        """Make a machine a member again if it was removed or has lost its disk."""
         while True:
             try:
                 member = await self._member(machine)
@@ -86,7 +87,7 @@ class Replacing:
         self.replaced += 1
 
     async def _ask(self, what: str, request: object, answer: type) -> object:  # type: ignore[type-arg]
-        """Of any member."""
+        """Send a membership request to a random member."""
         address = self._random.choice(self._cluster.machines).client_address
         return await unary(self._around, address, PATH + what, request, answer, 3.0)  # type: ignore[arg-type, type-var]
 
@@ -99,7 +100,7 @@ class Replacing:
         return next((each for each in await self._members() if machine.peer_url in each.peerURLs), None)
 
     async def _bring_back(self, machine: Machine) -> None:
-        """A new member on the same machine."""
+        """Add and start a new member on the same machine."""
         machine.is_out = True
         machine.kill()
         machine.empty()
@@ -122,7 +123,7 @@ class Replacing:
         self._cluster.start(machine)
         while True:
             if machine.is_removed and not machine.is_up:
-                # Whom it asked did not know yet that it is a new member, and it took the old one's ID.
+                # It asked a peer with a stale member list, and so took the old member's ID.
                 machine.empty()
                 self._cluster.start(machine)
             try:
@@ -136,7 +137,7 @@ class Replacing:
                 await asyncio.sleep(0.5)
 
     async def _added(self, machine: Machine) -> Sequence[Member]:
-        """All members, with the new one among them."""
+        """Add the machine unless it is listed already, and return the member list."""
         members = await self._members()
         if any(machine.peer_url in each.peerURLs for each in members):
             return members

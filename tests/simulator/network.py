@@ -1,10 +1,10 @@
-"""The network between machines: who hears whom, how late, and what breaks.
+"""The simulated network: latency, cut links and broken connections.
 
-What is sent travels in a `Flow`, one direction of one connection: in order, late by the link's delay, and
-held while the link is cut, as TCP holds what it cannot deliver. Rules that hold here:
+Data travels in a `Flow`, which is one direction of one connection. As in TCP it arrives in order, after the
+link's delay, and is held back while the link is cut. Rules that hold here:
 
-* A link is one-way: `cut(a, b)` leaves what b sends to a alone.
-* What is held is delivered once the link is back, unless the connection has been given up since.
+* A link is one-way: cutting (a, b) does not affect traffic from b to a.
+* Held data is delivered once the link is back, unless the connection was closed meanwhile.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ RETRANSMISSION_SECONDS = 0.2
 
 
 class Connection(Protocol):
-    """Between two machines."""
+    """A connection between two machines."""
 
     source: str
     target: str
@@ -30,17 +30,15 @@ class Connection(Protocol):
 
 
 class Network:
-    """Between machines, which have names."""
+    """The links between machines, which are identified by name."""
 
     def __init__(self, world: World) -> None:
         self.world = world
         self.listeners: dict[str, Any] = {}  # by address, `host:port`
         self._cut: Counter[tuple[str, str]] = Counter()  # how many faults cut it
         self._slow: dict[tuple[str, str], float] = {}
-        self._last: dict[tuple[str, str], tuple[float, float]] = {}  # when was sent there, when that arrives
-        self.frail: dict[
-            tuple[str, str], float
-        ] = {}  # how likely a connection breaks at each thing sent there
+        self._last: dict[tuple[str, str], tuple[float, float]] = {}  # the latest send and arrival times
+        self.frail: dict[tuple[str, str], float] = {}  # probability of a reset at each delivery
         self._held: dict[tuple[str, str], list[Flow]] = {}
         self.connections: dict[Connection, None] = {}  # those that are open, in order
         self.delivered = 0
@@ -50,14 +48,14 @@ class Network:
 
     @property
     def is_sound(self) -> bool:
-        """All links are whole and quick."""
+        """No link is cut, slow or frail."""
         return not self._cut and not self._slow and not self.frail
 
     def cut(self, links: Iterable[tuple[str, str]]) -> None:
         self._cut.update(links)
 
     def mend(self, links: Iterable[tuple[str, str]]) -> None:
-        """Take one `cut` back. What was held goes on its way where the link is whole again."""
+        """Undo one `cut`. Held data is delivered on each link that is no longer cut."""
         for link in links:
             self._cut[link] -= 1
             if self._cut[link] <= 0:
@@ -66,31 +64,30 @@ class Network:
                     flow.go_on(self.world.random.random() * RETRANSMISSION_SECONDS)
 
     def heal(self) -> None:
-        """All links are whole and quick again."""
+        """Repair all links."""
         self._slow.clear()
         self.frail.clear()
         self.mend([link for link, count in self._cut.items() for _ in range(count)])
 
     def slow_down(self, link: tuple[str, str], seconds: float | None) -> None:
-        """None: no more."""
+        """Set a link's latency. None restores the default."""
         if seconds is None:
             self._slow.pop(link, None)
         else:
             self._slow[link] = seconds
 
     def reset(self, one: str, other: str) -> None:
-        """Break all connections between two machines, wherever they stand."""
+        """Reset all connections between two machines, whatever their state."""
         for connection in list(self.connections):
             if {connection.source, connection.target} == {one, other}:
                 connection.reset()
 
     def breaks(self, source: str, target: str) -> bool:
-        """Whether a connection does, now that something is to arrive."""
+        """Decide whether a connection breaks at this delivery."""
         return self.world.random.random() < self.frail.get((source, target), 0.0)
 
     def arrival(self, source: str, target: str) -> float:
-        """When something that is sent now arrives. What one machine sends another at one moment arrives at
-        one moment."""
+        """Return the arrival time of data sent now. Data sent together on one link arrives together."""
         link, now = (source, target), self.world.now
         last = self._last.get(link)
         if last is not None and last[0] == now:
@@ -105,7 +102,7 @@ class Network:
 
 
 class Flow:
-    """One direction of one connection, whose method `deliver` gets each thing that was sent, in order."""
+    """One direction of one connection. It passes each sent item to `deliver`, in order."""
 
     __slots__ = ("_armed", "_deliver", "_network", "_queue", "_unsent", "is_closed", "source", "target")
 
@@ -138,7 +135,7 @@ class Flow:
             network.world.at(when, self._arrive)
 
     def break_off(self) -> None:
-        """The connection breaks: some of what is under way still arrives, the last of it up to any byte."""
+        """Break the connection. A prefix of the data in flight still arrives, and may end at any byte."""
         queue, network = self._queue, self._network
         whole = not network.is_cut(self.source, self.target)
         while queue and whole:
@@ -151,7 +148,7 @@ class Flow:
         self.close()
 
     def close(self) -> None:
-        """What is under way is lost."""
+        """Close the flow and drop the data in flight."""
         self.is_closed = True
         self._queue.clear()
         self._unsent = 0

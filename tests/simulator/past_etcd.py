@@ -1,5 +1,5 @@
-"""What has gone wrong in etcd, step by step: the faults that its robustness tests know, as their README lists
-them (tests/robustness there), with etcd's issue. See `schedules`."""
+"""Schedules that reproduce etcd's past bugs, as listed in the README of its tests/robustness. Each links to
+etcd's issue. See `schedules`."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ async def crash_during_a_defragmentation(stage: Stage) -> None:
 
 
 async def progress_behind_events(stage: Stage) -> None:
-    """https://github.com/etcd-io/etcd/issues/15220: progress was told before its events."""
+    """https://github.com/etcd-io/etcd/issues/15220: a progress notification overtook its events."""
     machine = stage.machines[0]
     first = await stage.put(machine, b"key")
     watching = stage.watch(machine, b"key", first)
@@ -171,8 +171,8 @@ async def crash_during_a_compaction(stage: Stage) -> None:
 
 
 async def watch_of_a_compacted_deletion(stage: Stage) -> None:
-    """https://github.com/etcd-io/etcd/issues/18089 and 19179: a deletion at the compacted revision was not
-    told."""
+    """https://github.com/etcd-io/etcd/issues/18089 and 19179: a watch missed a deletion at the compacted
+    revision."""
     machine = stage.machines[0]
     await stage.put(machine, b"key")
     deleted = await stage.delete(machine, b"key")
@@ -185,8 +185,7 @@ async def watch_of_a_compacted_deletion(stage: Stage) -> None:
 
 
 async def two_snapshots_at_once(stage: Stage) -> None:
-    """https://github.com/etcd-io/etcd/issues/18055: a member that was sent a second snapshot soon after the
-    first ended."""
+    """https://github.com/etcd-io/etcd/issues/18055: a member crashed on two snapshots in quick succession."""
     machine = stage.machines[2]
     for _ in range(5):
         links = stage.cut_off(machine)
@@ -218,7 +217,7 @@ async def transaction_that_reads_a_compacted_revision(stage: Stage) -> None:
 
 
 async def watch_of_a_future_revision(stage: Stage) -> None:
-    """https://github.com/etcd-io/etcd/issues/20221: it was told of earlier events, or of progress."""
+    """https://github.com/etcd-io/etcd/issues/20221: such a watch got earlier events, or progress."""
     machine = stage.machines[1]
     revision = await stage.put(machine, b"key")
     watching = stage.watch(machine, b"key", revision + 5)

@@ -1,4 +1,4 @@
-"""What has gone wrong in pyetcd, step by step. See `schedules`."""
+"""Schedules that reproduce pyetcd's past bugs. See `schedules`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from simulator.stage import KV, MANY, MANY_END, Schedule, Stage, failure_of
 
 
 async def new_member_whose_disk_hangs(stage: Stage) -> None:
-    """It has promised nothing when the power fails, so it may begin again."""
+    """A new member that loses power before acknowledging anything may start again."""
     machine = stage.machines[2]
     await stage.remove(machine)
     await stage.add(stage.machines[0], machine)
@@ -44,7 +44,7 @@ async def new_member_whose_disk_hangs(stage: Stage) -> None:
 
 
 async def answers_that_get_lost(stage: Stage) -> None:
-    """What a follower forwards takes effect once, however often connections break."""
+    """A forwarded write takes effect at most once, however often connections break."""
     leader = await stage.leader()
     follower = stage.others(leader)[0]
     first = await stage.put(leader, b"key", b"first")
@@ -61,7 +61,7 @@ async def answers_that_get_lost(stage: Stage) -> None:
 
 
 async def quota_of_one_member(stage: Stage) -> None:
-    """What does not fit one member's quota is applied there all the same, even if it takes several turns."""
+    """A member applies a write that exceeds its own quota, even one that takes several turns."""
     leader = await stage.leader()
     for first in range(0, 5040, 120):
         await stage.put_many(leader, range(first, first + 120))
@@ -72,12 +72,12 @@ async def quota_of_one_member(stage: Stage) -> None:
         put = RequestOp(request_put=PutRequest(key=b"key", value=bytes(3000) + b"%d" % count))
         request = TxnRequest(compare=[condition], success=[put])
         await failure_of(stage.ask(leader, KV + "Txn", request, TxnResponse))
-        await asyncio.sleep(0.05)  # what it takes is counted once it is stored
+        await asyncio.sleep(0.05)  # its size counts only after a commit
     await stage.all_alike()
 
 
 async def keys_that_are_being_deleted(stage: Stage) -> None:
-    """They do not keep a user from the lease that they hang on, wherever that is done in the background."""
+    """Keys that are still being deleted in the background do not bar a user from their lease."""
     leader = await stage.leader()
     slow = stage.others(leader)[0]
     await stage.enable_users(own=b"own")
@@ -98,7 +98,7 @@ async def keys_that_are_being_deleted(stage: Stage) -> None:
 
 
 async def vote_on_a_slow_disk(stage: Stage) -> None:
-    """Nobody leads in a term before it is on their disk that they stand for it."""
+    """A candidate does not lead until its own vote is on disk."""
     leader = await stage.leader()
     heir = stage.others(leader)[0]
     assert heir.member is not None
@@ -115,10 +115,10 @@ async def vote_on_a_slow_disk(stage: Stage) -> None:
 
 
 async def power_cuts_of_a_follower(stage: Stage) -> None:
-    """Whatever is left of what was not synced, it starts again."""
+    """A follower restarts after a power cut, whatever is left of its unsynced data."""
     leader = await stage.leader()
     victim = stage.others(leader)[0]
-    victim.disk.sync_seconds = lambda: 0.03  # so that much comes together
+    victim.disk.sync_seconds = lambda: 0.03  # so that many writes share a sync
 
     async def write(key: bytes) -> None:
         for _ in range(60):
@@ -135,7 +135,7 @@ async def power_cuts_of_a_follower(stage: Stage) -> None:
 
 
 async def deletion_that_nobody_waits_for(stage: Stage) -> None:
-    """It keeps no member from compacting."""
+    """A large deletion does not block compaction on the members where no client waits for it."""
     leader = await stage.leader()
     for first in range(0, 1200, 120):
         await stage.put_many(leader, range(first, first + 120))
@@ -146,7 +146,7 @@ async def deletion_that_nobody_waits_for(stage: Stage) -> None:
 
 
 async def single_member_on_a_slow_disk(stage: Stage) -> None:
-    """It leads, though its vote takes longer than a tick to be on disk."""
+    """A sole member becomes leader even if syncing its vote takes longer than a tick."""
     [machine] = stage.machines
     machine.kill()
     machine.disk.sync_seconds = lambda: 0.15
@@ -155,7 +155,7 @@ async def single_member_on_a_slow_disk(stage: Stage) -> None:
 
 
 async def member_that_does_not_know_the_new_one(stage: Stage) -> None:
-    """It hears the new one where the two of them are what is left."""
+    """A member accepts messages from an unknown new member when only the two of them are left."""
     new = stage.machines[2]
     await stage.remove(new)
     leader = await stage.leader(*stage.machines[:2])
@@ -175,7 +175,7 @@ async def member_that_does_not_know_the_new_one(stage: Stage) -> None:
 
 
 async def comparison_without_a_key(stage: Stage) -> None:
-    """Members that hold nothing are not taken for different, though one of them compacts later."""
+    """Members without any keys are not reported as corrupt when one of them compacts late."""
     leader = await stage.leader()
     victim = stage.others(leader)[0]
     for _ in range(3):
@@ -189,7 +189,7 @@ async def comparison_without_a_key(stage: Stage) -> None:
 
 
 async def start_during_a_compaction(stage: Stage) -> None:
-    """The member is as the others, and starts."""
+    """A member stopped during a compaction passes the initial corruption check and starts."""
     leader = await stage.leader()
     victim = stage.others(leader)[0]
     for first in [*range(0, 600, 120), *range(0, 1200, 120)]:
@@ -205,10 +205,10 @@ async def start_during_a_compaction(stage: Stage) -> None:
 
 
 async def old_leader_with_a_follower(stage: Stage) -> None:
-    """What they were asked for while they were cut off covers nothing that is newer."""
+    """Writes sent to a partitioned leader and its follower do not overwrite newer values later."""
     leader = await stage.leader()
     follower, *others = stage.others(leader)
-    for _ in range(3):  # batches are soon committed, as it knows now, so the next one waits for the last
+    for _ in range(3):  # teach the pacing that commits are quick, so that each batch waits for the last
         await stage.put(follower, b"before")
     links = [(one.name, other.name) for one in (leader, follower) for other in others]
     links += [(other, one) for one, other in links]
@@ -232,7 +232,7 @@ async def old_leader_with_a_follower(stage: Stage) -> None:
 
 
 async def write_that_was_given_up(stage: Stage) -> None:
-    """It is not done by a member that finds a leader later."""
+    """A member that regains a leader does not propose a write that its client has abandoned."""
     leader = await stage.leader()
     follower, other = stage.others(leader)
     for _ in range(3):
@@ -248,7 +248,7 @@ async def write_that_was_given_up(stage: Stage) -> None:
 
 
 async def write_that_was_given_up_in_silence(stage: Stage) -> None:
-    """The same where the member does not hear that its client has gone: it knows how long it would wait."""
+    """An abandoned write is dropped even if the cancellation is lost, because the member has its deadline."""
     leader = await stage.leader()
     follower = stage.others(leader)[0]
     silence = [(CLIENTS, follower.name)]
@@ -267,8 +267,8 @@ async def write_that_was_given_up_in_silence(stage: Stage) -> None:
 
 
 async def lock_that_was_given_up(stage: Stage) -> None:
-    """Nobody has it, though who gave up keeps their lease: neither if it could not be asked for, nor if the
-    answer did not come."""
+    """An abandoned Lock call leaves the lock free although its lease lives on, whether its proposal or only
+    the leader's response was held up."""
     leader = await stage.leader()
     follower = stage.others(leader)[0]
     network = stage.cluster.network
@@ -288,7 +288,7 @@ async def lock_that_was_given_up(stage: Stage) -> None:
 
 
 async def lock_that_was_given_up_while_a_role_changed(stage: Stage) -> None:
-    """The member takes it back, though the permissions it asked with had become old."""
+    """The member releases an abandoned place even if the caller's auth revision has become outdated."""
     await stage.enable_users(b"own")
     leader = await stage.leader()
     follower = stage.others(leader)[0]
@@ -313,11 +313,11 @@ async def lock_that_was_given_up_while_a_role_changed(stage: Stage) -> None:
 
 
 async def power_cuts_in_a_write(stage: Stage) -> None:
-    """Wherever it stands, what was acknowledged is there."""
+    """Acknowledged writes survive a power cut at any step of a database commit."""
     [machine] = stage.machines
     for count in range(60):
         await stage.put(machine, b"key", b"%d" % count)
-        machine.disk.cut_after = count % 10  # of what it takes to store that in the database
+        machine.disk.cut_after = count % 10  # disk changes into the commit
         await asyncio.sleep(0.3)
         if machine.is_up:
             machine.lose_power()
@@ -329,7 +329,7 @@ async def power_cuts_in_a_write(stage: Stage) -> None:
 
 
 async def member_without_its_disk(stage: Stage) -> None:
-    """It elects nobody who lacks what it had acknowledged."""
+    """A member that lost its disk does not help to elect a leader that lacks acknowledged writes."""
     first, second, third = stage.machines
     await asyncio.sleep(2.0)  # by then everybody knows, on disk, that the others have served
     second.kill()
@@ -348,7 +348,7 @@ async def member_without_its_disk(stage: Stage) -> None:
 
 
 async def leader_whose_disk_hangs(stage: Stage) -> None:
-    """Another takes its place."""
+    """Another member takes over from a leader whose disk hangs."""
     leader = await stage.leader()
     leader.disk.hangs = True
     other = stage.others(leader)[0]
@@ -361,7 +361,7 @@ async def leader_whose_disk_hangs(stage: Stage) -> None:
 
 
 async def slow_file_of_the_log(stage: Stage) -> None:
-    """Whoever writes log lines does not wait for it."""
+    """Writing log lines never blocks the loop on the disk."""
     leader = await stage.leader()
     for machine in stage.others(leader):
         machine.kill()

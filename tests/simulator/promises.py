@@ -1,4 +1,4 @@
-"""Promises that one schedule each puts to the test. See `schedules`."""
+"""Schedules that each test one guarantee. See `schedules`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TTL = 5
 
 
 async def one_leader_in_a_term(stage: Stage) -> None:
-    """Also where candidates hear late of each other."""
+    """A term has at most one leader, even when messages between candidates are slow."""
     network = stage.cluster.network
     for one in stage.machines:
         for other in stage.others(one):
@@ -48,7 +48,7 @@ def knows_no_leader(machine: Machine) -> bool:
 
 
 async def leader_with_the_whole_log(stage: Stage) -> None:
-    """Who lacks acknowledged writes is not elected, though it asks first."""
+    """A member that lacks acknowledged writes is not elected, even if it campaigns first."""
     for _ in range(5):
         leader = await stage.leader()
         behind, other = stage.others(leader)
@@ -64,7 +64,7 @@ async def leader_with_the_whole_log(stage: Stage) -> None:
 
 
 async def leased_key(stage: Stage, machine: Machine) -> int:
-    """The lease of a new one."""
+    """Put a key with a new lease, and return the lease's ID."""
     grant, path = LeaseGrantRequest(TTL=TTL), "/etcdserverpb.Lease/LeaseGrant"
     lease = (await stage.ask(machine, path, grant, LeaseGrantResponse)).ID
     await stage.ask(machine, KV + "Put", PutRequest(key=b"leased", lease=lease), PutResponse)
@@ -72,7 +72,7 @@ async def leased_key(stage: Stage, machine: Machine) -> int:
 
 
 async def renewed(stage: Stage, machine: Machine, lease: int) -> int:
-    """The TTL that it is told; 0 where there is no answer."""
+    """Renew a lease. Return the TTL, or 0 if there is no response."""
     stream = Stream(stage.around, machine.client_address, "/etcdserverpb.Lease/LeaseKeepAlive")
     stream.send(LeaseKeepAliveRequest(ID=lease))
     try:
@@ -85,7 +85,7 @@ async def renewed(stage: Stage, machine: Machine, lease: int) -> int:
 
 
 async def renewal_at_a_paused_leader(stage: Stage) -> None:
-    """It renews nothing that its successor has ended."""
+    """A leader that was paused does not renew a lease that its successor has revoked."""
     leader = await stage.leader()
     others = stage.others(leader)
     grant, path = LeaseGrantRequest(TTL=600), "/etcdserverpb.Lease/LeaseGrant"
@@ -101,7 +101,7 @@ async def renewal_at_a_paused_leader(stage: Stage) -> None:
 
 
 async def lease_behind_a_change_of_leader(stage: Stage) -> None:
-    """It lasts as long as the old leader has promised."""
+    """After a change of leader, a lease lasts at least as long as the old leader promised."""
     for _ in range(3):
         leader = await stage.leader()
         lease = await leased_key(stage, leader)
@@ -117,7 +117,7 @@ async def lease_behind_a_change_of_leader(stage: Stage) -> None:
 
 
 async def starts_behind_snapshots(stage: Stage) -> None:
-    """A member goes on where its snapshot ends."""
+    """A restarted member resumes from the end of its snapshot."""
     for count in range(6):
         victim = stage.machines[count % 3]
         for _ in range(15):
@@ -131,7 +131,7 @@ async def starts_behind_snapshots(stage: Stage) -> None:
 
 
 async def read_at_the_compacted_revision(stage: Stage) -> None:
-    """What was there then is kept."""
+    """A compaction keeps the values that were current at its revision."""
     machine = stage.machines[0]
     await stage.put(machine, b"key", b"first")
     revision = await stage.put(machine, b"key", b"second")
@@ -139,7 +139,7 @@ async def read_at_the_compacted_revision(stage: Stage) -> None:
     await stage.compact(machine, revision)
     for each in stage.machines:
         await asyncio.sleep(0.5)
-        each.kill()  # it may remember what it does not have any more
+        each.kill()  # its memory may hide a loss on disk
         stage.start_again(each)
         await stage.serves()
         found = await stage.get(each, b"key", revision)
@@ -148,7 +148,7 @@ async def read_at_the_compacted_revision(stage: Stage) -> None:
 
 
 async def end_that_waits_for_a_disk(stage: Stage) -> None:
-    """What a member has taken is on its disk before the next one starts there."""
+    """A stopping member finishes its pending writes before the next process starts on its disk."""
     leader = await stage.leader()
     follower = stage.others(leader)[0]
     follower.disk.hangs = True

@@ -42,11 +42,11 @@ def main() -> int:
 
 
 def search(defect: Defect, seconds: float, workers: int) -> str | None:
-    """After how long and how it was found."""
+    """Return how soon and by what the defect was found, or None if it was not."""
     with tempfile.TemporaryDirectory(prefix="defect-") as directory:
         copy = Path(directory) / "pyetcd"
         compiled = [change.file for change in defect.changes if _compiled(SOURCE / change.file)]
-        # Compiled modules lack the defect, and know each other too well to go without one of them.
+        # Compiled modules lack the defect. They are linked to each other, so all of them must go.
         others = shutil.ignore_patterns("__pycache__", *(["*.cpython-*.so"] if compiled else []))
         shutil.copytree(SOURCE, copy, ignore=others)
         for change in defect.changes:
@@ -61,7 +61,7 @@ def search(defect: Defect, seconds: float, workers: int) -> str | None:
 
 
 def _played(defect: Defect, directory: str) -> str:
-    """How its schedule fails; empty if it does not."""
+    """Play the defect's schedule. Return its name if it fails, otherwise an empty string."""
     if not defect.schedule:
         return ""
     run = _run(directory, "simulator/schedules.py", defect.schedule)
@@ -69,7 +69,7 @@ def _played(defect: Defect, directory: str) -> str:
 
 
 def _simulated(defect: Defect, directory: str, seconds: float, workers: int) -> str:
-    """The first violation."""
+    """Simulate, and return the first violation or an empty string."""
     arguments = str(seconds), "--as-it-is", f"--workers={workers}", f"--first={defect.seed}"
     run = _run(directory, "simulator", *arguments)
     if run.returncode == 0:

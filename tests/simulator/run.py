@@ -1,4 +1,4 @@
-"""One run: a cluster, its load, its faults, and what must hold in the end."""
+"""One simulation run: a cluster, its load, its faults and the final checks."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ from simulator.upkeep import Operator
 from simulator.users import Users
 from simulator.world import World
 
-PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # pause of clients, on average, and requests at once
-TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # of members' loops, which may be on slow machines
-QUOTAS_BYTES = (200_000, 500_000)  # of the members of some runs: few enough to be used up
+PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
+TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
+QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a run came to. `digest` is equal for equal seeds."""
+    """The result of a run. The same seed gives the same `digest`."""
 
     seed: int
     seconds: float
@@ -45,7 +45,7 @@ class Report:
 
 
 class Run:
-    """`schedule`: the faults, where they are not those of the seed."""
+    """One run. `schedule` replaces the faults that the seed would generate."""
 
     def __init__(self, seed: int, seconds: float, schedule: Sequence[Fault] | None = None) -> None:
         self.seed = seed
@@ -74,7 +74,7 @@ class Run:
         self._quiet_seconds = choice.choice((0.0, 0.0, 0.0, 10.0))
 
     def _outside(self, name: str, directory: str) -> Surroundings:
-        """A machine that is no member's."""
+        """Create a machine that runs no member."""
         place = Machine(self.world, self.cluster.network, name, self._root / directory)
         return Surroundings(place, self.world, lambda level, line: None)
 
@@ -86,7 +86,7 @@ class Run:
         shutil.rmtree(self._root, ignore_errors=True)
 
     def go(self) -> Report:
-        """Raises Violation."""
+        """Run the simulation and its checks. Raises Violation."""
         cluster, world = self.cluster, self.world
         if not cluster.until(lambda: all(machine.is_ready for machine in cluster.machines), START_SECONDS):
             raise Violation("the cluster does not start")
@@ -117,7 +117,7 @@ class Run:
     def begin(
         self, work: Callable[[], Coroutine[Any, Any, object]], around: Surroundings | None = None
     ) -> list[Any]:
-        """Start a coroutine of the clients'; its task is in the list once it runs."""
+        """Start a client coroutine. Return a list that will hold its task once it runs."""
         tasks: list[Any] = []
         loop = (around or self.around).loop
         loop.call_soon(lambda: tasks.append(loop.create_task(work())))
@@ -129,7 +129,7 @@ class Run:
         tasks[0].result()
 
     def story(self, violation: str) -> list[str]:
-        """Who did what, when: faults, log lines, and the requests whose keys the violation names."""
+        """Return a timeline of the faults, log lines, and requests for keys that the violation names."""
         told = [*map(str, self.schedule), *self.cluster.story()]
         for operation in (operation for client in self.clients for operation in client.done):
             if repr(operation.key) in violation and "refused" not in operation.error:
@@ -152,7 +152,7 @@ class Run:
 
 
 def _settings(choice: random.Random) -> dict[str, object]:
-    """Of `ServerConfig`, for all members."""
+    """Choose the `ServerConfig` fields for all members."""
     return {
         "snapshot_count": choice.choice((20, 100, 10_000)),
         "snapshot_catchup_entries": choice.choice((5, 50, 5_000)),

@@ -1,5 +1,5 @@
-"""Schedules with a name, step by step: what has gone wrong once, here (`past_here`) or in etcd (`past_etcd`),
-and what else must not (`promises`).
+"""Plays named, scripted schedules: past bugs of pyetcd (`past_here`) and of etcd (`past_etcd`), and other
+guarantees (`promises`).
 
 python tests/simulator/schedules.py [NAMES]     plays these, or all
 

@@ -1,4 +1,4 @@
-"""What must hold once all is sound again. Each check raises `Violation`."""
+"""The checks at the end of a run, after all faults are healed. Each raises `Violation`."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
     from simulator.run import Run
 
 LEADER_SECONDS = 5.0
-SERVING_SECONDS = 15.0  # until all members serve after all is sound again
-LEASES_SECONDS = 12.0  # the longest that was granted, a change of leader, and the time to revoke
+SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
+LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
 FORESEEN = frozenset(
     (
         "discovery failed",  # a start on a disk that is full, or was emptied
         "the member cannot go on",  # the same, later
-        "the data directory cannot be used",  # it is noted there that it was emptied
+        "the data directory cannot be used",  # it is marked as having been emptied
         "rejecting promote learner: learner is not ready",
     )
 )
@@ -47,7 +47,7 @@ T = TypeVar("T")
 
 
 class Settling:
-    """Of one run whose faults are over."""
+    """Checks one run whose faults are over."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -56,8 +56,8 @@ class Settling:
         self._around = run.around
 
     def _ask(self, work: Callable[[], Coroutine[Any, Any, T]], what: str) -> T:
-        """Violation where it still fails after `SETTLE_SECONDS`, now that all is sound. One attempt may: what
-        a member has sent to a leader that has just lost its leadership is lost."""
+        """Retry `work`, and raise Violation if it still fails after `SETTLE_SECONDS`. A single attempt may
+        fail, because a request forwarded to a leader that has just been deposed is lost."""
         end, trouble = self.world.now + SETTLE_SECONDS, ""
         while self.world.now < end:
             tasks = self._run.begin(work)
@@ -102,13 +102,13 @@ class Settling:
                 raise Violation(f"the loop of {machine.name} has waited for its disk at {machine.waits[0]}")
 
     def _has_leader(self) -> bool:
-        """Whether a majority follows one that leads."""
+        """Whether a majority follows the same running member."""
         members = [machine.member for machine in self.cluster.machines if machine.member is not None]
         led = [member.leader for member in members if member.leader]
         return any(2 * led.count(member.id) > len(self.cluster.machines) for member in members)
 
     def _check_leases_end(self) -> None:
-        """Nobody renews any more: leases end with their keys, and the lock is free."""
+        """Check that, without renewals, leases expire with their keys and the lock becomes free."""
 
         async def lock() -> None:
             grant = LeaseGrantRequest(TTL=60)
@@ -135,7 +135,7 @@ class Settling:
         return (await unary(self._around, address, path, request, RangeResponse, LEADER_SECONDS)).count
 
     def _check_given_up(self, operations: Sequence[Operation]) -> None:
-        """What never left a member that knew no leader is not done later."""
+        """Check that no write abandoned at a leaderless member was applied later."""
         seen = [changes for watcher in self._run.watchers for _, changes in watcher.seen]
         written = {value for changes in seen for value in changes.values()}
         for operation in operations:
@@ -143,7 +143,7 @@ class Settling:
                 raise Violation(f"it was given up before it left, and was done all the same: {operation}")
 
     def _check_databases(self) -> None:
-        """In the end members have the same in all buckets: keys, leases, members, users, alarms."""
+        """Check that the members converge in all buckets: keys, leases, members, users and alarms."""
         end = self.world.now + SETTLE_SECONDS
         while True:
             hashes = {machine.name: self._whole_hash(machine) for machine in self.cluster.machines}
@@ -164,7 +164,7 @@ class Settling:
         return self._ask(ask, f"the whole hash of {machine.name}")
 
     def _check_lines(self) -> None:
-        """No member has logged what it takes for a fault of its own."""
+        """Check that no member has logged an unexpected error."""
         for now, name, level, line in self.cluster.lines:
             fields = json.loads(line)
             foreseen = fields["msg"] in FORESEEN or any(text in line for text in OF_DISKS)
@@ -172,7 +172,7 @@ class Settling:
                 raise Violation(f"{name} logged at {now:.3f}: {line.decode()[:2000]}")
 
     def _revision(self, machine: Machine) -> int:
-        """As a linearizable read tells it."""
+        """Return the revision of a linearizable read."""
 
         async def read() -> int:
             request, path = RangeRequest(key=b"\0"), "/etcdserverpb.KV/Range"

@@ -1,4 +1,4 @@
-"""The shortest schedule of faults that still fails, and its story."""
+"""Shrinks a failing schedule of faults to a short one that fails in the same way."""
 
 from __future__ import annotations
 

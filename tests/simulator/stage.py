@@ -1,4 +1,4 @@
-"""A cluster that serves, and a client to follow a schedule with. See `schedules`."""
+"""A running cluster and a client, with helpers for scripting a schedule. See `schedules`."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ Answer = TypeVar("Answer", bound=Message)
 
 
 class Stage:
-    """Its coroutines run in the client's loop. Machines are asked by their place."""
+    """The cluster that a schedule acts on. Its coroutines run on the client's loop."""
 
     def __init__(self, root: Path, size: int, settings: dict[str, object], quotas: Sequence[int]) -> None:
         self.world = World(1)
@@ -69,7 +69,7 @@ class Stage:
     # Machines
 
     async def serves(self, *machines: Machine) -> None:
-        """Returns when these do, or all."""
+        """Wait until `machines` (default: all) are serving."""
         await self.until(
             lambda: all(machine.is_ready for machine in machines or self.machines), "not all serve"
         )
@@ -84,7 +84,7 @@ class Stage:
             await asyncio.sleep(step)
 
     async def leader(self, *among: Machine) -> Machine:
-        """Whom a majority follows, among these or all."""
+        """Wait for a machine in `among` (default: all) that a majority follows, and return it."""
         found: list[Machine] = []
 
         def leads() -> bool:
@@ -104,14 +104,14 @@ class Stage:
         return [each for each in self.machines if each is not machine]
 
     def cut_off(self, machine: Machine) -> list[tuple[str, str]]:
-        """From the other members. `network.mend` takes the links, and so does `heal`."""
+        """Cut a machine off from the other members. Return the links, for `network.mend` or `heal`."""
         links = [(machine.name, other.name) for other in self.others(machine)]
         links += [(other, one) for one, other in links]
         self.cluster.network.cut(links)
         return links
 
     def heal(self, machine: Machine, links: Sequence[tuple[str, str]]) -> None:
-        """After so long that its connections have been given up."""
+        """Mend the links and reset the machine's connections, as after a long outage."""
         self.cluster.network.mend(links)
         for other in self.others(machine):
             self.cluster.network.reset(machine.name, other.name)
@@ -121,8 +121,8 @@ class Stage:
         self.cluster.start(machine)
 
     async def remove(self, machine: Machine) -> None:
-        """It is no member any more, and its disk is empty."""
-        await asyncio.sleep(6.0)  # members that are connected only now may not be counted on
+        """Remove a machine's member from the cluster and empty its disk."""
+        await asyncio.sleep(6.0)  # strict reconfiguration needs connections older than five seconds
         other = self.others(machine)[0]
         listed = await self.ask(other, MEMBERS + "List", MemberListRequest(), MemberListResponse)
         [old] = [member for member in listed.members if machine.peer_url in member.peerURLs]
@@ -131,7 +131,7 @@ class Stage:
         machine.empty()
 
     async def add(self, by: Machine, machine: Machine) -> None:
-        """Another member may live there; it is not started."""
+        """Add a member for `machine` through `by`, without starting it."""
         add = MemberAddRequest(peerURLs=[machine.peer_url])
         await self.ask(by, MEMBERS + "Add", add, MemberAddResponse)
         machine.settings["initial_cluster_state"] = "existing"
@@ -147,23 +147,23 @@ class Stage:
         seconds: float = 8.0,
         user: bool = False,
     ) -> Answer:
-        """`user`: as somebody who may do little; see `enable_users`."""
+        """Make a unary call. With `user`, call as the unprivileged user of `enable_users`."""
         metadata = self._user if user else ()
         return await unary(self.around, machine.client_address, path, request, answer, seconds, metadata)
 
     async def enable_users(self, own: bytes) -> None:
-        """From now on root asks, and a user who may write the key `own`."""
+        """Enable authentication. Calls are now made as root, or as a user who may only use the key `own`."""
         users = Users(self.around, self.around, self.machines)
         await users.enable(own, b"")
         self._user = await users.log_in("somebody")
 
     async def put(self, machine: Machine, key: bytes, value: bytes = b"", seconds: float = 8.0) -> int:
-        """Its revision."""
+        """Put a key and return the revision."""
         request = PutRequest(key=key, value=value)
         return (await self.ask(machine, KV + "Put", request, PutResponse, seconds)).header.revision
 
     async def put_many(self, machine: Machine, numbers: Iterable[int], lease: int = 0) -> None:
-        """Keys between `MANY` and `MANY_END`."""
+        """Put numbered keys between `MANY` and `MANY_END` in one transaction."""
         puts = [PutRequest(key=MANY + b"%06d" % number, lease=lease) for number in numbers]
         request = TxnRequest(success=[RequestOp(request_put=put) for put in puts])
         await self.ask(machine, KV + "Txn", request, TxnResponse)
@@ -173,7 +173,7 @@ class Stage:
         return (await self.ask(machine, KV + "DeleteRange", request, DeleteRangeResponse)).header.revision
 
     async def get(self, machine: Machine, key: bytes, revision: int = 0) -> KeyValue | None:
-        """Linearizable."""
+        """Read a key linearizably."""
         request = RangeRequest(key=key, revision=revision)
         kvs = (await self.ask(machine, KV + "Range", request, RangeResponse)).kvs
         return kvs[0] if kvs else None
@@ -183,12 +183,12 @@ class Stage:
         return answer.header.revision
 
     async def compact(self, machine: Machine, revision: int) -> None:
-        """Returns when all is removed there."""
+        """Compact, and wait until this machine has finished doing so."""
         request = CompactionRequest(revision=revision, physical=True)
         await self.ask(machine, KV + "Compact", request, CompactionResponse)
 
     async def all_alike(self) -> None:
-        """Returns when all members hold the same in all buckets."""
+        """Wait until all members have the same hash over all buckets."""
         end = self.world.now + START_SECONDS
         while True:
             hashes = []
@@ -205,7 +205,7 @@ class Stage:
 
 
 class Watching:
-    """A stream with one watcher or several, and all that it is told."""
+    """A watch stream with one or more watchers. It records all responses."""
 
     def __init__(self, stage: Stage, machine: Machine, key: bytes, revision: int, watchers: int) -> None:
         self._stage = stage
@@ -247,7 +247,7 @@ class Watching:
         ]
 
     async def told(self, revision: int, watcher: int = 0) -> None:
-        """Returns when it has heard of this revision."""
+        """Wait until the watcher has received an event of this revision."""
 
         def holds() -> bool:
             return any(told == revision for told, _ in self.events(watcher))
@@ -256,7 +256,7 @@ class Watching:
 
 
 async def failure_of(work: Coroutine[Any, Any, object]) -> str:
-    """What a call fails with; empty when it does not."""
+    """Return a call's error message, or an empty string if it succeeds."""
     try:
         await work
     except CallFailed as error:
@@ -266,7 +266,7 @@ async def failure_of(work: Coroutine[Any, Any, object]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """What is done to so many members. What must hold is asserted."""
+    """A script for a cluster of `size` members. `steps` makes its own assertions."""
 
     steps: Callable[[Stage], Coroutine[Any, Any, None]]
     size: int = 3

@@ -1,8 +1,8 @@
-"""What surrounds a member's process, and how the shipped code is given it.
+"""The simulated environment of a member's process, and the patches that inject it into the production code.
 
-`Surroundings` are one process's clock, loop, files, threads and chance. `install` puts factories in the place
-of what the executable takes from the operating system; they give each process its own, which is the one that
-runs at the moment (`current`).
+`Surroundings` holds one process's clock, loop, files, threads and randomness. `install` replaces the
+executable's operating system dependencies with factories, which use the surroundings of the process that is
+running at that moment (`current`).
 """
 
 from __future__ import annotations
@@ -40,22 +40,22 @@ from simulator.world import Loop, World
 if TYPE_CHECKING:
     from simulator.machine import Machine
 
-LAG_SECONDS = 2.0  # between two looks at the loop, which gather metrics too
-HANGING_SECONDS = 0.1  # between two looks whether a disk does its work again
-SEGMENT_BYTES = 64 << 10  # of the log: a start reads one whole
-EPOCH = 1_800_000_000.0  # when the world began
+LAG_SECONDS = 2.0  # interval of the loop lag timer, which also gathers metrics
+HANGING_SECONDS = 0.1  # polling interval while a disk hangs
+SEGMENT_BYTES = 64 << 10  # small, because a start reads a whole log segment
+EPOCH = 1_800_000_000.0  # Unix time at the start of the simulation
 
 _running: list[Surroundings] = []
 
 
 def current() -> Surroundings:
-    """Of the process whose code runs now."""
+    """Return the surroundings of the process whose code is running."""
     assert _running, "no process runs"
     return _running[-1]
 
 
 class Surroundings:
-    """Of one process of a machine."""
+    """The environment of one process on a machine."""
 
     def __init__(self, machine: Machine, world: World, on_line: Callable[[int, bytes], object]) -> None:
         self.machine = machine
@@ -71,17 +71,17 @@ class Surroundings:
         )
         self.files = SimulatedFiles(machine.disk)
         self.files.on_sync = self._synced
-        self._is_aside = False  # a thread works, not the loop
+        self._is_aside = False  # a simulated thread is running, not the loop
         self.servers: list[Server] = []
         self.on_line = on_line
         self.logs_aside = False
-        self.metadata: Sequence[tuple[str, str]] = ()  # that calls of clients have: who they are
+        self.metadata: Sequence[tuple[str, str]] = ()  # a client's credentials, sent with each call
         self._descriptors = 0
         self._waiting: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # while suspended
         self.loop.set_default_executor(Threads(self))
 
     def _leave(self) -> None:
-        """A turn of the loop is over. It has waited for the disk itself, if anybody did."""
+        """End a turn of the loop, and charge the loop for any disk time that it used."""
         _running.pop()
         if self.files.spent:
             self.loop.hold_up(self.files.spent)
@@ -91,7 +91,7 @@ class Surroundings:
         if self._is_aside or not self.machine.is_ready:
             return
         stack = traceback.extract_stack()[:-2]
-        if not any(frame.name in ("close", "stop") for frame in stack):  # then nobody waits for it any more
+        if not any(frame.name in ("close", "stop") for frame in stack):  # blocking is harmless at shutdown
             self.machine.waits.append(f"{self.world.now:.3f}:\n{''.join(traceback.format_list(stack[-5:]))}")
 
     def new_descriptor(self) -> int:
@@ -102,18 +102,18 @@ class Surroundings:
         return EPOCH + self.world.now + self.machine.clock_error_seconds
 
     def log(self, level: int, line: bytes) -> None:
-        """Lines go to the machine's disk. Whoever writes one waits for that, unless a thread does it."""
+        """Record a log line. It blocks the writer for one disk sync, unless a thread does the logging."""
         self.on_line(level, line)
         if not self.logs_aside:
             self._synced()
             self.files.spent = max(self.files.spent, self.machine.disk.sync_seconds())
 
     def later(self, seconds: float, work: Callable[..., object], *args: Any) -> None:
-        """Something of this process, outside its loop. It is not done once the process is dead."""
+        """Run `work` after `seconds`, outside the loop, unless the process has died by then."""
         self.world.after(seconds, self._do, work, args)
 
     def once_synced(self, seconds: float, work: Callable[..., object], *args: Any) -> None:
-        """The same, for what takes the disk so long to sync."""
+        """Like `later`, for work that follows a sync of `seconds`. It also waits while the disk hangs."""
         self.later(seconds, self._once_synced if seconds else work, *((work, args) if seconds else args))
 
     def _once_synced(self, work: Callable[..., object], args: tuple[Any, ...]) -> None:
@@ -137,7 +137,7 @@ class Surroundings:
             _running.pop()
 
     def suspend(self) -> None:
-        """As SIGSTOP does, or a host that has no time for its guest."""
+        """Pause the process, as SIGSTOP or an overloaded hypervisor would."""
         self.loop.suspend()
 
     def resume(self) -> None:
@@ -147,13 +147,13 @@ class Surroundings:
             self.later(0.0, work, *args)
 
     def kill(self) -> None:
-        """The process is gone. What is left of it is finalized now, so that nothing of it comes later."""
+        """Kill the process and release its resources now, so that none of its work runs later."""
         self.files.kill()
         self.loop.kill()
 
 
 class _Sink:
-    """Takes log lines to the process that wrote them."""
+    """Routes log lines to the simulated process that wrote them."""
 
     def write(self, level: int, line: bytes) -> bool:
         if _running:
@@ -170,7 +170,7 @@ class _Sink:
 
 @dataclass(frozen=True, slots=True)
 class _Socket:
-    """What `listen.Entrance` opens: its descriptor is the address itself."""
+    """A fake socket for `listen.Entrance`. Its descriptor is the address itself."""
 
     address: str
 
@@ -186,7 +186,7 @@ class _Sockets(Sockets):
 
 
 def install(level: str = "warn") -> None:
-    """Once in this Python process, before any member is made."""
+    """Patch the production modules. Call once per Python process, before creating any member."""
     limits.lower()
     run.OsFiles = lambda: current().files  # type: ignore[attr-defined, assignment]
     run.ThreadPoolExecutor = lambda *_: Threads(current())  # type: ignore[attr-defined, assignment]
@@ -226,7 +226,7 @@ def _aside() -> Iterator[None]:
 
 
 def _member(*arguments: Any) -> Member:
-    """A member, which the checks may look into."""
+    """Create a member and expose it to the checks."""
     member = Member(*arguments)
     current().machine.member = member
     return member
@@ -237,15 +237,15 @@ def _random() -> random.Random:
 
 
 def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
-    """As bcrypt makes it. How long a record of the log is depends on what is in it."""
+    """Return a bcrypt salt from the seed. A log record's length depends on its contents."""
     chance = current().chance
     letters = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-    salt = bytes([*chance.choices(letters, k=21), chance.choice(b".Oeu")])  # the last one has two bits
+    salt = bytes([*chance.choices(letters, k=21), chance.choice(b".Oeu")])  # the last letter has two bits
     return b"$%b$%02d$%b" % (prefix, rounds, salt)
 
 
 def prepare() -> None:
-    """Once, when all is imported. What dead processes leave is finalized between runs, by `collect`."""
+    """Turn automatic garbage collection off; `collect` runs between runs. Call once, after all imports."""
     sys.unraisablehook = lambda info: None
     warnings.filterwarnings("ignore", "coroutine '.*' was never awaited")  # its process had died before
     gc.collect()

@@ -1,5 +1,5 @@
-"""What has gone wrong once does not again. The schedules run in a process of their own, since the simulator
-puts its surroundings in the place of real ones."""
+"""Past bugs do not return. The schedules run in a separate process, because the simulator patches the
+production modules."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""The simulator itself. It runs in processes of its own, since it puts its surroundings in the place of real
-ones."""
+"""Tests of the simulator itself. It runs in separate processes, because it patches the production modules."""
 
 from __future__ import annotations
 

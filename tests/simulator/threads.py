@@ -1,7 +1,7 @@
-"""What runs beside a process's loop: its threads, and the thread of its log.
+"""Simulates a process's worker threads and its log thread.
 
-Work is done at once when its time has come; who waits for it hears of it after what the disk took. Nothing is
-done for a process that is dead, and what is done while it is suspended waits until it is not.
+Work runs instantly when it is due, and its result is delivered after the disk time that it used. A dead
+process's work is dropped. A suspended process's work waits until it resumes.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ class Threads(Executor):
         around.once_synced(took, done, outcome)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Nobody has to be waited for."""
+        """Do nothing: there are no real threads to join."""
 
 
 class Appender:
-    """In the place of `_native.Appender`: what is queued while a sync is under way shares the next."""
+    """Replaces `_native.Appender`. Appends queued during one sync share the next."""
 
     def __init__(self, around: Surroundings, wake: Wake) -> None:
         self._around = around

@@ -1,5 +1,5 @@
-"""What operators and bulk users do to a cluster: compactions, defragmentations, moves of the leader,
-downgrades, alarms answered, and many keys written and deleted at once."""
+"""Simulates operators and bulk users: compactions, defragmentations, leader transfers, downgrades, responses
+to alarms, and bulk writes and deletions."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ MAINTENANCE = "/etcdserverpb.Maintenance/"
 
 
 class Operator:
-    """Does one thing after the other. What watchers have not seen yet is not compacted."""
+    """Performs one random action at a time. It never compacts revisions that a watcher has yet to see."""
 
     def __init__(self, around: Surroundings, members: Sequence[Machine], watchers: Sequence[Watcher]) -> None:
         self._around = around
@@ -52,7 +52,7 @@ class Operator:
         self.is_stopped = False
 
     async def come_and_go(self, seconds: float) -> None:
-        """Nothing but a key that is written, deleted and compacted away: then there is no key at all."""
+        """Repeatedly write one key, delete it and compact it away."""
         end = self._around.world.now + seconds
         while self._around.world.now < end:
             member = self._random.choice(self._members)
@@ -85,7 +85,7 @@ class Operator:
                 pass
 
     async def _write(self, member: Machine) -> None:
-        """Many keys; now and then so many that no request about all of them is done in one turn."""
+        """Write many keys, sometimes so many that a request for all of them takes several turns."""
         count, value = self._random.choice((1, 1, 5, 5, 12, 45)), bytes(self._random.choice((2, 20, 500)))
         for at in range(count):
             first = 12 * at if count > 12 else self._random.randrange(100)
@@ -94,7 +94,7 @@ class Operator:
             await unary(self._around, member.client_address, TXN, request, TxnResponse, 3.0)
 
     async def _write_if_all_are_there(self, member: Machine) -> None:
-        """A condition on many keys takes several turns."""
+        """Run a transaction whose comparison covers many keys, and so takes several turns."""
         condition = Compare(
             key=BULK, range_end=BULK_END, target=Compare.VERSION, result=Compare.GREATER, version=0
         )
@@ -104,13 +104,13 @@ class Operator:
         await unary(self._around, member.client_address, TXN, request, TxnResponse, 3.0)
 
     async def _delete(self, member: Machine) -> None:
-        """All of them."""
+        """Delete all bulk keys."""
         request = DeleteRangeRequest(key=BULK, range_end=BULK_END, prev_kv=self._random.random() < 0.5)
         path = "/etcdserverpb.KV/DeleteRange"
         await unary(self._around, member.client_address, path, request, DeleteRangeResponse, 3.0)
 
     async def _compact(self, member: Machine, kept: int | None = None) -> None:
-        """But for the last so many revisions."""
+        """Compact all but the last `kept` revisions."""
         seen = min(watcher.last for watcher in self._watchers)
         kept = self._random.choice((0, 10, 300)) if kept is None else kept
         request = CompactionRequest(revision=max(1, seen - kept))
@@ -132,7 +132,7 @@ class Operator:
         await unary(self._around, member.client_address, path, request, MoveLeaderResponse, 3.0)
 
     async def _downgrade(self, member: Machine) -> None:
-        """Begun, and called off after a while."""
+        """Enable a downgrade, and cancel it after a while."""
         ask = partial(unary, self._around, member.client_address, MAINTENANCE + "Downgrade")
         enable = DowngradeRequest(action=DowngradeRequest.ENABLE, version="3.6.0")
         await ask(enable, DowngradeResponse, 3.0)
@@ -140,13 +140,13 @@ class Operator:
         await ask(DowngradeRequest(action=DowngradeRequest.CANCEL), DowngradeResponse, 3.0)
 
     async def _answer_alarm(self, member: Machine) -> None:
-        """That space is short."""
+        """Make room if a NOSPACE alarm is active."""
         ask = partial(unary, self._around, member.client_address, MAINTENANCE + "Alarm")
         if (await ask(AlarmRequest(alarm=NOSPACE), AlarmResponse, 3.0)).alarms:
             await self.make_room()
 
     async def call_off(self) -> None:
-        """A downgrade, if one is under way: no new member of this version may join meanwhile. CallFailed."""
+        """Cancel any downgrade, which would keep members of this version from joining. Raises CallFailed."""
         member, cancel = (
             self._random.choice(self._members),
             DowngradeRequest(action=DowngradeRequest.CANCEL),
@@ -159,10 +159,10 @@ class Operator:
                 raise
 
     async def make_room(self) -> None:
-        """Remove what is not needed, on all members, and disarm the alarms. CallFailed."""
+        """Delete, compact, defragment all members and disarm the alarms. Raises CallFailed."""
         member = self._random.choice(self._members)
         await self._delete(member)
-        # A compaction keeps the deletions of its own revision, so there is to be another behind them.
+        # A compaction keeps the tombstones of its own revision, so another revision must follow them.
         probe, path = DeleteRangeRequest(key=PROBE), "/etcdserverpb.KV/DeleteRange"
         await unary(self._around, member.client_address, path, probe, DeleteRangeResponse, 3.0)
         await asyncio.sleep(1.0)

@@ -1,7 +1,7 @@
-"""Authentication: all clients log in as root, roles and users change, and one user may do little.
+"""Simulates authentication: all clients log in as root, a role keeps changing, and one user has few rights.
 
-What such a user is permitted is decided where its requests are applied, on every member alike: also when the
-keys that its leases hang on are being deleted.
+That user's permissions are checked at apply. All members must decide alike, even while the keys attached to
+the lease it uses are being deleted.
 """
 
 from __future__ import annotations
@@ -60,7 +60,8 @@ class Users:
         self.is_stopped = False
 
     async def enable(self, key: bytes = OWN, end: bytes = OWN_END) -> None:
-        """`somebody` may write these keys. CallFailed; all is sound as yet, so it takes no second attempt."""
+        """Enable authentication, and let the user `somebody` read and write this range. Raises CallFailed; it
+        does not retry, because no fault has begun yet."""
         own = Permission(permType=Permission.READWRITE, key=key, range_end=end)
         steps: tuple[tuple[str, Message, type[Message]], ...] = (
             ("UserAdd", AuthUserAddRequest(name="root", password="r"), AuthUserAddResponse),
@@ -95,7 +96,7 @@ class Users:
         await logging_in
 
     async def _stay_logged_in(self) -> None:
-        """Tokens are forgotten by members that start anew. It goes on to the end, since checks need one."""
+        """Log in again whenever a restarted member has forgotten the token. The final checks need one too."""
         while True:
             if not all(around.metadata for around in self._all):
                 try:
@@ -118,7 +119,7 @@ class Users:
         return (("token", answer.token),)
 
     async def _attach(self) -> None:
-        """Keys of others hang on a lease until they are deleted, many at once; then a user may use it."""
+        """Bulk-delete root's keys on a lease while the user tries to use it, which is allowed only after."""
         around, address = self._around, self._random.choice(self._members).client_address
         user = await self.log_in("somebody")
         path = "/etcdserverpb.Lease/LeaseGrant"
@@ -144,7 +145,7 @@ class Users:
         await unary(self._around, address, KV + "Put", request, PutResponse, 3.0, user)
 
     async def _change_role(self) -> None:
-        """Another key may be read, or not."""
+        """Grant read permission for another key, then revoke it."""
         address, key = self._random.choice(self._members).client_address, b"extra"
         grant = AuthRoleGrantPermissionRequest(
             name="some", perm=Permission(permType=Permission.READ, key=key)

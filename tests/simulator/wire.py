@@ -1,9 +1,9 @@
-"""The native wire's interface, between simulated machines.
+"""Implements the native wire's interface on the simulated network.
 
-`Server` stands in the place of `_native.Server`: it serves the calls of clients (`grpc_call`) and of other
-members, and dials them. Each request is a connection of its own (`Exchange`), which can break at any moment:
-before the request has arrived, after it, or in the middle of an answer. Events gather until the loop drains
-them, as below the native wire; `Wake` rings its loop.
+`Server` replaces `_native.Server`. It serves clients' calls (`GrpcCall`) and other members' requests, and
+dials those members. Each peer request is its own connection (`Exchange`), which can break before the request
+arrives, after it, or during the response. As in the native wire, events queue until the loop drains them, and
+`Wake` wakes the loop.
 """
 
 from __future__ import annotations
@@ -130,7 +130,7 @@ class Server:
         self._calls.pop(call, None)
 
     def drain(self, max_events: int) -> list[tuple[Any, ...]]:
-        """What nobody waits for any more does not begin."""
+        """Return the queued events, dropping the first event of any call that is already cancelled."""
         if self._given_up:
             gone, self._given_up = self._given_up, set()
             kept = [event for event in self._events if event[0] not in BEGINNINGS or event[1] not in gone]
@@ -242,7 +242,7 @@ class Server:
         return []
 
     def say_goodbye(self) -> None:
-        """Clients here try elsewhere by themselves."""
+        """Do nothing: simulated clients fail over by themselves."""
 
     def is_settled(self) -> bool:
         return True
@@ -251,12 +251,12 @@ class Server:
         self.close()
 
     def close(self) -> None:
-        """The process lets go of all connections, or is dead and its kernel does."""
+        """Close all connections, as a stopping process or the kernel of a killed one does."""
         for connection in self.vanish():
             connection.broken(self)
 
     def vanish(self) -> list[Exchange | GrpcCall]:
-        """The machine is off: nobody hears of it before they ask again. Returns what it had open."""
+        """Power off without notifying the other ends. Return the connections that were open."""
         self.stop_accepting()
         self.is_closed = True
         self._events.clear()
@@ -301,7 +301,7 @@ class Exchange:
             self._fail(f"dial tcp {self._address}: i/o timeout")
 
     def _look(self, idle_timeout: float) -> None:
-        """Has anything moved?"""
+        """Fail the exchange if it has been idle for `idle_timeout`."""
         if self._is_over:
             return
         world = self._dialler.network.world
@@ -396,13 +396,13 @@ class Exchange:
             self._dialler.tell(FAILED, self.call, payload=reason.encode())
 
     def _end(self) -> None:
-        """The dialler hears nothing more of it."""
+        """End the exchange on the dialler's side."""
         self._is_over = True
         self._dialler.network.connections.pop(self, None)
         self._down.close()
         self._dialler.over(self.call)
 
-    # At either
+    # At either end
 
     def send(self, by: Server, data: bytes) -> int:
         flow = self._up if by is self._dialler else self._down
@@ -440,7 +440,8 @@ class Exchange:
 
 
 class GrpcCall:
-    """A call of a client. `told(kind, data)` hears `message` with bytes, and `end` with a code and a text."""
+    """A client's call. It calls `told("message", bytes)` for each response, then
+    `told("end", (code, text))`."""
 
     def __init__(
         self,
@@ -464,7 +465,7 @@ class GrpcCall:
         self._server: Server | None = None
         self._served = 0
         self.is_over = False
-        self.was_answered = False  # whether that has arrived or not
+        self.was_answered = False  # the server has replied, even if the reply was lost
         self.source, self.target = self._client, address.rpartition(":")[0]
         self._up = Flow(network, self.source, self.target, self._arrived)
         self._down = Flow(network, self.target, self.source, self._returned)
@@ -480,7 +481,7 @@ class GrpcCall:
         self._up.send(0, "half-close", None)
 
     def cancel(self) -> None:
-        """Nothing more is heard of it."""
+        """Cancel the call. `told` is not called again."""
         if not self.is_over:
             self._end()
             self._up.send(0, "cancel", None)
@@ -540,7 +541,7 @@ class GrpcCall:
             self._network.world.after(self._timeout_seconds, self._timed_out, server)
 
     def _timed_out(self, server: Server) -> None:
-        """The wire ends the call, whether or not its client still says so."""
+        """Cancel the call at its deadline, as the wire does even without a word from the client."""
         if self._served in server._calls:
             server.over(self._served)
             server.tell(CANCEL, self._served)

@@ -1,13 +1,13 @@
-"""Virtual time, and loops that live in it.
+"""Virtual time, and asyncio loops that run in it.
 
 A `World` is a queue of events in the order of their time; time jumps from one to the next. Each process has a
 `Loop` of its own, an asyncio loop whose turns are events. So a process can be stopped, held up or killed
 between any two callbacks while the others go on. Rules that hold here:
 
-* The same seed gives the same run. What happens at one time happens in the order in which it was asked for.
-* A turn takes time, so that whoever polls does not stop it: `turn_seconds`, more on a slow machine.
-* A loop's clock runs at a rate of its own and began at a moment of its own, as those of machines do.
-* A loop that is dead takes callbacks and forgets them: what is left of a process may still be finalized.
+* The same seed gives the same run. Simultaneous events run in the order they were scheduled.
+* A turn takes `turn_seconds`, more on a slow machine, so that polling cannot freeze time.
+* Each loop's clock has its own rate and origin, like that of a real machine.
+* A dead loop accepts callbacks and drops them, because a dead process's objects may still be finalized.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ TURN_SECONDS = 20e-6
 
 
 class World:
-    """All that happens, in order."""
+    """The queue of all events, ordered by time."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -42,7 +42,7 @@ class World:
         self.at(self.now + seconds, run, *args)
 
     def advance(self, until: float, stop: Callable[[], bool] | None = None) -> None:
-        """Let everything happen up to this time, or until `stop` says so."""
+        """Run events up to the time `until`, or until `stop()` is true."""
         events, pop = self._events, heapq.heappop
         while events and events[0][0] <= until:
             if stop is not None and stop():
@@ -106,7 +106,7 @@ class Loop(asyncio.AbstractEventLoop):
             self._ask_turn()
 
     def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Asked by asyncio's handles."""
+        """Required by asyncio's timer handles."""
 
     # Turns
 
@@ -150,7 +150,7 @@ class Loop(asyncio.AbstractEventLoop):
             self._ask_turn()
 
     def hold_up(self, seconds: float) -> None:
-        """Something blocks the thread for so long."""
+        """Block the loop for `seconds`."""
         self._free_at = max(self._free_at, self._world.now) + seconds
 
     def suspend(self) -> None:
@@ -162,9 +162,9 @@ class Loop(asyncio.AbstractEventLoop):
             self._ask_turn()
 
     def kill(self) -> None:
-        """Nothing runs here any more, wherever it stands."""
+        """Stop the loop for good, even in the middle of a turn."""
         self.dead = True
-        running = asyncio._get_running_loop()  # that of whoever kills
+        running = asyncio._get_running_loop()  # the caller's loop
         self._enter()
         asyncio._set_running_loop(self)
         try:
@@ -183,7 +183,7 @@ class Loop(asyncio.AbstractEventLoop):
         return self._readers.pop(fd, None) is not None
 
     def readable(self, fd: int) -> None:
-        """There is something to read."""
+        """Schedule the reader of `fd`."""
         self.call_soon(self._read, fd)
 
     def _read(self, fd: int) -> None:
@@ -197,7 +197,7 @@ class Loop(asyncio.AbstractEventLoop):
     def remove_writer(self, fd: int) -> bool:
         return False
 
-    # What asyncio and the member's code ask of any loop
+    # The rest of the loop interface that asyncio and the member use
 
     def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self)
