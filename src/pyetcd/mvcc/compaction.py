@@ -10,7 +10,7 @@ the pass starts again from the beginning, which finds what is left to do.
 A compaction waits for the one before it, for large deletions to be settled, and for whoever reads at an older
 revision. While it waits, the log says for what, every minute.
 
-What stays is what etcd keeps (see `KeyIndex.compact_key`); the hash over what was read is kept for the
+What stays is what etcd keeps (see `KeyIndex.survives_compaction`); the hash over what was read is kept for the
 corruption check unless the compaction before was interrupted.
 """
 
@@ -129,7 +129,7 @@ class Compactor:
             while reader.pins.below(revision):
                 await asyncio.sleep(self._config.sleep_seconds)
         index_began = loop.time()
-        reader.index.membership.forget(bound_of(revision))
+        reader.index.births_and_deaths.forget(bound_of(revision))
         reader.forget_counts()
         times = self.times
         _note(times.index_pauses, loop.time() - index_began)
@@ -175,7 +175,7 @@ class Compactor:
             rows = backend.scan(schema.KEY, at, end, limit)
             hasher.add(rows)
             for bucket, record in rows:
-                if not reader.index.compact_key(key_of(record), parse_bucket_key(bucket), revision):
+                if not reader.index.survives_compaction(key_of(record), parse_bucket_key(bucket), revision):
                     backend.delete(schema.KEY, bucket)
                     self.times.keys_removed += 1
             paused += loop.time() - began

@@ -98,7 +98,7 @@ class Deletions:
         self._backend = backend
         self._leases = leases
         self.pending: list[PendingDeletion] = []
-        self.let_go = index.membership.on_forgotten = partial(_let_go, background)
+        self.let_go = index.births_and_deaths.on_forgotten = partial(_let_go, background)
 
     def add(self, block: Block, first: int) -> None:
         """The keys of `block` have just left the live order; their tombstones are `first`, `first + 2`, …"""

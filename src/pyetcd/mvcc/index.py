@@ -8,7 +8,7 @@ What is kept, and why it is this little (bytes per key beside the key itself, at
 * `history`: the older revisions, only for keys that have some since the last compaction (see `past`). For a
   dead key the last one is its tombstone.
 * `dead`: the keys with nothing but history, in order.
-* `membership`: births and deaths, to correct counts at older revisions.
+* `births_and_deaths`: births and deaths, to correct counts at older revisions.
 
 Rules that hold here:
 
@@ -27,7 +27,7 @@ from collections.abc import Generator
 
 from pyetcd.containers.key_list import Block, KeyList
 from pyetcd.containers.shards import SHARDS, Shards
-from pyetcd.mvcc.membership import Membership
+from pyetcd.mvcc.births_and_deaths import BirthsAndDeaths
 from pyetcd.mvcc.past import WIDTH, Past, first, latest, place_of, push
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 
@@ -35,14 +35,14 @@ from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 class KeyIndex:
     """See the module. Methods do not check for pending deletions; their callers do."""
 
-    __slots__ = ("dead", "history", "keys", "live", "membership", "top")
+    __slots__ = ("births_and_deaths", "dead", "history", "keys", "live", "top")
 
     def __init__(self, top: int = 0) -> None:
         self.live: Shards[bytes, int] = Shards()
         self.history: Shards[bytes, Past] = Shards()
         self.keys = KeyList()
         self.dead = KeyList()
-        self.membership = Membership(top)
+        self.births_and_deaths = BirthsAndDeaths(top)
         self.top = top
 
     # Writing
@@ -61,7 +61,7 @@ class KeyIndex:
         if history and key in history:
             self.dead.remove(key)
         self.keys.add(key)
-        self.membership.add(revision, key)
+        self.births_and_deaths.add(revision, key)
 
     def delete(self, key: bytes, tombstone: int) -> int:
         """Note the deletion of a live key; returns the revision number it had (3 us)."""
@@ -69,7 +69,7 @@ class KeyIndex:
         self.keys.remove(key)
         old = self._bury(key, tombstone)
         self.dead.add(key)
-        self.membership.add(tombstone, key)
+        self.births_and_deaths.add(tombstone, key)
         return old
 
     def _bury(self, key: bytes, tombstone: int) -> int:
@@ -143,7 +143,7 @@ class KeyIndex:
         now = self.keys.count(start, end)
         if bound >= self.top:
             return now
-        net = self.membership.net_since(bound, start, end)
+        net = self.births_and_deaths.net_since(bound, start, end)
         return None if net is None else now - net
 
     def cut(self, start: bytes, end: bytes | None, first_tombstone: int) -> Block:
@@ -162,23 +162,24 @@ class KeyIndex:
 
     def _cut(self, block: Block, first_tombstone: int) -> Block:
         if block.length:
-            self.membership.add_block(first_tombstone, block)
+            self.births_and_deaths.add_block(first_tombstone, block)
             self.top = first_tombstone + 2 * (block.length - 1)
         return block
 
     # Compaction
 
-    def compact_key(self, key: bytes, revision: int, main: int) -> bool:
-        """Does compaction at `main` keep this stored revision of `key`? Forgets what it does not keep.
+    def survives_compaction(self, key: bytes, number: int, compact_revision: int) -> bool:
+        """Return whether a compaction keeps this record of `key`, and drop the key's obsolete history.
 
-        Kept are, of each key, the latest revision at or before `main`, unless that is a tombstone from
-        before `main` (etcd's keyIndex.compact). Called for stored revisions up to `main`.
+        `number` is the record's revision number. `compact_revision` is a main revision, and the record is
+        not newer. Each key keeps its latest record at or before `compact_revision`, unless that is a
+        tombstone from before `compact_revision` (etcd's keyIndex.compact).
         """
-        bound = bound_of(main)
+        bound = bound_of(compact_revision)
         live = self.live.get(key)
         if live is not None and live <= bound:
             self.history.pop(key)
-            return revision == live
+            return number == live
         before = self.history.get(key)
         if before is None:
             return False
@@ -187,10 +188,10 @@ class KeyIndex:
         kept = first(before)
         if kept > bound:
             return False
-        if kept & TOMBSTONE and kept >> SHIFT < main:
+        if kept & TOMBSTONE and kept >> SHIFT < compact_revision:
             self._forget_first(key)
             return False
-        return kept == revision
+        return kept == number
 
     def _forget_first(self, key: bytes) -> None:
         before = self.history[key]

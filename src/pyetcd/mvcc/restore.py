@@ -72,7 +72,7 @@ def restore(backend: Backend, paging: Paging | None = None) -> Job[Restored]:
     compacted = _revision_in(backend, schema.FINISHED_COMPACT)
     scheduled = _revision_in(backend, schema.SCHEDULED_COMPACT)
     revision = max(main_of(number), compacted, scheduled, 1)
-    index.top = index.membership.floor = bound_of(revision)
+    index.top = index.births_and_deaths.floor = bound_of(revision)
     index.keys = yield from in_order(map(list, index.live.parts))
     index.dead = yield from in_order(_dead(index))
     if compacted >= 0:

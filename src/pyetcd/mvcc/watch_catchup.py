@@ -23,7 +23,8 @@ from itertools import islice
 from operator import attrgetter
 
 from pyetcd.mvcc.change import Change
-from pyetcd.mvcc.watch_group import CATCHING_UP, QUEUED, Audience, Watcher
+from pyetcd.mvcc.watch_group import Audience, Watcher
+from pyetcd.mvcc.watch_places import CATCHING_UP, QUEUED
 from pyetcd.mvcc.watch_seams import History, Loop
 from pyetcd.mvcc.watch_send import Sender, Stall
 
@@ -98,7 +99,7 @@ class CatchUp:
 
     def add(self, watcher: Watcher) -> None:
         """Let a watcher catch up from its `next_revision`."""
-        watcher.place = QUEUED
+        watcher.move(QUEUED)
         self._queue[watcher] = None
         self._schedule(True)
 
@@ -156,7 +157,7 @@ class CatchUp:
             if chosen is None:
                 continue
             del self._queue[watcher]
-            watcher.place = CATCHING_UP
+            watcher.move(CATCHING_UP)
             chosen.audience.join(watcher, watcher.next_revision, self._sender.flushes)
 
     def _choose(self, watcher: Watcher) -> Round | None:

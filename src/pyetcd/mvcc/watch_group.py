@@ -22,27 +22,23 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from pyetcd import logs
 from pyetcd.mvcc.change import Change, Span
 from pyetcd.mvcc.watch_index import WatchIndex
+from pyetcd.mvcc.watch_places import GONE, MOVES, NEW
 from pyetcd.proto.splice import varint
 
 BATCH_BYTES: Final = 1 << 20  # well below the 4 MiB most gRPC clients take unless told otherwise
 BATCH_REVISIONS: Final = 1000  # as etcd's watchBatchMaxRevs
 JOIN_PARTS: Final = 512  # so many parts of a batch are made one, so that the wire has few of them to look at
+LOGGED_KEY_BYTES: Final = 256  # a debug line shows only the start of a longer key
 
 _EVENTS: Final = b"\x5a"  # WatchResponse.events
 _PUT: Final = b"\x12"  # Event.kv
 _DELETE: Final = b"\x08\x01\x12"  # Event.type = DELETE, Event.kv
 _PREV_KV: Final = b"\x1a"  # Event.prev_kv
 
-# Where a watcher is.
-FUTURE: Final = "waits for its first revision"
-LIVE: Final = "up to date"
-QUEUED: Final = "waits to catch up"
-CATCHING_UP: Final = "catches up"
-STALLED: Final = "waits for its stream to be writable"
-COMPACTED: Final = "ended by a compaction"
-GONE: Final = "canceled"
+_log = logs.get("mvcc")
 
 
 class Shape(NamedTuple):
@@ -96,10 +92,30 @@ class Watcher:
         self.shape = shape
         self.start_revision = start_revision
         self.next_revision = start_revision
-        self.place = QUEUED
+        self.place = NEW
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups
         self.joined = 0  # the last flush before it joined its group
+
+    def move(self, place: str) -> None:
+        """Record a move of `watch_places.MOVES`. The caller updates the containers that hold the watcher."""
+        assert place in MOVES[self.place], f"a watcher cannot move from {self.place} to {place}"
+        if _log.enabled(logs.DEBUG):
+            self._log_move(place)
+        self.place = place
+
+    def _log_move(self, place: str) -> None:
+        fields: dict[str, object] = {
+            "stream": self.stream.call,
+            "watch-id": self.id,
+            "key": self.shape.key[:LOGGED_KEY_BYTES],
+            "from": self.place,
+            "to": place,
+            "reason": MOVES[self.place][place],
+        }
+        if place != GONE:  # canceling does not bring `next_revision` up to date
+            fields["next-revision"] = self.next_revision
+        _log.debug("watcher moved", fields)
 
     def last_heard(self) -> int:
         """The number of the last flush that sent it an event."""

@@ -30,19 +30,8 @@ from sortedcontainers import SortedDict
 
 from pyetcd.mvcc.change import Change, Span
 from pyetcd.mvcc.watch_catchup import CatchUp
-from pyetcd.mvcc.watch_group import (
-    CATCHING_UP,
-    COMPACTED,
-    FUTURE,
-    GONE,
-    LIVE,
-    QUEUED,
-    STALLED,
-    Audience,
-    Shape,
-    Watcher,
-    WatchStream,
-)
+from pyetcd.mvcc.watch_group import Audience, Shape, Watcher, WatchStream
+from pyetcd.mvcc.watch_places import CATCHING_UP, COMPACTED, FUTURE, GONE, LIVE, QUEUED, STALLED
 from pyetcd.mvcc.watch_progress import Progress
 from pyetcd.mvcc.watch_seams import Chance, Header, History, Loop, Wire
 from pyetcd.mvcc.watch_send import Sender, Sent
@@ -294,14 +283,15 @@ class WatchHub:
     # Where watchers are
 
     def _place(self, watcher: Watcher) -> None:
-        """Put a watcher where its next revision belongs. No events wait to be sent to live watchers."""
+        """Put a watcher where its next revision belongs."""
+        assert not self._live.dirty, "flush first: the watcher would get its group's earlier events"
         if watcher.next_revision <= self._revision:
             self._catch_up.add(watcher)
         elif watcher.next_revision == self._revision + 1:
-            watcher.place = LIVE
+            watcher.move(LIVE)
             self._live.join(watcher, 0, self._sender.flushes)
         else:
-            watcher.place = FUTURE
+            watcher.move(FUTURE)
             self._future.setdefault(watcher.next_revision, {})[watcher] = None
             self._next_future = self._future.peekitem(0)[0]
 
@@ -317,7 +307,7 @@ class WatchHub:
             first, watchers = self._future.popitem(0)
             for watcher in watchers:
                 if first == revision:
-                    watcher.place = LIVE
+                    watcher.move(LIVE)
                     self._live.join(watcher, 0, self._sender.flushes)
                 else:
                     self._catch_up.add(watcher)
@@ -329,13 +319,13 @@ class WatchHub:
         assert group is not None, "only who hears can be stalled"
         group.audience.leave(watcher)
         watcher.next_revision = revision
-        watcher.place = STALLED
+        watcher.move(STALLED)
         watcher.stream.stalled[watcher] = None
         self._stalled += 1
 
     def _compacted(self, watcher: Watcher, compact_revision: int) -> None:
         """What it wants next is compacted. Its id stays taken until the client cancels it, as in etcd."""
-        watcher.place = COMPACTED
+        watcher.move(COMPACTED)
         self._progress.unwant(watcher)
         fields = field_varint(2, watcher.id) + _CANCELED + field_varint(5, compact_revision)
         self._control(watcher.stream, 0, fields)  # etcd's header has no revision here
@@ -356,7 +346,7 @@ class WatchHub:
             if not waiting:
                 del self._future[watcher.next_revision]
                 self._next_future = self._future.peekitem(0)[0] if self._future else _NEVER
-        watcher.place = GONE
+        watcher.move(GONE)
         self._progress.unwant(watcher)
         del watcher.stream.watchers[watcher.id]
         self.watchers -= 1

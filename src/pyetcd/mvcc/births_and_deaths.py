@@ -19,7 +19,7 @@ KEEP = 65_536  # entries; scanning all takes about 5 ms
 KEEP_BLOCKS = 64
 
 
-class Membership:
+class BirthsAndDeaths:
     """Births and deaths since revision number `floor`. `on_forgotten` is given each block that is not needed
     any more, and may take its time to free it.
     """

@@ -1,0 +1,82 @@
+"""A watcher moves only as the table allows, and the debug log shows each move."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+from watch_fakes import World
+
+from pyetcd import logs
+from pyetcd.logs.sinks import Writer
+from pyetcd.mvcc.watch_group import Shape, Watcher, WatchStream
+from pyetcd.mvcc.watch_places import STALLED
+
+KEY = Shape(b"a", None)
+
+
+class Lines(list[dict[str, object]]):
+    """A log sink that keeps the decoded lines."""
+
+    def write(self, level: int, line: bytes) -> bool:
+        self.append(json.loads(line))
+        return True
+
+    def takes(self, line: bytes) -> bool:
+        return True
+
+    def close(self) -> None: ...
+
+
+@pytest.fixture
+def lines() -> Iterator[Lines]:
+    sink = Lines()
+    logs.setup("info", "json", [sink])
+    yield sink
+    logs.setup("info", "json", [Writer(2)])
+
+
+def serve_a_slow_client() -> None:
+    world = World(backlog_bytes_max=500)
+    world.wire.open(3)
+    stream = world.hub.open(3)
+    world.hub.create(stream, 7, KEY)
+    for _ in range(2):
+        world.put(b"a", b"v" * 1000)
+        world.loop.settle()
+    world.wire.client_reads(3)
+    world.hub.writable(stream)
+    world.loop.settle()
+    world.hub.cancel(stream, 7)
+
+
+def test_each_move_is_one_line_at_debug_level_and_none_above(lines: Lines) -> None:
+    serve_a_slow_client()
+    logs.set_level("debug")
+    serve_a_slow_client()
+    moves = [line for line in lines if line["msg"] == "watcher moved"]
+    assert [(move["from"], move["to"], move.get("next-revision")) for move in moves] == [
+        ("new", "live", 2),
+        ("live", "stalled", 3),
+        ("stalled", "queued", 3),
+        ("queued", "catching-up", 3),
+        ("catching-up", "live", 4),
+        ("live", "gone", None),
+    ]
+    assert {(move["stream"], move["watch-id"], move["key"]) for move in moves} == {(3, 7, "a")}
+    assert moves[1]["reason"] == "its stream is full"
+
+
+def test_a_move_that_is_not_in_the_table_is_refused() -> None:
+    with pytest.raises(AssertionError, match="from new to stalled"):
+        Watcher(WatchStream(1, 0.0), 1, KEY, 0).move(STALLED)
+
+
+def test_a_watcher_is_not_placed_while_earlier_events_wait() -> None:
+    world = World()
+    stream = world.hub.open(1)
+    world.hub.create(stream, 1, KEY)
+    revision = world.put(b"a")
+    with pytest.raises(AssertionError, match="flush first"):
+        world.hub._place(Watcher(stream, 2, KEY, revision + 1))
