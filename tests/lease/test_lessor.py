@@ -24,7 +24,7 @@ def ids(world: World, cost_max: int = 1 << 30) -> list[int]:
 def test_a_grant_is_written_down_with_id_and_ttl() -> None:
     world = World()
     lease = world.lessor.grant(-7, 30)
-    assert (lease.id, lease.ttl) == (-7, 30)
+    assert (lease.id, lease.ttl_seconds) == (-7, 30)
     assert world.lessor.exists(-7)
     assert world.bucket.rows == {
         (-7).to_bytes(8, "big", signed=True): Record(ID=-7, TTL=30).SerializeToString()
@@ -34,7 +34,7 @@ def test_a_grant_is_written_down_with_id_and_ttl() -> None:
 @pytest.mark.parametrize("ttl", [0, -5, 1, MIN_TTL])
 def test_a_short_ttl_is_made_as_long_as_two_leaders_need(ttl: int) -> None:
     world = World()
-    assert world.lessor.grant(1, ttl).ttl == MIN_TTL
+    assert world.lessor.grant(1, ttl).ttl_seconds == MIN_TTL
     assert Record.FromString(world.bucket.rows[(1).to_bytes(8, "big")]).TTL == MIN_TTL
 
 
@@ -112,7 +112,7 @@ def test_leases_and_their_keys_are_there_after_a_restart() -> None:
     assert len(again.lessor) == 2 * SLICE_LEASES + 1
     found = again.lessor.lookup(5)
     assert found is not None
-    assert (found.ttl, list(found.keys)) == (15, [b"five"])
+    assert (found.ttl_seconds, list(found.keys)) == (15, [b"five"])
     assert again.lessor.lease_of(b"orphan") == 0, "its lease is gone, so it hangs on none"
 
 
@@ -123,7 +123,7 @@ def test_a_stored_ttl_below_the_minimum_counts_as_the_minimum_and_stays_as_it_is
     again = world.restarted()
     found = again.lessor.lookup(1)
     assert found is not None
-    assert found.ttl == MIN_TTL
+    assert found.ttl_seconds == MIN_TTL
     assert again.bucket.rows[key] == record
 
 
@@ -393,7 +393,7 @@ def test_a_checkpoint_is_what_a_new_primary_goes_by() -> None:
     found = again.lessor.lookup(1)
     assert found is not None
     assert again.lessor.remaining_seconds(found) == 401
-    assert lease.ttl == found.ttl == 1000
+    assert lease.ttl_seconds == found.ttl_seconds == 1000
     world.lessor.checkpoint(2, 5)  # of no lease: nothing
     assert list(world.bucket.rows) == [(1).to_bytes(8, "big")]
 

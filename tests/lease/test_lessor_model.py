@@ -68,7 +68,7 @@ class LessorModel(RuleBasedStateMachine):
             raise AssertionError("granted twice")
         granted = self.lessor.grant(lease, ttl)
         twin = self.twin[lease] = TwinLease(max(ttl, MIN_TTL))
-        assert granted.ttl == twin.ttl
+        assert granted.ttl_seconds == twin.ttl
         if self.is_primary:
             twin.deadline = self.now + twin.ttl
 

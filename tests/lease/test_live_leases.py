@@ -165,7 +165,7 @@ def test_leases_keys_and_times_to_live_are_there_after_a_restart(tmp_path: Path)
             lessor = member.leases.lessor
             lease = lessor.lookup(1)
             assert lease is not None
-            assert (lease.ttl, list(lease.keys)) == (100, [b"k1"])
+            assert (lease.ttl_seconds, list(lease.keys)) == (100, [b"k1"])
             election = member.config.effective_election_timeout_seconds
             assert 95 < lessor.remaining_seconds(lease) <= 100 + election
             assert not lessor.exists(3)

@@ -41,20 +41,20 @@ class Lease:
 
     __slots__ = (
         "_keys",
+        "checkpoint_seconds",
         "checkpoint_tick",
         "epoch",
         "expiry",
         "expiry_tick",
         "id",
-        "remaining_ttl",
         "revoking",
-        "ttl",
+        "ttl_seconds",
     )
 
-    def __init__(self, lease_id: int, ttl: int, remaining_ttl: int = 0) -> None:
+    def __init__(self, lease_id: int, ttl_seconds: int, checkpoint_seconds: int = 0) -> None:
         self.id = lease_id
-        self.ttl = ttl  # granted, in seconds
-        self.remaining_ttl = remaining_ttl  # at the last checkpoint, in seconds; 0: there was none
+        self.ttl_seconds = ttl_seconds  # as granted
+        self.checkpoint_seconds = checkpoint_seconds  # time left at the last checkpoint, or 0 if none
         self.epoch = 0
         self.expiry = 0.0
         self.expiry_tick = NOT_QUEUED  # where it lies in the queue of expiries
@@ -62,10 +62,19 @@ class Lease:
         self.revoking = 0  # the cost of its revocation while that is on its way through the log
         self._keys: Keys | None = None
 
+    def expiry_from(self, start: float) -> float:
+        """Return the expiry after a refresh at `start`: the full TTL, or what the last checkpoint left."""
+        return start + (self.checkpoint_seconds if self.checkpoint_seconds > 0 else self.ttl_seconds)
+
     @property
-    def left_ttl(self) -> int:
-        """Seconds that it lives from a refresh on, the last checkpoint taken into account."""
-        return self.remaining_ttl if self.remaining_ttl > 0 else self.ttl
+    def ttl(self) -> int:
+        """Alias of `ttl_seconds`."""
+        return self.ttl_seconds
+
+    @property
+    def remaining_ttl(self) -> int:
+        """Alias of `checkpoint_seconds`."""
+        return self.checkpoint_seconds
 
     @property
     def keys(self) -> Collection[bytes]:
@@ -121,7 +130,8 @@ class Lease:
 
     def record(self) -> bytes:
         """As it is stored."""
-        return Record(ID=self.id, TTL=self.ttl, RemainingTTL=self.remaining_ttl).SerializeToString()
+        record = Record(ID=self.id, TTL=self.ttl_seconds, RemainingTTL=self.checkpoint_seconds)
+        return record.SerializeToString()
 
 
 def from_record(key: bytes, record: bytes) -> Lease:

@@ -127,7 +127,7 @@ class Lessor:
         while rows := backend.scan(schema.LEASE, start, None, SLICE_LEASES):
             for key, record in rows:
                 lease = from_record(key, record)
-                lease.ttl = max(lease.ttl, self._min_ttl)
+                lease.ttl_seconds = max(lease.ttl_seconds, self._min_ttl)
                 leases[lease.id] = lease
             start = rows[-1][0] + b"\0"
             yield
@@ -194,7 +194,7 @@ class Lessor:
         lease = self._leases[lease_id] = Lease(lease_id, max(ttl, self._min_ttl))
         self._backend.put(schema.LEASE, schema.lease_key(lease_id), lease.record())
         self.granted += 1
-        self.on_grant(lease.ttl)
+        self.on_grant(lease.ttl_seconds)
         if self.is_primary:
             self._refresh(lease)
         return lease
@@ -240,7 +240,7 @@ class Lessor:
             return
         if self.is_primary:
             self._adopt(lease)
-        lease.remaining_ttl = remaining_ttl
+        lease.checkpoint_seconds = remaining_ttl
         if self._persists_checkpoints():
             self._backend.put(schema.LEASE, schema.lease_key(lease_id), lease.record())
         if self.is_primary:
@@ -306,14 +306,14 @@ class Lessor:
         now = self._clock()
         if (lease.expiry if lease.epoch == self._epoch else self._expiry(lease)) <= now:
             return NotRenewed.EXPIRED
-        if lease.remaining_ttl > 0 and self._checkpoints and not keep_checkpoint:
+        if lease.checkpoint_seconds > 0 and self._checkpoints and not keep_checkpoint:
             return NotRenewed.CHECKPOINTED
-        if lease.epoch != self._epoch or lease.remaining_ttl:
+        if lease.epoch != self._epoch or lease.checkpoint_seconds:
             self._refresh(lease)
         else:
-            lease.expiry = now + lease.ttl  # never earlier than before: its place in the queue will do
+            lease.expiry = now + lease.ttl_seconds  # never earlier than before: its place in the queue will do
         self.renewed += 1
-        return lease.ttl
+        return lease.ttl_seconds
 
     def when_ended(self, lease_id: int, run: Callable[[], object]) -> None:
         """Call `run` when an expired lease is revoked, or cannot be by us: then ask again. Of a lease that
@@ -383,7 +383,7 @@ class Lessor:
             lease = self._leases[lease_id]
             lease.checkpoint_tick = NOT_QUEUED
             remaining = math.ceil(lease.expiry - now)
-            if remaining >= lease.ttl:
+            if remaining >= lease.ttl_seconds:
                 self._schedule_checkpoint(lease)
             elif remaining > 0:
                 taken.append(LeaseCheckpoint(ID=lease_id, remaining_TTL=remaining))
@@ -421,16 +421,16 @@ class Lessor:
     def _expiry(self, lease: Lease) -> float:
         if not self.is_primary:
             return math.inf
-        return lease.expiry if lease.epoch == self._epoch else self._refreshed_at + lease.left_ttl
+        return lease.expiry if lease.epoch == self._epoch else lease.expiry_from(self._refreshed_at)
 
     def _adopt(self, lease: Lease) -> None:
         """Make a lease one of this epoch, if it is not."""
         if lease.epoch != self._epoch:
-            self._live_until(lease, self._refreshed_at + lease.left_ttl)
+            self._live_until(lease, lease.expiry_from(self._refreshed_at))
 
     def _refresh(self, lease: Lease) -> None:
         """Let a lease live anew from now on."""
-        self._live_until(lease, self._clock() + lease.left_ttl)
+        self._live_until(lease, lease.expiry_from(self._clock()))
 
     def _live_until(self, lease: Lease, expiry: float) -> None:
         lease.expiry = expiry
@@ -447,9 +447,12 @@ class Lessor:
 
     def _schedule_checkpoint(self, lease: Lease) -> None:
         """Only what lives longer than the interval is worth a checkpoint."""
-        if not self._checkpoints or lease.left_ttl <= CHECKPOINT_INTERVAL_SECONDS:
+        if not self._checkpoints:
+            return
+        now = self._clock()
+        when = now + CHECKPOINT_INTERVAL_SECONDS
+        if lease.expiry_from(now) <= when:
             return
         self._checkpoint_times.discard(lease.checkpoint_tick, lease.id)
-        when = self._clock() + CHECKPOINT_INTERVAL_SECONDS
         lease.checkpoint_tick = self._checkpoint_times.add(when, lease.id)
         self.on_checkpoint(lease.checkpoint_tick * TICK_SECONDS)
