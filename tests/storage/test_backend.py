@@ -224,7 +224,7 @@ def test_no_commit_splits_what_is_written_between_hold_and_release(
             backend.append(rev(n), b"v")
             await asyncio.sleep(0)
         assert not backend.full  # nobody else is refused for what must lie in one transaction
-        monkeypatch.setattr("pyetcd.storage.backend.HELD_BYTES", 1)
+        monkeypatch.setattr("pyetcd.storage.backend.PAUSED_FULL_BYTES", 1)
         for n in range(100, 110):
             backend.append(rev(n), b"v")
         assert backend.full  # but even that has a bound
@@ -442,4 +442,15 @@ def test_the_write_that_ends_a_turn_is_committed_at_close(tmp_path: Path) -> Non
     run(work)
     backend = Backend.open(OsFiles(), str(tmp_path / "db"), None)
     assert backend.get(KEY, rev(2)) == b"v"
+    backend.close_now()
+
+
+def test_the_former_names_of_pause_and_resume_work_and_warn(tmp_path: Path) -> None:
+    backend = Backend.open(OsFiles(), str(tmp_path / "db"), None)
+    with pytest.warns(DeprecationWarning, match="pause_commits"):
+        backend.hold()
+    assert backend.is_held
+    with pytest.warns(DeprecationWarning, match="resume_commits"):
+        backend.release()
+    assert not backend.is_held
     backend.close_now()

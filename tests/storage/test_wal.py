@@ -295,15 +295,15 @@ def test_release_and_purge_keep_what_a_start_needs(directory: str) -> None:
     for i in range(1, 101):
         wal.save(HardState(1, 5, i), [entry(1, i, b"v" * 500)], True)
         wal.completed()
-    count = len(list(Path(directory).glob("*.wal")))
+    paths = sorted(Path(directory).glob("*.wal"))
+    needed = max(at for at, path in enumerate(paths) if int(path.stem.split("-")[1], 16) < 50)
+    assert 2 <= needed < len(paths) - 1, "there are segments on both sides of the snapshot"
     assert wal.purge(1) == []  # all are locked
     wal.save_snapshot(50, 1, CONF_STATE)
     wal.release(50)
-    gone = wal.purge(5)
-    kept = sorted(path.name for path in Path(directory).glob("*.wal"))
-    assert len(gone) + len(kept) == count
-    assert int(kept[0].split("-")[1][:16], 16) <= 50
-    assert int(kept[1].split("-")[1][:16], 16) >= 50 or len(kept) == 5
+    assert wal.purge(len(paths) - 1) == [str(paths[0])], "the number to keep stops this purge"
+    assert wal.purge(1) == [str(path) for path in paths[1:needed]], "the snapshot stops this one"
+    assert sorted(Path(directory).glob("*.wal")) == paths[needed:]
     wal.close()
     wal, replay = reopen(directory)
     wal.close()

@@ -8,6 +8,7 @@ import pytest
 from wal_disk import SECTOR, DirectAppender, MemoryFiles
 
 from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt, read_only
+from pyetcd.storage.wal.tail import _lengths_agree
 
 PATH = "/wal/0000000000000000-0000000000000000.wal"
 SIZE = 16384
@@ -199,3 +200,9 @@ def test_garbage_behind_the_end_is_refused() -> None:
     image = bytearray(made.image)
     image[made.end : made.end + 16] = b"\x01garbage\x02garbage"
     check_refused(made.disk(bytes(image)), made.end)
+
+
+@pytest.mark.parametrize("before", [b"\x08\x02\x10", b"\x08\x02\x10\x05\x1a"], ids=["checksum", "length"])
+def test_a_varint_that_is_cut_short_may_be_torn_and_one_that_is_too_long_may_not(before: bytes) -> None:
+    assert all(_lengths_agree(before + b"\x80" * count, 100) for count in range(10))
+    assert not _lengths_agree(before + b"\x80" * 10, 100)

@@ -36,24 +36,20 @@ from pyetcd.storage.bolt import Commit, Database, Pin
 from pyetcd.storage.bolt.page import MAX_KEY_SIZE, MAX_VALUE_SIZE
 from pyetcd.storage.bolt.rewrite import APPEND_FILL, SPLIT_FILL
 from pyetcd.storage.files import Files
-from pyetcd.storage.write_buffer import Changes, Row, Rows, WriteBuffer
+from pyetcd.storage.overlay import layers_of, read_many, read_one, scan_some
+from pyetcd.storage.write_buffer import KEY_BUCKET, Changes, Row, Rows, WriteBuffer
 
 if TYPE_CHECKING:
     from pyetcd.storage.paging import Paging
 
-KEY_BUCKET = b"key"
-
 COMMIT_INTERVAL_SECONDS = 0.1
 COMMIT_WRITES = 10_000
 COMMIT_BYTES = 16 << 20
-FULL_WRITES = 4 * COMMIT_WRITES
 FULL_BYTES = 4 * COMMIT_BYTES
-HELD_BYTES = 16 * FULL_BYTES  # the bound while a commit is held back, see `hold`
+PAUSED_FULL_BYTES = 16 * FULL_BYTES  # the bound while a commit is held back, see `hold`
 SLICE_SECONDS = 0.001  # of building pages, between turns of the loop
 ROWS_PORTION = 2048  # of `Rows`, made in one step of about 2 ms
-WRITE_BEHIND_BYTES = (
-    4 << 20
-)  # pages built so far are handed to the executor, to bound what a large commit holds
+WRITE_BEHIND_BYTES = 4 << 20  # built pages go to the executor at this size, which bounds a commit's memory
 
 Pinned = Pin
 
@@ -112,7 +108,7 @@ class Backend:
         self._durable = 0  # the last generation that is on disk
         self._waiters: list[tuple[int, asyncio.Future[None]]] = []
         self._drain_waiters: list[asyncio.Future[None]] = []
-        self._pauses = 0
+        self._holds = 0
         self._wanted = False
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -137,8 +133,7 @@ class Backend:
         database = Database.open(files, path, checksums=checksums, sync=sync, rest=rest)
         return cls(database, executor, interval_seconds=interval_seconds, writes_max=writes_max)
 
-    # -- sizes
-    # ----------------------------------------------------------------------------------------------------
+    # Sizes
 
     @property
     def database(self) -> Database:
@@ -164,13 +159,7 @@ class Backend:
         """Open pins, plus the one that serves reads."""
         return self._database.free.readers + 1
 
-    @property
-    def pinned_bytes(self) -> int:
-        """Space kept from reuse by open pins."""
-        return self._database.pinned_pages * self._database.pages.page_size
-
-    # -- writes
-    # ---------------------------------------------------------------------------------------------------
+    # Writes
 
     def append(self, key: bytes, value: bytes) -> None:
         """Put into the bucket `key` behind all its keys. A key that is not greater is put where it
@@ -236,8 +225,8 @@ class Backend:
         if self._writes >= self._commit_writes or self._bytes >= COMMIT_BYTES:
             self._want_commit()
             self._check_at = self._writes + self._commit_writes
-            if self._pauses:
-                self.full = self._bytes >= HELD_BYTES
+            if self._holds:
+                self.full = self._bytes >= PAUSED_FULL_BYTES
             else:
                 self.full = self._writes >= self._full_writes or self._bytes >= FULL_BYTES
             return
@@ -245,112 +234,43 @@ class Backend:
         if self._timer is None and (loop := _running_loop()) is not None:
             self._timer = loop.call_later(self._interval, self._want_commit)
 
-    # -- reads
-    # ----------------------------------------------------------------------------------------------------
+    # Reads
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
         """The value of a key, or None."""
-        for layer in self._layers(bucket):
-            if key in layer:
-                return layer[key]
-        if self._rows and bucket == KEY_BUCKET and (value := _in_rows(self._rows, key)) is not None:
-            return value
-        found = self._database.state.buckets.get(bucket)
-        return None if found is None else self._database.pages.get(found, key)
+        layers = layers_of(self._active, self._frozen, bucket)
+        return read_one(self._database, layers, self._rows, bucket, key)
 
     def get_many(self, bucket: bytes, keys: Sequence[bytes]) -> list[bytes | None]:
         """The values of `keys`, None where there is none."""
-        layers = self._layers(bucket)
-        found = self._database.state.buckets.get(bucket)
-        rows = self._rows if bucket == KEY_BUCKET else []
-        if not layers and not rows:
-            return [None] * len(keys) if found is None else self._database.pages.get_many(found, keys)
-        values: list[bytes | None] = [None] * len(keys)
-        missing: list[int] = []
-        for at, key in enumerate(keys):
-            for layer in layers:
-                if key in layer:
-                    values[at] = layer[key]
-                    break
-            else:
-                values[at] = _in_rows(rows, key)
-                if values[at] is None:
-                    missing.append(at)
-        if missing and found is not None:
-            stored = self._database.pages.get_many(found, [keys[at] for at in missing])
-            for at, value in zip(missing, stored, strict=True):
-                values[at] = value
-        return values
-
-    def _layers(self, bucket: bytes) -> list[dict[bytes, bytes] | dict[bytes, bytes | None]]:
-        """What is buffered for a bucket, latest first."""
-        layers: list[dict[bytes, bytes] | dict[bytes, bytes | None]] = []
-        for buffer in (self._active, self._frozen):
-            if buffer is None:
-                continue
-            if bucket == KEY_BUCKET and buffer.tail:
-                layers.append(buffer.tail)
-            changes = buffer.changes.get(bucket)
-            if changes is not None and changes.values:
-                layers.append(changes.values)
-        return layers
+        layers = layers_of(self._active, self._frozen, bucket)
+        return read_many(self._database, layers, self._rows, bucket, keys)
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0) -> list[Row]:
         """Keys and values in [start, end), in order; `end` None: no upper bound; `limit` 0: all."""
-        rows, at = self._scan_some(bucket, start, end, limit)
+        buffers = [self._active] if self._frozen is None else [self._frozen, self._active]
+        rows, at = scan_some(self._database, buffers, bucket, start, end, limit)
         while at is not None and len(rows) < limit:
-            more, at = self._scan_some(bucket, at, end, limit - len(rows))
+            more, at = scan_some(self._database, buffers, bucket, at, end, limit - len(rows))
             rows += more
         return rows[:limit] if limit else rows
-
-    def _scan_some(
-        self, bucket: bytes, start: bytes, end: bytes | None, wanted: int
-    ) -> tuple[list[Row], bytes | None]:
-        """The rows of [start, end) as far as no layer has more than `wanted` (0: all), and where to go on;
-        None: that was all. A scan costs what it returns, also where 200,000 changes are buffered."""
-        found = self._database.state.buckets.get(bucket)
-        rows = [] if found is None else self._database.pages.scan(found, start, end, wanted)
-        upto = rows[-1][0] + b"\0" if wanted and len(rows) >= wanted else end
-        buffers = [buffer for buffer in (self._frozen, self._active) if buffer is not None]
-        one_more = wanted and wanted + 1
-        if bucket == KEY_BUCKET:
-            for buffer in buffers:
-                if buffer.tail or buffer.rows:
-                    tail = buffer.tail_between(start, upto, one_more)
-                    if wanted and len(tail) > wanted:
-                        upto = tail[-1][0]
-                    rows += tail
-        changed: dict[bytes, bytes | None] = {}
-        for buffer in buffers:
-            changes = buffer.changes.get(bucket)
-            if changes is not None:
-                keys = changes.between(start, upto, one_more)
-                if wanted and len(keys) > wanted:
-                    upto = keys[-1]
-                changed.update((key, changes.values[key]) for key in keys)
-        if changed:
-            rows = _overlay(rows, changed)
-        if upto is None or upto == end:
-            return rows, None
-        return rows[: bisect_left(rows, (upto,))], upto
 
     def pin(self) -> Pinned:
         """A read transaction on the last committed state: `await commit()` first for what was put just
         now."""
         return self._database.pin()
 
-    # -- commits
-    # --------------------------------------------------------------------------------------------------
+    # Commits
 
     def pause_commits(self) -> None:
         """Start no commit until `resume_commits` is called. Pauses nest."""
-        self._pauses += 1
+        self._holds += 1
 
     def resume_commits(self) -> None:
         """End one pause."""
-        self._pauses -= 1
-        assert self._pauses >= 0, "only paused commits can be resumed"
-        if self._pauses == 0 and self._resumed is not None:
+        self._holds -= 1
+        assert self._holds >= 0, "only paused commits can be resumed"
+        if self._holds == 0 and self._resumed is not None:
             self._resumed.set_result(None)
             self._resumed = None
 
@@ -367,7 +287,7 @@ class Backend:
     @property
     def is_held(self) -> bool:
         """Whether commits are paused."""
-        return self._pauses > 0
+        return self._holds > 0
 
     async def commit(self) -> None:
         """Returns when everything put so far is on disk. BackendFailed when it cannot be."""
@@ -380,7 +300,7 @@ class Backend:
     async def drained(self) -> None:
         """Returns when the buffer is no longer full. While a commit is held back this returns at once:
         waiting would keep the holder from ever releasing."""
-        while self.full and self.failure is None and self._pauses == 0:
+        while self.full and self.failure is None and self._holds == 0:
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(waiter)
             await waiter
@@ -393,7 +313,7 @@ class Backend:
         """
         self._closing = True
         try:
-            if self._pauses == 0 and self.failure is None:
+            if self._holds == 0 and self.failure is None:
                 await self.commit()
             elif self._resumed is not None:
                 self._resumed.set_result(None)
@@ -418,7 +338,7 @@ class Backend:
     def replace(self, fresh: Backend) -> None:
         """Go on with the database of `fresh`, which was opened for this and is not used otherwise. What is
         buffered here belongs to the old one and is dropped; so are all holds."""
-        assert self._pauses, "quiesce first"
+        assert self._holds, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
         self._database = fresh._database
@@ -431,14 +351,14 @@ class Backend:
         self.commits += 1  # sizes have changed
         self._durable = self._generation
         self._generation += 1
-        self._pauses = 1
+        self._holds = 1
         self.resume_commits()
         self._wake(None)
 
     def exchange(self, copy: Database) -> None:
         """Go on with a database that holds the same as what is committed. What is buffered stays; so do pins,
         which are of the old one."""
-        assert self._pauses, "quiesce first"
+        assert self._holds, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
         self._database = copy
@@ -467,7 +387,7 @@ class Backend:
     async def _run(self) -> None:
         try:
             while self._wanted:
-                while self._pauses:
+                while self._holds:
                     if self._closing:
                         return
                     self._resumed = asyncio.get_running_loop().create_future()
@@ -640,20 +560,6 @@ def _appended(frozen: WriteBuffer) -> Generator[tuple[list[bytes], Mapping[bytes
             values = {key: value for key, value in portion if key not in changed}
             yield list(values), values
     yield keys[begun:], frozen.tail
-
-
-def _in_rows(appended: list[Rows], key: bytes) -> bytes | None:
-    for rows in appended:
-        if rows.first_key <= key <= rows.last_key:
-            return rows.get(key)
-    return None
-
-
-def _overlay(rows: list[Row], changed: dict[bytes, bytes | None]) -> list[Row]:
-    """Rows with changes put over them."""
-    merged: dict[bytes, bytes] = {key: value for key, value in rows if key not in changed}
-    merged.update((key, value) for key, value in changed.items() if value is not None)
-    return sorted(merged.items())
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:

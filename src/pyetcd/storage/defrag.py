@@ -23,12 +23,12 @@ from functools import partial
 
 from pyetcd import logs
 from pyetcd.logs.gotext import decimal_size
-from pyetcd.storage.backend import KEY_BUCKET, Backend, Pinned
+from pyetcd.storage.backend import Backend, Pinned
 from pyetcd.storage.bolt import Commit, Database
 from pyetcd.storage.bolt.rewrite import APPEND_FILL
 from pyetcd.storage.files import Files
 from pyetcd.storage.threads import in_thread
-from pyetcd.storage.write_buffer import WriteBuffer
+from pyetcd.storage.write_buffer import KEY_BUCKET, WriteBuffer
 
 PREFIX = "db.tmp."  # of unfinished copies
 SLICE_SECONDS = 0.0005  # of copying, between turns of the loop

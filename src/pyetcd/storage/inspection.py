@@ -22,7 +22,6 @@ from pyetcd.storage.checksums import SumFile
 from pyetcd.storage.files import Files
 
 KINDS: Final = {page.BRANCH: "branch", page.LEAF: "leaf", page.META: "meta", page.FREELIST: "freelist"}
-FREE: Final = "free"
 COUNT_IN_FIRST: Final = 0xFFFF  # a freelist of so many pages or more says how many in its first place
 NUMBER_BYTES: Final = 8
 
@@ -216,25 +215,15 @@ class _Walk:
                     self._on_page(Visit(view, bucket, depth, keys, values, flags))
                     for key, value, flag in zip(keys, values, flags, strict=True):
                         if flag & page.BUCKET:
-                            self._try_bucket(view, (*bucket, key), value, nested)
+                            try:
+                                self._bucket(view, (*bucket, key), value, nested)
+                            except BadPage as problem:  # the sibling buckets are still visited
+                                self._on_problem(problem)
                         elif not bucket:
                             raise BadPage(view.id, f"{key!r} in the tree of buckets is no bucket")
             except BadPage as problem:
                 self._on_problem(problem)
         return nested
-
-    def _try_bucket(
-        self,
-        above: PageView,
-        name: tuple[bytes, ...],
-        value: bytes,
-        nested: list[tuple[tuple[bytes, ...], int]],
-    ) -> None:
-        """A bad one keeps nobody from those beside it."""
-        try:
-            self._bucket(above, name, value, nested)
-        except BadPage as problem:
-            self._on_problem(problem)
 
     def _bucket(
         self,

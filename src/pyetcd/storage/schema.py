@@ -103,11 +103,6 @@ def parse_lease_key(key: bytes) -> int:
     return int.from_bytes(key, "big", signed=True)
 
 
-def member_key(member: int) -> bytes:
-    """The key of a member in `members` and `members_removed`."""
-    return b"%x" % member
-
-
 def position(backend: Reader) -> tuple[int, int]:
     """Consistent index and term: the last entry whose effect the database holds. 0, 0 when it is new."""
     return uint64(backend.get(META, CONSISTENT_INDEX)), uint64(backend.get(META, TERM))

@@ -10,7 +10,9 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Generator
-from typing import Protocol
+from typing import Final, Protocol
+
+KEY_BUCKET: Final = b"key"
 
 Row = tuple[bytes, bytes]
 

@@ -142,8 +142,7 @@ class Database:
         self.free.remove_reader(txid)
         self._count_size()
 
-    # -- committing
-    # -----------------------------------------------------------------------------------------------
+    # Committing
 
     def begin(self) -> Commit:
         if self.read_only:

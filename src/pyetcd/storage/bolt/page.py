@@ -35,8 +35,6 @@ MAX_VALUE_SIZE: Final = (1 << 31) - 2
 header: Final = struct.Struct("<QHHI")
 bucket_header: Final = struct.Struct("<QQ")  # root page (0: inline), sequence
 
-Buffer = bytes | memoryview
-
 
 @lru_cache(maxsize=512)
 def leaf_elements(count: int) -> struct.Struct:

@@ -132,7 +132,7 @@ class Pages:
             raise self.corrupt(page_id, "expected a leaf page, found a branch page")
         return page.decode_leaf(data, count)
 
-    # -- lookups ---------------------------------------------------------------------------------------------
+    # Lookups
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         """The value of a key, or None."""
@@ -162,7 +162,7 @@ class Pages:
             page_id = children[bisect_right(separators, key)]
         raise self.corrupt(root, NO_LEAF)
 
-    # -- scans -----------------------------------------------------------------------------------------------
+    # Scans
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
         """Keys and values in [start, end) in order; `end` None: no upper bound; `limit` 0: all."""

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from pyetcd._native import crc32c
-from pyetcd.proto.splice import MORE, SMALL, varint
+from pyetcd.proto.splice import MORE, SMALL, read_varint, varint
 
 METADATA: Final = 1
 ENTRY: Final = 2
@@ -223,41 +223,24 @@ def decode_record(buffer: bytes, at: int, end: int) -> Record | None:
     return Record(kind, crc, start, stop)
 
 
-def read_varint(buffer: bytes, at: int) -> tuple[int, int]:
-    """A varint and the position behind it. IndexError at the end of the buffer, ValueError past 64 bits."""
-    value = shift = 0
-    while True:
-        byte = buffer[at]
-        at += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, at
-        shift += 7
-        if shift > 63:
-            raise ValueError("varint of more than 64 bits")
-
-
 def fields(data: bytes) -> dict[int, int | bytes]:
     """The fields of a small message, varints and bytes only; the last of a number wins. ValueError if
     malformed.
     """
     found: dict[int, int | bytes] = {}
     at = 0
-    try:
-        while at < len(data):
-            tag, at = read_varint(data, at)
-            value, at = read_varint(data, at)
-            if tag & 7 == 2:
-                if at + value > len(data):
-                    raise ValueError("cut off inside a field")
-                found[tag >> 3] = data[at : at + value]
-                at += value
-            elif tag & 7 == 0:
-                found[tag >> 3] = value
-            else:
-                raise ValueError(f"wire type {tag & 7}")
-    except IndexError:
-        raise ValueError("cut off inside a varint") from None
+    while at < len(data):
+        tag, at = read_varint(data, at)
+        value, at = read_varint(data, at)
+        if tag & 7 == 2:
+            if at + value > len(data):
+                raise ValueError("cut off inside a field")
+            found[tag >> 3] = data[at : at + value]
+            at += value
+        elif tag & 7 == 0:
+            found[tag >> 3] = value
+        else:
+            raise ValueError(f"wire type {tag & 7}")
     return found
 
 

@@ -33,6 +33,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from pyetcd.proto.splice import Malformed, read_varint
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.frames import (
     CRC,
@@ -42,7 +43,6 @@ from pyetcd.storage.wal.frames import (
     SNAPSHOT,
     WORD_BYTES,
     frame_size,
-    read_varint,
     read_word,
 )
 from pyetcd.storage.wal.scan import Stop
@@ -52,7 +52,7 @@ _ZEROS = bytes(1 << 16)
 # A record whose end is missing inside a sector, as a cut made by hand leaves it: at least so many zeros
 # tell it from one that merely ends with a few.
 _MISSING_BYTES_MIN = 8
-
+_VARINT_BYTES_MAX = 10
 
 
 class Verdict(NamedTuple):
@@ -125,17 +125,19 @@ def _why_not_torn(data: bytes, stop: Stop, size: int, written_end: int) -> str:
 
 def _lengths_agree(head: bytes, length: int) -> bool:
     """Whether what is there of a record can be the head of one of `length` bytes: it says so twice itself."""
+    varint_at = 3
     try:
         if head[0] != 0x08 or not METADATA <= head[1] <= SNAPSHOT or head[2] != 0x10:
             return False
-        at = read_varint(head, 3)[1]
+        at = read_varint(head, varint_at)[1]
         if at == length:
             return head[1] == CRC
-        inside, start = read_varint(head, at + 1)
+        varint_at = at + 1
+        inside, start = read_varint(head, varint_at)
     except IndexError:
         return True  # it breaks off before
-    except ValueError:
-        return False
+    except Malformed:
+        return len(head) - varint_at < _VARINT_BYTES_MAX  # a tear can cut a varint, but not lengthen it
     return head[at] == 0x1A and start + inside == length
 
 
