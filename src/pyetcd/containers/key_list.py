@@ -1,13 +1,14 @@
-"""Sorted keys in chunks: the order of the key index, and of the keys of a lease that has very many.
+"""A sorted list of keys, stored in chunks. It orders the key index and the keys of large leases.
 
-A list of lists of at most `CHUNK_MAX` keys, with the last key and the size of every chunk beside them.
-Finding a place is two bisections; a count is the difference of two positions, that is a sum over a list of
-chunk sizes (6 us for a million keys); cutting out a range moves whole chunks (0.1 ms for 200,000 keys),
-which is why this is not sortedcontainers.SortedList: that removes key by key, or rebuilds all (200 ms). A
-key costs its 8 bytes of pointer. What touches many chunks takes slices (`parted`) or a few microseconds for
-each (`merge`, `discard_many`).
+Each chunk is a list of at most `CHUNK_MAX` keys. Two parallel lists hold each chunk's last key and size. A
+lookup takes two bisections. A count sums chunk sizes (6 us for a million keys). Each key costs one 8-byte
+pointer.
 
-Costs at a million keys: `add` 1 us at random, `count` 5-15 us, `slice` 1 us + 10 ns a key.
+Cutting out a range moves whole chunks (0.1 ms for 200,000 keys). sortedcontainers.SortedList would remove key
+by key or rebuild everything (200 ms). An operation that touches many chunks either runs in slices (`parted`)
+or spends a few microseconds per chunk (`merge`, `discard_many`).
+
+Costs at a million keys: a random `add` 1 us, `count` 5-15 us, `slice` 1 us plus 10 ns per key.
 """
 
 from __future__ import annotations
@@ -21,17 +22,17 @@ from pyetcd.containers.untracked import untracked
 CHUNK_MAX = 2048
 CHUNK_FILL = 1536  # size of chunks built in bulk: room to grow, little waste
 CHUNK_MIN = 128  # below this a chunk joins its neighbour
-FEW = 8  # keys that are put into a chunk, or taken out of it, one by one
+FEW = 8  # fewer keys than this are added to a chunk, or removed from it, one by one
 PARTED_CHUNKS = 16  # in one slice of `parted`: about 1 ms
 JOINED_CHUNKS = 64
-FREED_CHUNKS = 16  # in one step: about 2 ms where the keys go with them
+FREED_CHUNKS = 16  # per step: about 2 ms if their keys are freed too
 RUN_KEYS = 16_384  # sorted in one step of about 5 ms
-SAMPLED_KEYS = 256  # one of so many is a sample, to tell where the runs are cut
+SAMPLED_KEYS = 256  # every n-th key is sampled to choose where the runs are cut
 MERGED_SAMPLES = 8  # between two cuts: about 2,000 keys are merged in one slice
 
 
 class Block:
-    """A run of sorted keys that was cut out; it never changes any more."""
+    """An immutable run of sorted keys that was cut out of a `KeyList`."""
 
     __slots__ = ("chunks", "lasts", "length", "offsets")
 
@@ -64,12 +65,12 @@ class Block:
         return self.offsets[at] + inside if chunk[inside] == key else -1
 
     def count(self, start: bytes, end: bytes | None) -> int:
-        """How many keys lie in [start, end); end None: no upper bound."""
+        """Count the keys in [start, end). An `end` of None means no upper bound."""
         upper = self.length if end is None else self._position(end)
         return max(upper - self._position(start), 0)
 
     def slice(self, place: int, count: int) -> list[bytes]:
-        """The keys from position `place` on, `count` of them if there are so many."""
+        """Return up to `count` keys, starting at position `place`."""
         at = bisect_right(self.offsets, place) - 1
         if place >= self.length or count <= 0:
             return []
@@ -81,8 +82,10 @@ class Block:
         return keys
 
     def drop(self) -> Generator[None, None, None]:
-        """Let go of it in slices: whoever gives up the last reference to millions of keys frees them all at
-        once. Others may still look into it.
+        """Return a job that releases the chunks in slices.
+
+        Without it, dropping the last reference would free millions of keys in one step. The block stays
+        readable for its other holders.
         """
         return _freed(self.chunks.copy())
 
@@ -152,7 +155,7 @@ class KeyList:
         self._sizes[low:high] = [len(chunk) for chunk in chunks]
 
     def remove(self, key: bytes) -> None:
-        """Take out a key that is there."""
+        """Remove a key that is in the list."""
         at = bisect_left(self._lasts, key)
         assert at < len(self._lasts), "only a key of the list is removed"
         chunk = self._chunks[at]
@@ -167,17 +170,11 @@ class KeyList:
             self._lasts[at] = chunk[-1]
 
     def _join(self, at: int) -> None:
-        """A chunk that became small joins the one before or behind it, or goes when it is empty."""
+        """Merge a small chunk with a neighbour. An empty chunk disappears."""
         low = max(at - 1, 0)
         high = min(low + 2, len(self._chunks))
         joined = list(chain.from_iterable(self._chunks[low:high]))
         self._replace(low, high, _chunked(joined))
-
-    def _position(self, key: bytes) -> int:
-        at = bisect_left(self._lasts, key)
-        if at == len(self._lasts):
-            return self._length
-        return sum(self._sizes[:at]) + bisect_left(self._chunks[at], key)
 
     def count(self, start: bytes, end: bytes | None) -> int:
         """How many keys lie in [start, end)."""
@@ -241,7 +238,7 @@ class KeyList:
         return keys
 
     def cut(self, start: bytes, end: bytes | None) -> Block:
-        """Take out all keys of [start, end) at once."""
+        """Remove all keys in [start, end) in one step and return them."""
         low = bisect_left(self._lasts, start)
         if low == len(self._lasts) or (end is not None and end <= start):
             return Block([])
@@ -290,8 +287,9 @@ class KeyList:
                 self._replace(at, at + 1, _chunked(merged))
 
     def discard_many(self, keys: Sequence[bytes]) -> None:
-        """Take out sorted keys, all of which are there: chunk by chunk, 30-700 ns a key as they lie dense
-        or sparse.
+        """Remove sorted keys, all of which are in the list.
+
+        This works chunk by chunk. A key costs from 30 ns (dense keys) to 700 ns (sparse keys).
         """
         done = 0
         while done < len(keys):
@@ -313,8 +311,9 @@ class KeyList:
                 self._lasts[at] = chunk[-1]
 
     def parted(self, others: KeyList) -> Generator[None, None, tuple[Block, KeyList]]:
-        """The keys that are in `others` too, and a list of those that are not, in slices. Neither list is
-        changed; this one must not change meanwhile either.
+        """Partition the keys, in slices, into those that are also in `others` and the rest.
+
+        Neither list is modified. This list must not change while the job runs.
         """
         chunks = self._chunks.copy()
         common: list[list[bytes]] = []
@@ -342,7 +341,7 @@ class KeyList:
         return Block(common), left
 
     def _append(self, chunks: list[list[bytes]]) -> None:
-        """Take chunks over at the end, small ones joined."""
+        """Append chunks, merging the small ones."""
         joined = self._chunks[-1:]
         low = len(self._chunks) - len(joined)
         for chunk in chunks:
@@ -357,15 +356,17 @@ class KeyList:
         return chain.from_iterable(self._chunks)
 
     def drop(self) -> Generator[None, None, None]:
-        """Forget everything; the job frees it in slices."""
+        """Empty the list and return a job that frees the keys in slices."""
         chunks = self._chunks
         self._chunks, self._lasts, self._sizes, self._length = [], [], [], 0
         return _freed(chunks)
 
 
 def in_order(batches: Iterable[list[bytes]]) -> Generator[None, None, KeyList]:
-    """The keys of all batches, sorted in slices: runs first, which are then merged part by part of the key
-    space. Sorting three million keys at once takes 3 s.
+    """Sort the keys of all batches in slices.
+
+    Sorting three million keys at once takes 3 s. This job sorts short runs, then merges them one part of the
+    key space at a time.
     """
     runs: list[list[bytes]] = []
     samples: list[bytes] = []
@@ -407,7 +408,7 @@ def _chunked(keys: list[bytes]) -> list[list[bytes]]:
 
 
 def _parted(chunk: list[bytes], keys: Sequence[bytes]) -> tuple[list[bytes], list[bytes]]:
-    """Those of `keys` that a chunk has, and what it has beside them. The chunk stays as it is."""
+    """Split a chunk into the keys that are in `keys` and the rest, without modifying it."""
     if len(keys) >= FEW:
         gone = set(keys)
         taken = untracked([key for key in chunk if key in gone])

@@ -1,17 +1,17 @@
-"""Stored `mvccpb.KeyValue` records, read and written as bytes.
+"""Reads and writes stored `mvccpb.KeyValue` records directly as bytes.
 
-A record is key (1), create_revision (2), mod_revision (3), version (4), value (5), lease (6), in this
-order, zero values left out: so the record that follows another of the same key begins with the same bytes
-up to mod_revision, and what belongs to the index (create revision, version) is read from the bytes behind
-the key instead of being kept in memory. What was written in another shape (no etcd does) is read the slow
-way by `splice.view`.
+A record holds key (1), create_revision (2), mod_revision (3), version (4), value (5) and lease (6), in this
+order and without zero values. Successive records of a key therefore share their bytes up to mod_revision.
+Create revision and version are read from the bytes after the key, so the index need not hold them.
+
+No etcd writes another layout, but the slower `splice.view` handles one.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.proto.splice import View, key_value, varint, view
+from pyetcd.proto.splice import View, key_value, varint, varint_of, view
 
 JOINED_BYTES: Final = 256 << 10
 COUNT_ONE: Final = b"\x20\x01"  # RangeResponse.count = 1
@@ -19,8 +19,9 @@ MORE: Final = b"\x18\x01"  # RangeResponse.more = true
 
 
 class Heads:
-    """Tag and length of a KeyValue within a response, by length: 0.05 us instead of 0.2. Bounded by the
-    lengths kept.
+    """A table of the tag and length that precede a KeyValue in a response.
+
+    A lookup takes 0.05 us, and encoding takes 0.2 us. Only lengths below 4,096 are in the table.
     """
 
     __slots__ = ("_tag", "table")
@@ -33,8 +34,9 @@ class Heads:
         return self.table[length] if length < 4096 else self._tag + varint(length)
 
     def pack(self, records: list[bytes]) -> list[bytes]:
-        """Heads and records. Small ones are joined: fewer parts for the wire, nothing kept of the records
-        (0.15 us each).
+        """Prefix each record with its tag and length (0.15 us each).
+
+        A small result is joined, so that the wire gets fewer parts and the records are not kept alive.
         """
         table = self.table
         parts: list[bytes] = []
@@ -53,7 +55,7 @@ PREV_KV: Final = Heads(b"\x12")  # PutResponse.prev_kv
 
 
 def tail(value: bytes, lease: int) -> bytes:
-    """Fields 5 and 6."""
+    """Encode the value (field 5) and the lease (field 6)."""
     if value:
         if lease:
             return b"".join((b"\x2a", varint(len(value)), value, b"\x30", varint(lease)))
@@ -87,7 +89,7 @@ def first_record(key: bytes, main: bytes, value: bytes, lease: int) -> bytes:
 
 
 def key_end(key: bytes) -> int:
-    """Where the fields behind the key begin."""
+    """Return the offset of the first field after the key."""
     length = len(key)
     if length < 0x80:
         return length + 2 if length else 0
@@ -131,15 +133,12 @@ def next_record(old: bytes, key: bytes, main: bytes, value: bytes, lease: int) -
 def _next_slowly(old: bytes, main: bytes, value: bytes, lease: int) -> bytes:
     seen = view(old)
     key = old[seen.key_start : seen.key_end]
-    shift = number = 0
-    for byte in main:
-        number |= (byte & 0x7F) << shift
-        shift += 7
+    number = varint_of(main, 0, len(main))
     return key_value(key, seen.create_revision, number, seen.version + 1, value, lease)
 
 
 def tombstone_record(key: bytes) -> bytes:
-    """What is stored for a deletion: a KeyValue with nothing but the key."""
+    """Encode the stored form of a deletion: a KeyValue with only the key."""
     return b"\x0a" + varint(len(key)) + key if key else b""
 
 

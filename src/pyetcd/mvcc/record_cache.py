@@ -1,8 +1,8 @@
-"""The records last written or read, by revision number: what a get or the next put of the same key needs.
+"""Caches recently written or read records by revision number, for a get or the next put of the same key.
 
-Two generations of bounded bytes: new records go to the young one; when it is full it becomes the old one
-and the old one is dropped. So every operation is a dict operation, nothing is moved, and memory stays below
-twice `GENERATION_BYTES` plus one record.
+The cache has two generations of bounded size. New records go into the young one. When that is full, it
+replaces the old one. Every operation is a plain dict operation, and no entry is ever moved. Each generation
+holds at most `GENERATION_BYTES` plus one record.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ OVERHEAD_BYTES: Final = 160  # bytes object, int and dict entry beside the paylo
 
 
 class RecordCache:
-    """revision number → record bytes."""
+    """Maps revision numbers to encoded records."""
 
     __slots__ = ("_left", "generation_bytes", "old", "young")
 
@@ -25,14 +25,10 @@ class RecordCache:
         self._left = generation_bytes
 
     def put(self, revision: int, record: bytes) -> None:
-        """0.2 us."""
+        """Add a record (0.2 us)."""
         self.young[revision] = record
         self._left -= len(record) + OVERHEAD_BYTES
         if self._left < 0:
             self.old = self.young
             self.young = {}
             self._left = self.generation_bytes
-
-    def get(self, revision: int) -> bytes | None:
-        """0.1 us."""
-        return self.young.get(revision) or self.old.get(revision)
