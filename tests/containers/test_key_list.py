@@ -1,4 +1,4 @@
-"""The sorted key list against a sorted Python list."""
+"""Compares `KeyList` with a sorted Python list."""
 
 from __future__ import annotations
 

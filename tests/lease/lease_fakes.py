@@ -1,4 +1,4 @@
-"""What the lease tests put around the lessor: a loop on virtual time, a bucket in a dict, keys in a dict."""
+"""Fakes for the lessor tests: a loop with virtual time, and dicts for the bucket and the keys."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Timer:
 
 
 class VirtualLoop:
-    """The loop's clock and queue; nothing runs but in `settle` and `advance`."""
+    """A clock and a callback queue. Callbacks run only in `settle` and `advance`."""
 
     def __init__(self, now: float = 1000.0) -> None:
         self.now = now
@@ -48,7 +48,7 @@ class VirtualLoop:
         return sum(timer.callback is not None for _, _, timer in self.timers)
 
     def settle(self) -> None:
-        """Run what is queued, until nothing is."""
+        """Run callbacks until the queue is empty."""
         for _ in range(100_000):
             if not self.soon:
                 return
@@ -56,7 +56,7 @@ class VirtualLoop:
         raise AssertionError("the loop never comes to rest")
 
     def advance(self, seconds: float) -> None:
-        """Let time pass, timers in order."""
+        """Advance the clock and fire the timers in order."""
         until = self.now + seconds
         self.settle()
         for _ in range(1_000_000):
@@ -95,7 +95,7 @@ class Bucket:
 
 
 class World:
-    """A lessor with what is around it. `deleted` gathers the keys of revoked leases."""
+    """A lessor with its fakes. `deleted` collects the keys of revoked leases."""
 
     def __init__(
         self, bucket: Bucket | None = None, *, checkpoints: bool = False, persists: bool = True
@@ -116,7 +116,7 @@ class World:
         self.load(Shards())
 
     def delete_keys(self, keys: Sequence[bytes]) -> int:
-        """As the store does: detach each key it deletes."""
+        """Delete and detach each key, as the store does."""
         self.deleted.append(list(keys))
         for key in keys:
             self.lessor.detach(self.lessor.lease_of(key), key)
@@ -127,7 +127,7 @@ class World:
             self.loop.settle()
 
     def restarted(self) -> World:
-        """Another member's life on the same database; keys come back as the store restores them."""
+        """Return a restarted lessor on the same database, with the keys restored as the store would."""
         again = World(self.bucket, checkpoints=self.checkpoints)
         again.load(self.lessor._lease_of)
         return again

@@ -1,4 +1,4 @@
-"""A whole member in this process, on a real disk, without the wire: as a server, but asked directly."""
+"""Runs a whole member in this process on a real disk. Tests call it directly, without a network."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def ask(member: Member, request: Message) -> Answer:
 
 @asynccontextmanager
 async def running(directory: Path, features: str = "") -> AsyncIterator[Member]:
-    """A member of a cluster of its own; it leads when this is entered."""
+    """Run a single-member cluster. The member is the leader when the block is entered."""
     loop = asyncio.get_running_loop()
     failures: list[BaseException] = []
     wake = Wake()

@@ -1,4 +1,4 @@
-"""Checkpoints on their way through the log."""
+"""Tests how checkpoints are proposed to the log."""
 
 from __future__ import annotations
 

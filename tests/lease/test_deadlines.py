@@ -1,4 +1,4 @@
-"""The queue of deadlines, against a plain list; and the one timer."""
+"""Compares the deadline queue with a plain list, and tests the wake-up timer."""
 
 from __future__ import annotations
 

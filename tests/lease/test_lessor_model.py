@@ -1,5 +1,6 @@
-"""The lessor with its revoker against a twin that knows no queues, epochs or jobs: every lease has a plain
-deadline, which is looked at all the time.
+"""Compares the lessor and its revoker with a model that has no queues, epochs or jobs.
+
+In the model, every lease has a plain deadline that is checked constantly.
 """
 
 from __future__ import annotations

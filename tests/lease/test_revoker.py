@@ -1,4 +1,4 @@
-"""Revocation of what has run out: in windows, and never so much that others have to wait."""
+"""Expired leases are revoked in windows that are small enough not to delay other requests."""
 
 from __future__ import annotations
 

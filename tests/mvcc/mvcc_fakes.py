@@ -1,4 +1,4 @@
-"""Neighbours of a store in memory: a backend, a lease book, and a runner of background jobs."""
+"""In-memory fakes for the store tests: a backend, a lease book and a background job runner."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pyetcd.storage.write_buffer import Rows
 
 
 class MemoryBackend:
-    """The part of a backend that mvcc uses: sorted dicts. Rows are made when somebody looks."""
+    """The part of a backend that mvcc uses, on sorted dicts. Bulk rows are built on demand."""
 
     def __init__(self) -> None:
         self.full = False
@@ -101,7 +101,7 @@ class Background:
         self.jobs.append(job)
 
     def step(self) -> None:
-        """One slice of the oldest job, if there is one."""
+        """Run one slice of the oldest job, if there is one."""
         if self.jobs and next(self.jobs[0], "ended") == "ended":
             del self.jobs[0]
 

@@ -1,4 +1,4 @@
-"""A store and its naive twin, driven alike."""
+"""Sends the same requests to a store and to its naive model, the twin."""
 
 from __future__ import annotations
 
@@ -73,10 +73,10 @@ def decode(kind: type[Message], work: Answer | Job[Answer] | Unfinished) -> Mess
 
 
 class Pair:
-    """The store under test and its twin, driven alike."""
+    """The store under test and its twin."""
 
     def __init__(self, path: str | None = None) -> None:
-        """`path`: keep the keys in a real backend there."""
+        """If `path` is given, the store uses a real backend there."""
         self.path = path
         self.backend = self.open()
         self.book = Book(*LEASES)
@@ -158,7 +158,7 @@ class Pair:
             assert self.told[-1] == twin.revision
 
     def check_index(self) -> None:
-        """The index is what a restart would make of the backend: nothing is missing, nothing is left over."""
+        """Assert that the index equals the one that a restart would rebuild from the backend."""
         have, restored = self.store._reader.index, finish(restore(self.backend)).index
         assert dict(have.live.items()) == dict(restored.live.items())
         assert {key: revisions_of(past) for key, past in have.history.items()} == {

@@ -83,7 +83,7 @@ class Twin:
         return len(gone)
 
     def delete_keys(self, keys: Iterable[bytes]) -> int:
-        """As the end of a lease does."""
+        """Delete keys as a lease revocation does."""
         count = sum(self._delete(key, b"") for key in sorted(keys))
         self._end()
         return count
@@ -259,7 +259,7 @@ class Twin:
     # Compaction and hash
 
     def stored(self) -> list[tuple[bytes, bytes]]:
-        """What lies in the `key` bucket once a compaction has done its work."""
+        """Return the content of the `key` bucket after compaction has finished."""
         return [
             (main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + b"t" * deleted, kv.SerializeToString())
             for main, sub, deleted, kv in self.log

@@ -1,4 +1,4 @@
-"""Applying what the log brings: all or nothing, whatever it is."""
+"""Every log entry is applied completely or not at all."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What may be proposed: etcd's answers, recorded from etcd 3.7.4 where they are not obvious."""
+"""Tests request validation. The less obvious results were recorded from etcd 3.7.4."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compaction: what stays, what a crash in the middle leaves, and who waits for whom."""
+"""Tests which records a compaction keeps, how it recovers from a crash, and when it waits."""
 
 from __future__ import annotations
 

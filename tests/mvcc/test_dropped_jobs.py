@@ -1,4 +1,4 @@
-"""A job that nobody wants any more holds up nothing, at whatever slice it is dropped, closed or not."""
+"""An abandoned job blocks nothing, at whichever slice it is dropped and whether or not it is closed."""
 
 from __future__ import annotations
 

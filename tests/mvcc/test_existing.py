@@ -1,4 +1,4 @@
-"""The keys of a lease of which some are gone already."""
+"""Tests the lookup of a lease's keys when some are already deleted."""
 
 from __future__ import annotations
 

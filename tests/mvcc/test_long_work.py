@@ -1,6 +1,4 @@
-"""Nothing long stops the loop: every slice of long work is short. Bounds are wide, for slow and shared
-machines.
-"""
+"""Every slice of a long job is short. The bounds are wide, for slow and shared machines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""prev_kv of an event: what the key was before the revision, unless the event creates it."""
+"""An event's prev_kv is the key's record before the revision, unless the event creates the key."""
 
 from __future__ import annotations
 

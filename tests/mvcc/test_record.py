@@ -1,4 +1,4 @@
-"""Records by hand against the generated codec."""
+"""Compares the hand-encoded records with the generated codec."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Long random histories with readers in the middle of their work: what a reader gets is what there was when
-it began.
-"""
+"""In long random histories, a sliced read returns the state at its start despite concurrent writes."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""The hub against a naive twin: a watcher gets what a walk through the whole history gives, whatever
-happens on the way."""
+"""Compares the hub with a naive model: a watcher must get what a walk over the whole history yields."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""A new watcher, writes, and those who catch up, in every order of a few steps: nobody misses an event, and
-nobody needs another event to be told of one."""
+"""Runs new watchers, writes and catch-up steps in every order.
+
+No watcher may miss an event, or need a later event to receive an earlier one.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""What the watch tests put around the hub: a loop on virtual time, a wire with slow readers, a history in a
-list."""
+"""Fakes for the watch tests: a loop with virtual time, a wire with slow readers, and a simple history."""
 
 from __future__ import annotations
 
@@ -23,7 +22,7 @@ class Timer:
 
 
 class VirtualLoop:
-    """The loop's clock and queue; nothing runs but in `turn` and `advance`."""
+    """A clock and a callback queue. Callbacks run only in `turn` and `advance`."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -44,7 +43,7 @@ class VirtualLoop:
         return timer
 
     def turn(self) -> bool:
-        """Run what is queued now; False when there was nothing."""
+        """Run the callbacks that are queued now. Return False if there were none."""
         ready = len(self.soon)
         for _ in range(ready):
             self.soon.popleft()()
@@ -58,7 +57,7 @@ class VirtualLoop:
         raise AssertionError("the loop never comes to rest")
 
     def advance(self, seconds: float) -> None:
-        """Let time pass, timers in order."""
+        """Advance the clock and fire the timers in order."""
         until = self.now + seconds
         self.settle()
         while self.timers and self.timers[0][0] <= until:
@@ -76,7 +75,7 @@ class NoChance:
 
 @dataclass
 class Line:
-    """One stream on the wire: what was sent and not yet read, and what was read."""
+    """One stream on the wire, with its unread and its read messages."""
 
     unsent: deque[bytes] = field(default_factory=deque)
     unsent_bytes: int = 0
@@ -114,7 +113,7 @@ class FakeWire:
         return [self._send(call, body) for call in calls]
 
     def client_reads(self, call: int, messages: int = 1 << 30) -> bool:
-        """The client takes some messages; True when that made the stream writable again."""
+        """Read some messages as the client. Return True if that made the stream writable again."""
         line = self.lines[call]
         was_full = line.unsent_bytes > self.backlog_bytes_max
         for _ in range(min(messages, len(line.unsent))):
@@ -148,7 +147,7 @@ class ListEvents:
 
 
 class ListHistory:
-    """All that ever happened, and what a compaction has left of it."""
+    """The complete history, and the part of it that compactions have kept."""
 
     def __init__(self) -> None:
         self.revision = 1
@@ -157,7 +156,7 @@ class ListHistory:
         self.log: dict[int, list[Change]] = {}  # everything
         self.kept: dict[int, list[Change]] = {}  # what the backend still has
         self.live: dict[bytes, bytes] = {}
-        self.waits = 0  # how often to say that what was before is still on the disk
+        self.waits = 0  # how many times `has_previous` reports that records are not in memory
         self._states: dict[int, dict[bytes, bytes]] = {1: {}}
 
     @property
@@ -182,8 +181,7 @@ class ListHistory:
         return self._states[change.revision - 1].get(change.key)
 
     def write(self, operations: Sequence[tuple[bytes, bytes | None]]) -> list[Change]:
-        """One transaction of puts and deletions (value None); a key at most once. The changes, none if
-        nothing changed."""
+        """Apply one transaction of puts and deletions (value None) on distinct keys. Return its changes."""
         revision = self.revision + 1
         changes: list[Change] = []
         for key, value in operations:
@@ -222,7 +220,7 @@ def header(revision: int) -> bytes:
 
 @dataclass
 class World:
-    """A hub with everything around it."""
+    """A hub with its fakes."""
 
     backlog_bytes_max: int = 1 << 20
     message_bytes_max: int = 2 << 20
@@ -244,7 +242,7 @@ class World:
         )
 
     def write(self, *operations: tuple[bytes, bytes | None]) -> int:
-        """One transaction, told to the hub; its revision."""
+        """Apply one transaction, publish it to the hub, and return its revision."""
         changes = self.history.write(operations)
         if changes:
             self.hub.on_change(self.history.revision, changes)

@@ -1,10 +1,8 @@
-"""A disk that remembers what was written and synced in which order, and what it could look like after a
-crash.
+"""A disk that records the order of writes and syncs, and simulates the result of a power loss.
 
-The files are real (the database maps them), the history is kept beside them. `crash` makes a new directory
-with what a power loss at some moment could have left: everything synced before it, and of what came after
-any part, down to single sectors, in any order. A name that was never synced into its directory may be
-missing.
+The files are real, because the database maps them. After a power loss, everything synced survives. Any subset
+of the later writes may survive too, down to single sectors. A name that was never synced into its directory
+may be missing.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ class Operation:
 
 
 class RecordingFiles(OsFiles):
-    """Keeps what would change the disk; `fail_at` makes the operation of that number raise."""
+    """Records every operation that changes the disk. The operation numbered `fail_at` raises."""
 
     def __init__(self) -> None:
         self.operations: list[Operation] = []
@@ -84,7 +82,7 @@ class RecordingFiles(OsFiles):
 
 
 class Image:
-    """What is durable, and what is only on its way, after some of the operations."""
+    """The durable and the unsynced data after some of the operations."""
 
     def __init__(self, start: dict[str, bytes]) -> None:
         self.durable = {name: bytearray(data) for name, data in start.items()}
@@ -165,7 +163,7 @@ def content(database: Database) -> Content:
 
 
 def change(database: Database, changes: dict[bytes, dict[bytes, bytes | None]], fill: float = 0.5) -> None:
-    """One commit."""
+    """Apply the changes in one commit."""
     commit = database.begin()
     for bucket, values in changes.items():
         for _ in commit.apply(bucket, sorted(values), values, fill):
@@ -174,7 +172,7 @@ def change(database: Database, changes: dict[bytes, dict[bytes, bytes | None]], 
 
 
 def applied(before: Content, changes: dict[bytes, dict[bytes, bytes | None]]) -> Content:
-    """What `change` should lead to."""
+    """Return the content that `change` should produce."""
     after = {bucket: dict(values) for bucket, values in before.items()}
     for bucket, values in changes.items():
         target = after.setdefault(bucket, {})

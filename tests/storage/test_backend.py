@@ -1,4 +1,4 @@
-"""The backend: reads see writes at once, commits come by themselves, and nothing is half there."""
+"""Tests the backend: reads see writes at once, and commits are automatic and atomic."""
 
 from __future__ import annotations
 

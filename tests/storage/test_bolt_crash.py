@@ -1,4 +1,4 @@
-"""Power may fail at any moment of a commit: what is found afterwards is the state before it or after it."""
+"""A power failure at any moment of a commit leaves the state before or after that commit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Damaged files: what changed on disk is refused, and no bytes whatever crash, hang or exhaust us."""
+"""The engine refuses damaged files. No content makes it crash, hang or exhaust memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The engine against a plain dict: whatever is put and deleted, in whatever portions, is what is read."""
+"""Compares the engine with a plain dict, for puts and deletes in batches of any size."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defragmentation of a database in use: nothing is lost, whatever is written, fails or ends meanwhile."""
+"""Defragmenting a database in use loses nothing, despite concurrent writes, failures or cancellation."""
 
 from __future__ import annotations
 

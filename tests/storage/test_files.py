@@ -1,4 +1,4 @@
-"""The files of the operating system, where it lacks what others have."""
+"""Tests the fallbacks of `OsFiles` on systems that lack a feature."""
 
 from __future__ import annotations
 

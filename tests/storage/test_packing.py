@@ -1,4 +1,4 @@
-"""Packed copies: trees of every height, read back by the engine, which proves each page."""
+"""Packs trees of every height and reads them back with the engine, which verifies each page."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Snapshot files: whole or not there, readable by etcd, broken ones put aside."""
+"""Snapshot files are written atomically and are readable by etcd. Broken ones are set aside."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log as its user sees it: what was saved is read back, across segments, restarts and other hands."""
+"""Tests the log's interface: saved data is read back across segments, restarts and processes."""
 
 from __future__ import annotations
 

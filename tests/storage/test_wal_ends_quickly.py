@@ -1,4 +1,4 @@
-"""A start looks where the log ends. Nearly all of a segment is zeros, reserved ahead."""
+"""A start finds the end of the log quickly, although most of a segment is preallocated zeros."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log on the native appender and a real executor: nothing waits, everything arrives."""
+"""With the native appender and a real executor, no call blocks and every write arrives."""
 
 from __future__ import annotations
 

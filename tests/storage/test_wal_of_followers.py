@@ -1,8 +1,7 @@
-"""The log of one member of several: whatever a crash leaves of what was not synced, it starts again with all
-that it has acknowledged.
+"""After any crash, a follower's log still holds everything that the follower acknowledged.
 
-A leader sends entries and says how far a quorum has the log. Some of it is synced, some only written, some
-only queued when the power fails. So hard states call entries committed that this disk never had.
+A leader sends entries and its commit index. When the power fails, some writes are synced, some only written,
+and some only queued. A hard state may therefore commit entries that never reached this disk.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The end of a log: what a crash leaves is cut, whatever was durable and is not what it was is refused."""
+"""A torn end of a log is cut off. Damage to data that was durable is refused."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Disks and appenders for tests of the log: one that writes at once, one that waits to be told, and a disk
-in memory that loses power.
-"""
+"""Fakes for the log tests: an immediate appender, a manual one, and an in-memory disk that loses power."""
 
 from __future__ import annotations
 
@@ -32,7 +30,7 @@ class DirectAppender:
 
 
 class HeldAppender:
-    """Queues; `finish` carries out the oldest of what is queued."""
+    """Queues the appends until `finish` carries them out, oldest first."""
 
     def __init__(self, files: Files) -> None:
         self._files = files
@@ -47,9 +45,7 @@ class HeldAppender:
         return self._done
 
     def finish(self, count: int | None = None, sync: bool = True) -> None:
-        """Carry out `count` appends (None: all). Without `sync` they are written only, as in the midst of a
-        batch.
-        """
+        """Carry out `count` appends (None means all). Without `sync`, only write them, as in mid-batch."""
         for fd, offset, data, wanted in self._queue[:count]:
             self._files.pwrite(fd, data, offset)
             if wanted and sync:
@@ -69,9 +65,10 @@ class _Inode:
 
 
 class MemoryFiles:
-    """`Files` in memory. `crash` returns the disk as it may be after a loss of power: of what was not
-    synced, any blocks are there, each as it was at some moment since the last sync; of the names, a prefix of
-    the changes since the last sync of their directory.
+    """An in-memory `Files`.
+
+    `crash` returns a possible state after a power loss. Each unsynced block has its content from some moment
+    since the last sync. A prefix of the name changes since the last directory sync survives.
     """
 
     def __init__(self) -> None:
@@ -98,7 +95,7 @@ class MemoryFiles:
         return after
 
     def kill(self) -> None:
-        """The process ends: its locks are given back, and what it wrote is in memory still."""
+        """Simulate the end of the process: release its locks, and leave its writes unsynced."""
         for inode in self.names.values():
             if inode is not None:
                 inode.locked_by = 0

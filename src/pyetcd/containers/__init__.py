@@ -1,6 +1,7 @@
-"""Containers in which every step is short, however much they hold.
+"""Containers whose operations stay short even with millions of items.
 
-A member has one loop, and whatever takes long on it holds up heartbeats. Python's own containers are quick on
-average, but one insertion into a dictionary of millions copies all of it, dropping one frees all of it in one
-go, and the collector of cycles looks at every list of keys there is. What may hold millions lies in these.
+A member has one event loop, and any long step on it delays heartbeats. Python's own containers are fast on
+average, but have three long steps: an insertion can copy a whole dictionary, dropping a container frees all
+its items at once, and the cycle collector visits every item of every list. Use these containers for anything
+that may grow to millions of items.
 """

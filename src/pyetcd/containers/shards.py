@@ -1,8 +1,8 @@
-"""A dictionary in many small ones.
+"""A dictionary split into many small ones.
 
-A dictionary that is full is copied into a larger one by the insertion that finds it so: 0.2 s at three
-million entries. Of `SHARDS` dictionaries each copies its own part, some 4 ms. `drop` frees them one after the
-other.
+An insertion into a full dictionary copies it into a larger one, which takes 0.2 s at three million entries.
+With `SHARDS` dictionaries, a resize copies only one part and takes about 4 ms. `drop` frees the parts one at
+a time.
 """
 
 from __future__ import annotations
@@ -14,13 +14,15 @@ from typing import Final, Generic, TypeVar
 Key = TypeVar("Key")
 Value = TypeVar("Value")
 
-# Not a power of two: a dictionary finds its places by the lowest bits of the same hash.
+# Not a power of two, because a dictionary picks its slots from the lowest bits of the same hash.
 SHARDS: Final = 61
 
 
 class Shards(Generic[Key, Value]):
-    """What is used of `dict`; there is no order. A key is in `parts[hash(key) % SHARDS]`: who looks several
-    times hashes it once.
+    """An unordered subset of the `dict` interface.
+
+    A key is stored in `parts[hash(key) % SHARDS]`. A caller that needs several lookups can select the part
+    once.
     """
 
     __slots__ = ("parts",)
@@ -32,7 +34,7 @@ class Shards(Generic[Key, Value]):
         return self.parts[hash(key) % SHARDS].get(key)
 
     def pop(self, key: Key) -> Value | None:
-        """None: there was none."""
+        """Remove a key and return its value, or None if it is absent."""
         return self.parts[hash(key) % SHARDS].pop(key, None)
 
     def __getitem__(self, key: Key) -> Value:
@@ -60,7 +62,7 @@ class Shards(Generic[Key, Value]):
         return chain.from_iterable(self.parts)
 
     def drop(self) -> Generator[None, None, None]:
-        """Forget everything, a part at a time."""
+        """Remove all entries, one part per step."""
         for part in self.parts:
             part.clear()
             yield

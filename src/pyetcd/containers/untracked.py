@@ -1,8 +1,8 @@
-"""Lists that the collector of cycles passes over.
+"""Hides lists from the cycle collector.
 
-A full collection looks at every item of every list: half a second at three million keys, in one step. A list
-of bytes is in no cycle, so nothing is lost when the collector does not know of it. Python does the same by
-itself with dictionaries and tuples of such values.
+A full collection visits every item of every list in one step, which takes half a second at three million
+keys. A list of bytes cannot be part of a cycle, so untracking it leaks nothing. Python does the same for
+dictionaries and tuples of such values.
 """
 
 from __future__ import annotations
@@ -16,6 +16,6 @@ _untrack: Final = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyObject_GC_UnTrac
 
 
 def untracked(items: list[Item]) -> list[Item]:
-    """The same list. Its items are never part of a cycle."""
+    """Untrack the list and return it. Its items must never be part of a cycle."""
     _untrack(items)
     return items

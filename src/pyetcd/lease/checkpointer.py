@@ -1,9 +1,8 @@
-"""Checkpoints: what is left of long leases goes through the log now and then, so that a new primary does not
-give all of them their whole time again.
+"""Writes the remaining time of long leases to the raft log, so that a new primary does not reset their TTL.
 
-Only with the feature gate LeaseCheckpoint, as in etcd. A lease that lives longer than five minutes is noted
-every five minutes; many are noted in one entry. A renewal takes the note back, also through the log, before
-it is answered; there is at most one note and one taking back for each lease in an interval.
+As in etcd, this requires the feature gate LeaseCheckpoint. A lease that lives longer than five minutes is
+checkpointed every five minutes, and one entry carries many checkpoints. A renewal clears the checkpoint, also
+through the log, before it is answered. Each lease has at most one checkpoint and one clearing per interval.
 """
 
 from __future__ import annotations
@@ -20,13 +19,14 @@ BATCH_MAX = 1000  # checkpoints in one entry, as etcd's maxLeaseCheckpointBatchS
 
 Done: TypeAlias = Callable[[Exception | None], object]
 Propose: TypeAlias = Callable[[LeaseCheckpointRequest, Done], None]
-"""`(request, done)`: `done` is called once, with the error if the request is not applied. Raises EtcdError
-when it is refused on the spot, and `done` is not called then.
+"""Proposes a request and later calls `done` once, with the error if the request was not applied.
+
+If the proposal is refused immediately, it raises EtcdError and does not call `done`.
 """
 
 
 class Checkpointer:
-    """Runs by itself once the lessor is primary; one entry is under way at a time."""
+    """Proposes due checkpoints while the lessor is primary. One batch is in flight at a time."""
 
     def __init__(self, lessor: Lessor, loop: Loop, propose: Propose) -> None:
         self._lessor = lessor
@@ -37,8 +37,9 @@ class Checkpointer:
         lessor.on_checkpoint = self._wake_up.at
 
     def take_back(self, lease_id: int, done: Done) -> None:
-        """Let a lease live for its whole time again; `done` is called once that is applied, or with the
-        error.
+        """Clear a lease's checkpoint, which restores its full TTL.
+
+        `done` is called when the entry is applied, or with the error.
         """
         request = LeaseCheckpointRequest(checkpoints=[LeaseCheckpoint(ID=lease_id, remaining_TTL=0)])
         try:
@@ -63,7 +64,7 @@ class Checkpointer:
             self._done(error)
 
     def _done(self, error: Exception | None) -> None:
-        """Applied, or lost: then these leases are noted when there is a new primary, as in etcd."""
+        """Schedule the next batch. As in etcd, a lost batch is not retried until there is a new primary."""
         self._under_way = False
         pause = TICK_SECONDS if error is not None else 0.0
         if self._lessor.next_checkpoint is not None:

@@ -1,11 +1,12 @@
-"""Leases by the time at which something is due, and the timer that wakes for the first of them.
+"""A queue of leases ordered by deadline, and a timer for the earliest deadline.
 
-Times are rounded up to ticks of an eighth of a second, and leases that are due at one tick lie in one dict,
-so adding and taking away cost a dict access each and nothing dead is kept; only the ticks themselves are in
-a heap. What does not fit into a tick goes to the next: a dict of a million would hold up the loop when it
-grows, and so many are not revoked any sooner.
+Deadlines are rounded up to ticks of an eighth of a second. The leases of one tick share a dict, so adding or
+removing a lease costs one dict access and leaves no stale entry. Only the ticks are in a heap.
 
-A tick is a power of two of a second, so that `tick_of(time)` and back are exact.
+A full tick overflows into the next one. Resizing a dict of a million entries would stall the loop, and that
+many leases could not be revoked any sooner.
+
+The tick length is a power of two, so conversions between ticks and times are exact.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ class Timer(Protocol):
 
 
 class Loop(Protocol):
-    """The part of the event loop that is used in this room; tests hand in virtual time."""
+    """The part of the event loop that this package uses. Tests supply a loop with virtual time."""
 
     def time(self) -> float: ...
     def call_at(self, when: float, callback: Callable[[], object], /) -> Timer: ...
@@ -38,7 +39,7 @@ def tick_of(when: float) -> int:
 
 
 class Deadlines:
-    """Lease IDs by tick. Who adds one remembers the tick, to take it away again."""
+    """Lease IDs by tick. The caller keeps the tick that `add` returns, because `discard` needs it."""
 
     def __init__(self) -> None:
         self._due: dict[int, dict[int, None]] = {}
@@ -56,7 +57,7 @@ class Deadlines:
         return ticks[0] * TICK_SECONDS if ticks else None
 
     def add(self, when: float, lease_id: int) -> int:
-        """Let a lease be due at the first tick from `when` on that has room, which is returned."""
+        """Queue a lease at the first tick from `when` on that has room, and return that tick."""
         tick = tick_of(when)
         leases = self._due.get(tick)
         while leases is not None and len(leases) >= TICK_LEASES:
@@ -72,7 +73,7 @@ class Deadlines:
         return tick
 
     def discard(self, tick: int, lease_id: int) -> None:
-        """The lease is not due at `tick` any more; none there is no error."""
+        """Remove a lease from `tick`, if it is there."""
         leases = self._due.get(tick)
         if leases is not None and lease_id in leases:
             del leases[lease_id]
@@ -80,7 +81,7 @@ class Deadlines:
                 del self._due[tick]
 
     def take_due(self, now: float) -> int | None:
-        """Take away one lease whose time has come; None: there is none."""
+        """Remove one lease that is due and return its ID, or None if none is due."""
         first = self.first
         if first is None or first > now:
             return None
@@ -92,14 +93,14 @@ class Deadlines:
         return lease_id
 
     def clear(self) -> Generator[None, None, None]:
-        """Forget all of them. The job frees what they took, and may be run later."""
+        """Empty the queue and return a job that frees the memory. The job may run later."""
         due, self._due = self._due, {}
         self._ticks = []
         return _freed(due)
 
 
 class WakeUp:
-    """One timer for many times: it runs `run` at the earliest of those asked for."""
+    """A single timer that calls `run` at the earliest requested time."""
 
     def __init__(self, loop: Loop, run: Callable[[], object]) -> None:
         self._loop = loop
@@ -109,7 +110,7 @@ class WakeUp:
         self._stopped = False
 
     def at(self, when: float | None) -> None:
-        """Run at `when`, or earlier if that was asked for before; None asks for nothing."""
+        """Request a run at `when`, unless an earlier run is pending. None does nothing."""
         if when is not None and when < self._when and not self._stopped:
             if self._timer is not None:
                 self._timer.cancel()

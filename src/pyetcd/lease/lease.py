@@ -1,8 +1,8 @@
-"""One lease, and how it lies in the database.
+"""A single lease and its database record.
 
-A lease is a time to live that keys can hang on. Its record (bucket `lease`, leasepb.Lease) holds what it was
-granted with and, after a checkpoint, what was left of it; when it runs out is known to the leader alone and
-never written down. Times are the loop's, in seconds.
+A lease is a time to live (TTL) to which keys can be attached. Its record (bucket `lease`, leasepb.Lease)
+holds two durations: the granted TTL and the time left at the last checkpoint. Only the leader knows the
+expiry, which is never stored. Points in time are loop times in seconds.
 """
 
 from __future__ import annotations
@@ -17,26 +17,28 @@ from pyetcd.proto.lease_pb2 import Lease as Record
 from pyetcd.storage.schema import lease_key
 
 NO_LEASE = 0
-MAX_TTL_SECONDS = 9_000_000_000  # as etcd's MaxLeaseTTL: more does not fit its nanoseconds
+MAX_TTL_SECONDS = 9_000_000_000  # etcd's MaxLeaseTTL: a larger TTL overflows its nanosecond count
 NOT_QUEUED = -1
-MANY_KEYS = 4096  # up to so many are sorted, and deleted, in one step of some 5 ms
+MANY_KEYS = 4096  # up to this many keys are sorted and deleted in one step of about 5 ms
 
 Keys: TypeAlias = dict[bytes, None] | KeyList
-"""Of one lease. More than `MANY_KEYS` are kept in order, which costs a put 1 us more: the end of the lease
-needs them so.
+"""The keys of one lease.
+
+Beyond `MANY_KEYS` they are kept sorted, because a revocation needs them in order. That adds 1 us to a put.
 """
 
 
 class BadLease(Exception):
-    """What lies in the bucket of leases is none."""
+    """A record in the `lease` bucket is not a valid lease."""
 
     def __init__(self, key: bytes) -> None:
         super().__init__(f"the record of lease {key.hex()} is damaged")
 
 
 class Lease:
-    """A lease as `Lessor` keeps it; nobody else changes it. `expiry` holds only while `epoch` is the
-    lessor's: see `lessor`.
+    """The in-memory state of a lease. Only `Lessor` modifies it.
+
+    `expiry` is valid only while `epoch` equals the lessor's epoch (see `lessor`).
     """
 
     __slots__ = (
@@ -57,9 +59,9 @@ class Lease:
         self.checkpoint_seconds = checkpoint_seconds  # time left at the last checkpoint, or 0 if none
         self.epoch = 0
         self.expiry = 0.0
-        self.expiry_tick = NOT_QUEUED  # where it lies in the queue of expiries
-        self.checkpoint_tick = NOT_QUEUED  # where it lies in the queue of checkpoints
-        self.revoking = 0  # the cost of its revocation while that is on its way through the log
+        self.expiry_tick = NOT_QUEUED  # its tick in the expiry queue
+        self.checkpoint_tick = NOT_QUEUED  # its tick in the checkpoint queue
+        self.revoking = 0  # the cost of its revocation while that is in flight, otherwise 0
         self._keys: Keys | None = None
 
     def expiry_from(self, start: float) -> float:
@@ -78,11 +80,11 @@ class Lease:
 
     @property
     def keys(self) -> Collection[bytes]:
-        """The keys that hang on it; of more than `MANY_KEYS` a KeyList."""
+        """The attached keys. This is a KeyList once there have been more than `MANY_KEYS`."""
         return self._keys if self._keys is not None else ()
 
     def in_slices(self, count: int) -> Iterator[list[bytes]]:
-        """The keys, `count` at a time. Those that come or go meanwhile may be among them or not."""
+        """Yield the keys, `count` at a time. Keys attached or detached meanwhile may or may not appear."""
         keys = self._keys
         if isinstance(keys, KeyList):
             part = keys.slice(b"", None, count)
@@ -96,7 +98,7 @@ class Lease:
 
     @property
     def cost(self) -> int:
-        """About how much work its revocation is, in keys."""
+        """The approximate work of revoking this lease, in keys."""
         return 1 + len(self.keys)
 
     def attach(self, key: bytes) -> None:
@@ -118,7 +120,7 @@ class Lease:
             keys.remove(key)
 
     def attach_all(self, keys: list[bytes]) -> None:
-        """Attach keys, in ascending order, of which none is yet."""
+        """Attach sorted keys, none of which is attached yet."""
         if isinstance(self._keys, KeyList):
             self._keys.merge(keys)
         else:
@@ -129,13 +131,13 @@ class Lease:
         self._keys = None
 
     def record(self) -> bytes:
-        """As it is stored."""
+        """Encode the lease for the database."""
         record = Record(ID=self.id, TTL=self.ttl_seconds, RemainingTTL=self.checkpoint_seconds)
         return record.SerializeToString()
 
 
 def from_record(key: bytes, record: bytes) -> Lease:
-    """A lease as it lies in the bucket. Raises BadLease."""
+    """Decode a stored lease. Raises BadLease."""
     try:
         stored = Record.FromString(record)
     except DecodeError:

@@ -1,24 +1,25 @@
-"""The lessor: which leases there are, which keys hang on them, and when they run out.
+"""The lessor tracks leases, their keys and their expiries.
 
-Every member applies grants, revocations and checkpoints alike, in log order. Only the **primary**, which is
-the raft leader, lets leases run out and renews them: it alone has deadlines, and it ends a lease by
-proposing its revocation like any client. So a lease's end is an entry in the log, and no two members ever
-disagree on it however their clocks run.
+Every member applies the same grants, revocations and checkpoints, in log order. Only the **primary**, the
+raft leader, keeps deadlines and renews leases. It ends an expired lease by proposing a revocation, as a
+client would. The end of a lease is therefore a log entry, and members agree on it whatever their clocks say.
 
-A member that becomes primary gives every lease its time to live anew, since it cannot know what is left of
-it, or what was left at the last checkpoint; and an election timeout on top, in which clients find it. With a
-million leases that would hold up the loop, so `promote` only notes the time: a lease whose `epoch` is not
-the lessor's has not been touched since, and its expiry is worked out from that time. A job then puts them
-all in the queue, in slices.
+A lease must not expire early after a leader change, but a new primary cannot know how much time is left. So
+every lease gets its full TTL again, or what its last checkpoint left, plus an election timeout in which
+clients can find the new leader.
+
+Updating a million leases would stall the loop, so `promote` only records the time and starts a new epoch. A
+lease whose `epoch` differs from the lessor's is untouched since then, and its expiry is computed from that
+time. A job then queues all leases in slices.
 
 Rules that hold here:
 
-* What members must agree on (`_leases`, `_lease_of`, the bucket) changes in `grant`, `revoke`,
-  `checkpoint`, `attach` and `detach` alone, and never because of the time.
-* A renewal changes one lease's expiry and nothing else: no entry in the log, no place in the queue.
-* A key hangs on one lease at most. The keys of a revoked lease are detached as the store deletes them,
-  which may be later: then `_lease_of` names a lease that is gone until they are.
-* No step grows with the number of leases or keys: `background` frees what has been many.
+* The replicated state (`_leases`, `_lease_of`, the bucket) never depends on the clock. Only `grant`,
+  `revoke`, `checkpoint`, `attach`, `detach` and `replace` change it.
+* An ordinary renewal changes only the lease's expiry. It writes no log entry and does not touch the queue.
+* A key is attached to at most one lease. The store detaches the keys of a revoked lease as it deletes them,
+  which may be later. Until then, `_lease_of` names a lease that no longer exists.
+* No step handles all leases or all keys at once. `background` frees large containers.
 
 Source: etcd's server/lease/lessor.go.
 """
@@ -46,7 +47,7 @@ SCAN_MAX = 2000  # queue entries looked at in one turn
 
 Job: TypeAlias = Generator[None, None, None]
 DeleteKeys: TypeAlias = Callable[[Collection[bytes]], object]
-"""Deletes keys under one revision (`Store.delete_keys`). Of a KeyList it returns a job that does so."""
+"""Deletes keys under one revision (`Store.delete_keys`). For a KeyList, it returns a job that does so."""
 
 
 class Backend(Protocol):
@@ -60,27 +61,27 @@ class Backend(Protocol):
 
 
 class Held(NamedTuple):
-    """What a database holds of leases: by ID, and the ID by key."""
+    """The leases read from a database: each lease by ID, and each key's lease ID."""
 
     leases: Shards[int, Lease]
     lease_of: Shards[bytes, int]
 
 
 class NotRenewed(Enum):
-    """Why a lease was not renewed on the spot."""
+    """The reason why a lease could not be renewed immediately."""
 
     NOT_PRIMARY = 1  # ask the leader
     UNKNOWN = 2  # there is no such lease, as far as the log is applied
-    EXPIRED = 3  # it has run out, and its revocation is on its way: ask again `when_ended`
-    CHECKPOINTED = 4  # its checkpoint must be taken back first, through the log
+    EXPIRED = 3  # its revocation is pending: retry through `when_ended`
+    CHECKPOINTED = 4  # its checkpoint must be cleared first, through the log
 
 
 class Lessor:
-    """All leases of one member. Every method from the loop.
+    """All leases of one member. Call every method on the loop.
 
-    `persists_checkpoints()`: from cluster version 3.6 on, or where it was asked for. `background` runs jobs
-    that free memory. `on_deadline(time)` is told when a lease is to be looked at, `on_checkpoint(time)` when
-    one is due.
+    `persists_checkpoints()` is true from cluster version 3.6 on, or if it was configured. `background` runs
+    jobs that free memory. The lessor calls `on_deadline(time)` when it queues an expiry, and
+    `on_checkpoint(time)` when it queues a checkpoint.
     """
 
     def __init__(
@@ -111,7 +112,7 @@ class Lessor:
         self._leases: Shards[int, Lease] = Shards()
         self._lease_of: Shards[bytes, int] = Shards()
         self._epoch = 0
-        self._refreshed_at = 0.0  # when this epoch began, in effect
+        self._refreshed_at = 0.0  # the time of the promotion plus its extension
         self._expiries = Deadlines()
         self._checkpoint_times = Deadlines()
         self._waiting: dict[int, list[Callable[[], object]]] = {}
@@ -119,8 +120,10 @@ class Lessor:
     def read(
         self, backend: Backend, lease_of: Shards[bytes, int], keys: KeyList
     ) -> Generator[None, None, Held]:
-        """The leases of a database, in slices, for `replace`. `lease_of` says which of its `keys` name a
-        lease; where that is gone, they hang on none. Raises BadLease.
+        """Read the leases of a database in slices, for `replace`. Raises BadLease.
+
+        `lease_of` maps those of the database's `keys` that name a lease to its ID. A key whose lease no
+        longer exists is left unattached.
         """
         leases: Shards[int, Lease] = Shards()
         start = b""
@@ -150,13 +153,13 @@ class Lessor:
         return Held(leases, lease_of)
 
     def replace(self, held: Held) -> None:
-        """Go on with what `read` has found: at the start, or when another database has taken its place."""
+        """Install the result of `read`, at start-up or after the database was replaced."""
         assert not self.is_primary, "a leader's database is not replaced"
         self._background(self._leases.drop())
         self._background(self._lease_of.drop())
         self._leases, self._lease_of = held
 
-    # The book that the store keeps (`mvcc.seams.LeaseBook`)
+    # The interface for the store (`mvcc.seams.LeaseBook`)
 
     def __len__(self) -> int:
         return len(self._leases)
@@ -200,8 +203,10 @@ class Lessor:
         return lease
 
     def revoke(self, lease_id: int) -> Job | None:
-        """End a lease; its keys are deleted under one revision, if it has any. Of a lease with very many this
-        is the job that does it, to be run to its end before another entry is applied. Raises LEASE_NOT_FOUND.
+        """End a lease and delete its keys, if any, under one revision. Raises LEASE_NOT_FOUND.
+
+        For a lease with very many keys, return a job that does the work. The job must finish before another
+        entry is applied.
         """
         lease = self._leases.get(lease_id)
         if lease is None:
@@ -234,7 +239,10 @@ class Lessor:
             run()
 
     def checkpoint(self, lease_id: int, remaining_ttl: int) -> None:
-        """Note what is left of a lease, for the next primary; 0 takes that back. No such lease: nothing."""
+        """Record a lease's remaining seconds for the next primary.
+
+        Zero clears the checkpoint. An unknown lease is ignored.
+        """
         lease = self._leases.get(lease_id)
         if lease is None:
             return
@@ -249,8 +257,13 @@ class Lessor:
     # The primary
 
     def promote(self, extend_seconds: float) -> Job:
-        """Become primary: every lease lives anew, `extend_seconds` more than it has left. The job, to be
-        run soon, queues their expiries.
+        """Become primary.
+
+        Every lease gets its full TTL again, or what its last checkpoint left, plus `extend_seconds`. The call
+        takes constant time, and the new expiries hold as soon as it returns.
+
+        The returned job queues the expiries, `SLICE_LEASES` per step. Run it soon: `take_expired` finds only
+        queued leases.
         """
         self._end_epoch()
         self.is_primary = True
@@ -268,7 +281,7 @@ class Lessor:
                 return
 
     def _in_slices(self) -> Iterator[list[Lease]]:
-        """All leases, as they are when their slice comes."""
+        """Yield all leases in slices. Each shard is copied only when the iteration reaches it."""
         leases: list[Lease] = []
         for part in self._leases.parts:
             leases += part.values()
@@ -279,7 +292,10 @@ class Lessor:
             yield leases
 
     def demote(self) -> None:
-        """No longer primary: no lease runs out here. Who waits for one to end is woken, to ask elsewhere."""
+        """Stop being primary, so that no lease expires here.
+
+        Callers that wait in `when_ended` are woken, so that they can ask the new leader.
+        """
         if not self.is_primary:
             return
         self._end_epoch()
@@ -295,8 +311,10 @@ class Lessor:
         self._background(self._checkpoint_times.clear())
 
     def renew(self, lease_id: int, *, keep_checkpoint: bool = False) -> int | NotRenewed:
-        """Let a lease live anew; its TTL in seconds (0.5 us). `keep_checkpoint`: its checkpoint could not be
-        taken back, so it lives for what that left it.
+        """Renew a lease and return its TTL in seconds (0.5 us).
+
+        Pass `keep_checkpoint` if the checkpoint could not be cleared. The lease then gets only the time that
+        the checkpoint left.
         """
         if not self.is_primary:
             return NotRenewed.NOT_PRIMARY
@@ -311,13 +329,15 @@ class Lessor:
         if lease.epoch != self._epoch or lease.checkpoint_seconds:
             self._refresh(lease)
         else:
-            lease.expiry = now + lease.ttl_seconds  # never earlier than before: its place in the queue will do
+            lease.expiry = now + lease.ttl_seconds  # never earlier than before, so its queue entry can stay
         self.renewed += 1
         return lease.ttl_seconds
 
     def when_ended(self, lease_id: int, run: Callable[[], object]) -> None:
-        """Call `run` when an expired lease is revoked, or cannot be by us: then ask again. Of a lease that
-        is gone, or on a member that is not primary, it is called at once.
+        """Call `run` when an expired lease is revoked or this member is demoted.
+
+        The caller should then retry. `run` is called immediately if the lease is gone or this member is not
+        primary.
         """
         if self.is_primary and lease_id in self._leases:
             self._waiting.setdefault(lease_id, []).append(run)
@@ -325,9 +345,10 @@ class Lessor:
             run()
 
     def take_expired(self, cost_max: int) -> list[Lease]:
-        """Leases that have run out and are not being revoked yet, of about `cost_max` together and at least
-        one; they count as being revoked from now on. Looks no longer than a turn may take: while
-        `next_expiry` is not after now, there may be more.
+        """Return expired leases that are not being revoked yet, and mark them as being revoked.
+
+        Their total cost is about `cost_max`: the last lease may exceed it. One call examines at most
+        `SCAN_MAX` entries, so more may remain while `next_expiry` is not in the future.
         """
         now = self._clock()
         taken: list[Lease] = []
@@ -346,7 +367,7 @@ class Lessor:
         return taken
 
     def take(self, lease_id: int) -> Lease | None:
-        """This lease, if it has run out and is not being revoked yet; it counts as being revoked now."""
+        """Like `take_expired` for one lease. Return None if it is gone, alive or already being revoked."""
         lease = self._leases.get(lease_id)
         if lease is None or lease.revoking or self._expiry(lease) > self._clock():
             return None
@@ -354,7 +375,7 @@ class Lessor:
         return lease
 
     def not_revoked(self, lease: Lease, retry_at: float) -> None:
-        """The revocation of a lease got lost: let it be taken again at `retry_at`."""
+        """Queue a lease again at `retry_at`, because its revocation was lost."""
         lease.revoking = 0
         if self.is_primary and self._leases.get(lease.id) is lease:
             self._adopt(lease)
@@ -364,7 +385,7 @@ class Lessor:
 
     @property
     def next_expiry(self) -> float | None:
-        """When `take_expired` may next find one; loop time."""
+        """The loop time at which `take_expired` may next find a lease."""
         return self._expiries.first
 
     @property
@@ -372,8 +393,9 @@ class Lessor:
         return self._checkpoint_times.first
 
     def take_checkpoints(self, limit: int) -> list[LeaseCheckpoint]:
-        """Checkpoints that are due, up to `limit`. A lease that is just renewed has nothing to note: it
-        comes again an interval later.
+        """Return up to `limit` checkpoints that are due.
+
+        A lease that was just renewed needs none, and is scheduled again one interval later.
         """
         now = self._clock()
         taken: list[LeaseCheckpoint] = []
@@ -389,17 +411,17 @@ class Lessor:
                 taken.append(LeaseCheckpoint(ID=lease_id, remaining_TTL=remaining))
         return taken
 
-    # Looking
+    # Queries
 
     def lookup(self, lease_id: int) -> Lease | None:
         return self._leases.get(lease_id)
 
     def remaining_seconds(self, lease: Lease) -> float:
-        """Until it runs out, negative once it has; infinite on a member that is not primary."""
+        """Return the time until expiry: negative after it, and infinite if this member is not primary."""
         return self._expiry(lease) - self._clock() if self.is_primary else math.inf
 
     def ids_by_expiry(self) -> Generator[None, None, list[int]]:
-        """The IDs of all leases, those that run out first in front. At most a slice of them: one step."""
+        """Return all lease IDs, earliest expiry first. Up to `SLICE_LEASES` leases take a single step."""
         is_long = len(self._leases) > SLICE_LEASES
         runs: list[list[tuple[float, int]]] = []
         for leases in self._in_slices():
@@ -416,7 +438,7 @@ class Lessor:
                 yield
         return ids
 
-    # When a lease runs out
+    # Expiry times
 
     def _expiry(self, lease: Lease) -> float:
         if not self.is_primary:
@@ -424,12 +446,12 @@ class Lessor:
         return lease.expiry if lease.epoch == self._epoch else lease.expiry_from(self._refreshed_at)
 
     def _adopt(self, lease: Lease) -> None:
-        """Make a lease one of this epoch, if it is not."""
+        """Bring a lease into the current epoch, unless it is there already."""
         if lease.epoch != self._epoch:
             self._live_until(lease, lease.expiry_from(self._refreshed_at))
 
     def _refresh(self, lease: Lease) -> None:
-        """Let a lease live anew from now on."""
+        """Restart a lease's time from now."""
         self._live_until(lease, lease.expiry_from(self._clock()))
 
     def _live_until(self, lease: Lease, expiry: float) -> None:
@@ -446,7 +468,7 @@ class Lessor:
             self.on_deadline(lease.expiry_tick * TICK_SECONDS)
 
     def _schedule_checkpoint(self, lease: Lease) -> None:
-        """Only what lives longer than the interval is worth a checkpoint."""
+        """Queue a checkpoint if the lease lives longer than the checkpoint interval."""
         if not self._checkpoints:
             return
         now = self._clock()

@@ -1,21 +1,21 @@
-"""Leases that have run out are revoked: proposed by the primary, as many at once as everybody can bear.
+"""Proposes the revocation of expired leases on the primary, as fast as the cluster can apply them.
 
-Go etcd proposes 1,000 a second. Here the bound is not a rate but what is under way: a window of proposals
-fills one batch of the log, the next window goes out when it is applied, and requests of clients take their
-places in the same batches. So 50,000 leases that expire together are gone within seconds, and nobody waits
-longer than a batch.
+Go etcd proposes 1,000 revocations a second. This module limits the work in flight instead. A window of
+proposals fills one log batch, and the next window goes out when that batch is applied. Client requests share
+the same batches. So 50,000 leases that expire together are gone within seconds, and no client waits longer
+than one batch.
 
 Rules that hold here:
 
-* Two batches are under way, so that one is written while the other is applied. Each costs about `BATCH_MIN`,
-  counted in keys, which takes a few milliseconds of the loop. (Of a lease with many keys the store settles
-  most behind the batch.)
-* Where batches take long, because the disk does or the machine has other work, they grow: as many as make
-  `RATE` a second, up to `BATCH_MAX`. Whoever waits for a batch there waits for the disk anyway.
-* Between two commits of the backend about `COMMIT_WINDOW` is written to it, one write for each key and each
-  lease: enough to start the next commit, and far from filling the buffer, which would refuse clients.
-* A revocation that got lost is tried again after `retry_seconds`; the lease stays expired meanwhile.
-* Somebody who waits for a lease to end does not wait for its turn: `hurry`.
+* Two batches are in flight, so that one is written while the other is applied. Each costs about `BATCH_MIN`
+  keys, or a few milliseconds of the loop. For a lease with many keys, the store settles most of them after
+  the batch.
+* Batches grow when a slow disk or a busy machine delays them. They aim at `RATE` a second, up to `BATCH_MAX`
+  each. Clients of such a machine wait for the disk anyway.
+* Revocations cause about `COMMIT_WINDOW` writes between two backend commits, one per key and one per lease.
+  That is enough to start the next commit. It is far from filling the buffer, which would refuse clients.
+* A lost revocation is retried after `retry_seconds`. The lease stays expired meanwhile.
+* `hurry` lets a lease skip the queue when a request is waiting for its end.
 """
 
 from __future__ import annotations
@@ -35,17 +35,18 @@ RATE = 24_000  # 50,000 leases of a key each in some 4 s
 COMMIT_WINDOW = 12_000
 
 Propose: TypeAlias = Callable[[Lease], None]
-"""Propose the revocation of a lease; `Revoker.done` is to be called once, when it is applied or lost. Raises
-EtcdError when it is refused on the spot, and `done` is not called then.
+"""Proposes the revocation of a lease, and calls `Revoker.done` once when it is applied or lost.
+
+If the proposal is refused immediately, it raises EtcdError and does not call `done`.
 """
 
 _log = logs.get("lease")
 
 
 class Revoker:
-    """Runs by itself once the lessor is primary. `expired` counts the leases that ran out and were revoked.
+    """Revokes expired leases while the lessor is primary.
 
-    `commits()`: how many commits the backend has done so far.
+    `expired` counts the leases revoked so far. `commits()` returns the backend's commit count.
     """
 
     def __init__(
@@ -63,9 +64,9 @@ class Revoker:
         self._commits = commits
         self._retry_seconds = retry_seconds
         self._wake_up = WakeUp(loop, self._pump)
-        self._under_way = 0  # cost of what is proposed
+        self._under_way = 0  # the cost of the revocations in flight
         self._batch = BATCH_MIN
-        self._applied_at = 0.0  # when a batch was applied last, or the first was proposed; loop time
+        self._applied_at = 0.0  # loop time when the last batch was applied, or the first was proposed
         self._commits_seen = 0
         self._uncommitted = 0  # cost of what was proposed since the last commit
         self._scheduled = False
@@ -94,7 +95,7 @@ class Revoker:
             self._wait()
 
     def _applied(self) -> None:
-        """A batch was applied, whole or in part."""
+        """Adapt the batch size and continue, after a batch was fully or partly applied."""
         self._scheduled = False
         now = self._loop.time()
         self._batch = min(max(BATCH_MIN, int((now - self._applied_at) * RATE)), BATCH_MAX)
@@ -108,7 +109,7 @@ class Revoker:
         return COMMIT_WINDOW - self._uncommitted
 
     def _wait(self) -> None:
-        """Nothing more can be proposed now, or there is nothing: come again when there may be."""
+        """Schedule a wake-up for the next time when a proposal may be possible."""
         next_expiry = self._lessor.next_expiry
         if next_expiry is not None and self._commit_room() <= 0:
             next_expiry = max(next_expiry, self._loop.time() + TICK_SECONDS / 8)
@@ -126,7 +127,7 @@ class Revoker:
         self._uncommitted += lease.revoking
 
     def done(self, lease: Lease, error: Exception | None) -> None:
-        """The revocation of a lease was applied, or failed with `error`."""
+        """Record that a revocation was applied, or failed with `error`."""
         self._under_way -= lease.revoking
         if error is None:
             self.expired += 1

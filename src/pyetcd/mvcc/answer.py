@@ -1,12 +1,11 @@
-"""What the store hands back: answers as bytes, and work that is not finished yet.
+"""The store's result types: encoded responses, and work that is not finished yet.
 
-A request ends in one of three ways:
+A request returns one of three things:
 
-* an `Answer`: done;
-* a `Job[Answer]`: the state is as it will be (a write is visible, a read has its revision), only the answer
-  takes more slices. Later entries may be applied meanwhile;
-* an `Unfinished`: the state itself needs more slices. No later entry may be applied until its `steps` have
-  ended.
+* An `Answer` is complete.
+* A `Job[Answer]` needs more slices only to build the response. A write is already visible, and a read has its
+  revision. Later entries may be applied meanwhile.
+* An `Unfinished` needs more slices to change the state. No later entry may be applied until its `steps` end.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ Job: TypeAlias = Generator[None, None, Result]
 
 
 class Answer:
-    """`revision` for the header; `body` is the encoding of every other field of the response, in parts."""
+    """A response: `revision` goes into the header, and `body` holds all other fields as encoded parts."""
 
     __slots__ = ("body", "revision")
 
@@ -52,8 +51,9 @@ def finish(job: Generator[None, None, Result]) -> Result:
 
 
 def started(job: Generator[None, None, Result]) -> Generator[None, None, Result]:
-    """Run a job to its first yield: what it holds (a pin) is held from now on, until `close()` at the
-    latest.
+    """Run a job to its first yield, so that it takes its pin now.
+
+    The job holds the pin until it ends or is closed.
     """
     try:
         next(job)

@@ -1,9 +1,10 @@
-"""Which keys came to life and died, in revision order: what turns a count of now into a count of then.
+"""Records which keys were created and deleted, in revision order, to count keys at older revisions.
 
-A count at an older revision is the count of now, minus the keys of the range born since, plus those that
-died since; so paging at one old revision while others write costs O(changes since), not O(keys). Only the
-last `KEEP` entries are kept; for older revisions `net_since` returns None and the range is walked. A
-deletion of many keys is one entry here: its block of keys.
+The count of a range at an older revision is its current count, minus the keys born since, plus the keys that
+died since. Paging at one old revision while others write therefore costs O(changes since), not O(keys).
+
+The record is cut back to the last `KEEP` entries whenever it doubles. For older revisions `net_since` returns
+None, and the caller walks the range. A bulk deletion is a single entry that holds its block of keys.
 """
 
 from __future__ import annotations
@@ -20,8 +21,9 @@ KEEP_BLOCKS = 64
 
 
 class BirthsAndDeaths:
-    """Births and deaths since revision number `floor`. `on_forgotten` is given each block that is not needed
-    any more, and may take its time to free it.
+    """The births and deaths since revision number `floor`.
+
+    `on_forgotten` receives each block that is no longer needed, and may free it gradually.
     """
 
     __slots__ = ("_blocks", "_keys", "_revisions", "floor", "on_forgotten")
@@ -34,14 +36,14 @@ class BirthsAndDeaths:
         self._blocks: list[tuple[int, Block]] = []
 
     def add(self, revision: int, key: bytes) -> None:
-        """A birth, or a death when `revision` is marked as a tombstone (0.15 us)."""
+        """Record a birth, or a death if `revision` is marked as a tombstone (0.15 us)."""
         self._revisions.append(revision)
         self._keys.append(key)
         if len(self._revisions) >= 2 * KEEP:
             self._raise_floor(self._revisions[KEEP - 1])
 
     def add_block(self, revision: int, block: Block) -> None:
-        """The deaths of all keys of `block`, the first at `revision`."""
+        """Record the deaths of all keys in `block`. `revision` is the first key's tombstone."""
         self._blocks.append((revision, block))
         if len(self._blocks) > KEEP_BLOCKS:
             self._raise_floor(self._blocks[0][0])
@@ -59,15 +61,15 @@ class BirthsAndDeaths:
                 self.on_forgotten(block)
 
     def forget(self, bound: int) -> None:
-        """Nobody will ask for revisions before `bound` any more (they are compacted)."""
+        """Drop the entries up to `bound`, because those revisions are compacted."""
         if bound > self.floor:
             self._raise_floor(bound)
 
     def net_since(self, bound: int, start: bytes, end: bytes | None) -> int | None:
-        """Births minus deaths in [start, end) after `bound`; None when that was too long ago to know.
+        """Return births minus deaths in [start, end) after `bound`, or None if `bound` is too old.
 
-        `bound` must not lie within a block: it is the end of a main revision, or a point of a transaction
-        under way between two operations.
+        `bound` must not fall inside a block. It is either the end of a main revision or a point between two
+        operations of the current transaction.
         """
         if bound < self.floor:
             return None

@@ -1,4 +1,4 @@
-"""What a write changed, as watchers are told."""
+"""The description of a write that the store passes to watchers."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ UNKNOWN: Final = -1
 class Change:
     """One key put or deleted in main revision `revision`.
 
-    `record` is the mvccpb.KeyValue an event carries: for a put as it is stored, for a deletion key and
-    mod_revision. `previous` is the number of the revision the key had before this main revision, 0 when
-    there was none, UNKNOWN when nobody has looked; `Store.previous_record` reads it.
+    `record` is the event's mvccpb.KeyValue: the stored record for a put, or key and mod_revision for a
+    deletion. `previous` is the key's previous revision number. It is 0 if the key did not exist, and UNKNOWN
+    if it has not been looked up. `Store.previous_record` reads that record.
     """
 
     __slots__ = ("deleted", "key", "previous", "record", "revision")
@@ -34,9 +34,11 @@ class Span(NamedTuple):
 
 
 OnChange: TypeAlias = Callable[[int, Sequence[Change]], None]
-"""`(main revision, its changes in order)`, when the revision has become visible; in revision order."""
+"""Called with a main revision and its ordered changes when it becomes visible, in revision order."""
 
 OnBulk: TypeAlias = Callable[[int, Sequence[Span]], None]
-"""Instead of OnChange for a revision with too many changes to hold: `(main revision, spans touched)`. The
-changes are to be
-read with `Store.events`, which has them once they are settled."""
+"""Replaces OnChange for a revision with too many changes to hold in memory.
+
+It receives the main revision and the affected spans. `Store.events` returns the changes once they are
+settled.
+"""

@@ -1,11 +1,11 @@
-"""Is a request one that may be proposed? Pure functions that raise etcd's own errors
-(server/etcdserver/api/v3rpc/key.go).
+"""Validates requests before they are proposed.
 
-Beyond etcd, one thing is refused here that etcd lets through and then dies of on every member, at every
-start: a put with ignore_value or ignore_lease that comes after a from-key deletion (range_end "\\0") of its
-key in the same transaction. Etcd's check of overlaps takes the "\\0" for an end like any other, so to it
-such a deletion deletes nothing; the same put behind any other deletion is a duplicate key, and so it is
-here.
+These pure functions raise etcd's own errors (server/etcdserver/api/v3rpc/key.go).
+
+One check goes beyond etcd. It refuses a put with ignore_value or ignore_lease that follows a from-key
+deletion (range_end "\\0") of its key in the same transaction. etcd accepts that transaction and then crashes
+on every member, at every start. Its overlap check treats "\\0" as an ordinary end, so the deletion appears
+empty. After any other deletion the same put is a duplicate key, so that is the error here too.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ MAX_SORT_TARGET = 4
 
 
 def check_range(request: RangeRequest) -> None:
-    """EMPTY_KEY or INVALID_SORT_OPTION."""
+    """Raise EMPTY_KEY or INVALID_SORT_OPTION if the request is invalid."""
     if not request.key:
         raise errors.EMPTY_KEY
     if not 0 <= request.sort_order <= MAX_SORT_ORDER or not 0 <= request.sort_target <= MAX_SORT_TARGET:
@@ -38,7 +38,7 @@ def check_range(request: RangeRequest) -> None:
 
 
 def check_range_stream(request: RangeRequest) -> None:
-    """As `check_range`; and a stream is in key order and unfiltered."""
+    """Like `check_range`, but also require key order and no filters."""
     check_range(request)
     if not default_order(request):
         raise EtcdError(UNIMPLEMENTED, "RangeStream does not support custom sort orders")
@@ -47,7 +47,7 @@ def check_range_stream(request: RangeRequest) -> None:
 
 
 def check_put(request: PutRequest) -> None:
-    """EMPTY_KEY, VALUE_PROVIDED or LEASE_PROVIDED."""
+    """Raise EMPTY_KEY, VALUE_PROVIDED or LEASE_PROVIDED if the request is invalid."""
     if not request.key:
         raise errors.EMPTY_KEY
     if request.ignore_value and request.value:
@@ -57,18 +57,19 @@ def check_put(request: PutRequest) -> None:
 
 
 def check_delete_range(request: DeleteRangeRequest) -> None:
-    """EMPTY_KEY."""
+    """Raise EMPTY_KEY if the key is empty."""
     if not request.key:
         raise errors.EMPTY_KEY
 
 
 def check_txn(request: TxnRequest, max_ops: int) -> None:
-    """TOO_MANY_OPS, DUPLICATE_KEY, or what one of its requests is wrong with. An empty operation is
-    KEY_NOT_FOUND.
+    """Raise TOO_MANY_OPS, DUPLICATE_KEY or an operation's own error if the transaction is invalid.
+
+    An empty operation raises KEY_NOT_FOUND.
     """
     kinds: set[str] = set()
     if _check_operations(request, max_ops, kinds) < 2 and NESTED not in kinds:
-        return  # one operation overlaps nothing: the update of one key, which most transactions are
+        return  # a single operation cannot overlap, and most transactions update one key
     _check_overlaps(request.success)
     _check_overlaps(request.failure)
     if DELETE in kinds:
@@ -77,8 +78,9 @@ def check_txn(request: TxnRequest, max_ops: int) -> None:
 
 
 def is_read_only(request: TxnRequest) -> bool:
-    """Nothing but ranges: such a transaction does not go through the log. A nested transaction does, even
-    if it only reads.
+    """Return whether the transaction contains only ranges, and so bypasses the log.
+
+    A nested transaction goes through the log even if it only reads.
     """
     return all(operation.HasField("request_range") for operation in request.success) and all(
         operation.HasField("request_range") for operation in request.failure
@@ -95,8 +97,9 @@ def is_serializable(request: TxnRequest) -> bool:
 
 
 def _check_operations(request: TxnRequest, max_ops: int, kinds: set[str]) -> int:
-    """Returns the length of the longer branch, and adds to `kinds` what operations there are. Each level of
-    nesting takes its own operations off the limit of those within it.
+    """Check each operation, add its kind to `kinds`, and return the length of the longer branch.
+
+    Each nesting level subtracts its own operations from the limit for the levels inside it.
     """
     conditions, success, failure = request.compare, request.success, request.failure
     longer = max(len(success), len(failure))
@@ -124,7 +127,7 @@ def _check_operations(request: TxnRequest, max_ops: int, kinds: set[str]) -> int
 
 
 class _Deleted:
-    """Ranges a list of operations deletes, [start, end) each; what ends before it starts holds nothing."""
+    """The ranges [start, end) that a list of operations deletes. An inverted range is empty."""
 
     def __init__(self) -> None:
         self._ranges: list[tuple[bytes, bytes]] = []
@@ -148,7 +151,7 @@ class _Deleted:
         return at > 0 and key < self._ends[at - 1]
 
     def _merge(self) -> None:
-        """Overlapping ranges become one, so that one bisection tells."""
+        """Merge overlapping ranges, so that a lookup needs one bisection."""
         self._starts, self._ends = [], []
         for start, end in sorted(self._ranges):
             if self._ends and start <= self._ends[-1]:
@@ -160,8 +163,9 @@ class _Deleted:
 
 
 def _check_overlaps(operations: Sequence[RequestOp]) -> tuple[set[bytes], _Deleted]:
-    """No key is put twice, or put and deleted, on any path through `operations`. Returns what they may put
-    and delete.
+    """Raise DUPLICATE_KEY if any path puts a key twice, or both puts and deletes it.
+
+    Return the keys that `operations` may put and the ranges that they may delete.
     """
     deleted = _Deleted()
     nested: list[TxnRequest] = []
@@ -199,8 +203,9 @@ def _check_nested(request: TxnRequest, puts: set[bytes], deleted: _Deleted) -> N
 
 
 def _check_from_key(operations: Sequence[RequestOp], deleted_from: bytes | None) -> bytes | None:
-    """Follow the operations as they are executed; `deleted_from` is the lowest key from which on all may be
-    deleted by now.
+    """Refuse a put that reuses a value or lease after a from-key deletion, in execution order.
+
+    `deleted_from` is the lowest key at which such a deletion may have started so far. Return its new value.
     """
     for operation in operations:
         kind = operation.WhichOneof("request")

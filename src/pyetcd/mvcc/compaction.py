@@ -1,17 +1,19 @@
-"""Compaction: forget what no later revision needs, index and backend in one pass.
+"""Compaction removes obsolete history from the index and the backend in one pass.
 
-Accepting a compaction is one step: `compact_revision` rises, `scheduledCompactRev` goes to `meta`, older
-reads fail from then on. The work follows in the background, one compaction after the other: the stored
-revisions up to the compacted one are read in order, in batches of `batch_limit`, with `sleep_interval`
-seconds between batches (flags of etcd); of each the index says whether it stays, and forgets it if not. At
-the end `finishedCompactRev` is written. After a crash the scheduled and the finished revision differ, and
-the pass starts again from the beginning, which finds what is left to do.
+Accepting a compaction is a single step. `compact_revision` rises, `scheduledCompactRev` is written to `meta`,
+and older reads fail from then on.
 
-A compaction waits for the one before it, for large deletions to be settled, and for whoever reads at an older
-revision. While it waits, the log says for what, every minute.
+The work follows in the background, one compaction at a time. The pass reads the stored revisions up to the
+compacted one in batches of `batch_limit`, and sleeps `sleep_seconds` between batches (both are etcd flags).
+`KeyIndex.survives_compaction` decides for each record by etcd's rule. At the end the pass writes
+`finishedCompactRev`. After a crash the scheduled and finished revisions differ, and the pass restarts from
+the beginning.
 
-What stays is what etcd keeps (see `KeyIndex.survives_compaction`); the hash over what was read is kept for the
-corruption check unless the compaction before was interrupted.
+A compaction waits for the previous one, for large deletions to settle, and for readers at older revisions.
+While it waits, it logs the reason every minute.
+
+The pass also hashes the records that it reads. That hash is kept for the corruption check, unless the
+previous compaction was interrupted.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ BATCH_LIMIT = 1000
 SLEEP_SECONDS = 0.010
 SLICE_RECORDS = 500  # about 2 ms
 DURATIONS_KEPT = 10_000
-PATIENCE_SECONDS = 60.0  # of waiting without a word
+PATIENCE_SECONDS = 60.0  # between log lines of a waiting compaction
 
 Result = TypeVar("Result")
 
@@ -51,10 +53,10 @@ class CompactionConfig(NamedTuple):
 
 @dataclass(slots=True)
 class CompactionTimes:
-    """What compactions did, for the metrics, which take the lists' items away. Seconds.
+    """Compaction statistics, in seconds. The metrics drain the lists.
 
-    `pauses`: how long a batch held up the loop; `index_pauses`: what each compaction did to the index alone;
-    `totals`: of whole compactions. `ended_at`: loop time when the last one ended, None before the first.
+    `pauses` holds the loop time of each batch. `index_pauses` holds each compaction's index-only step, and
+    `totals` its whole duration. `ended_at` is the loop time at which the last compaction ended, or None.
     """
 
     keys_removed: int = 0
@@ -65,7 +67,7 @@ class CompactionTimes:
 
 
 class Compactor:
-    """Compactions of one store, in the order they were asked for."""
+    """Runs the compactions of one store in the order of their requests."""
 
     def __init__(self, reader: Reader, config: CompactionConfig) -> None:
         self.hashes = Hashes()
@@ -73,7 +75,7 @@ class Compactor:
         self._reader = reader
         self._config = config
         self._last: asyncio.Task[None] | None = None
-        self._tasks: set[asyncio.Task[None]] = set()  # that have not ended, the last among them
+        self._tasks: set[asyncio.Task[None]] = set()  # all unfinished tasks, including `_last`
 
     def schedule(self, revision: int, current: int) -> None:
         """Accept a compaction and start it. Raises COMPACTED or FUTURE_REVISION with nothing changed."""
@@ -95,8 +97,9 @@ class Compactor:
         self._last.add_done_callback(_tell_failure)
 
     async def finished(self) -> None:
-        """Wait until every compaction accepted so far has removed all it removes (a commit makes that
-        durable), or is stopped.
+        """Wait until every accepted compaction has finished or was stopped.
+
+        The removals become durable with the next commit.
         """
         while (last := self._last) is not None and not last.done():
             await asyncio.wait([last])
@@ -104,14 +107,14 @@ class Compactor:
                 last.result()
 
     def stop(self) -> list[asyncio.Task[None]]:
-        """Not another row is read or removed. Returns what is to be awaited to see its end."""
+        """Cancel all compactions before they touch another row. Return their tasks for awaiting."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
         return tasks
 
     async def close(self) -> None:
-        """Stop; what is left is done after the next start."""
+        """Stop all compactions. The next start completes the remaining work."""
         await asyncio.gather(*self.stop(), return_exceptions=True)
 
     async def _run(
@@ -161,7 +164,7 @@ class Compactor:
         self.hashes.keep(result)
 
     async def _pass(self, previous: int, revision: int) -> KeyValueHash:
-        """Read, decide and remove, up to `revision`; the hash over what was read."""
+        """Remove the obsolete records up to `revision`, and return the hash of the records read."""
         reader, backend, loop = self._reader, self._reader.backend, asyncio.get_running_loop()
         hasher = await _slices(self._hasher(previous, revision))
         at, end = bucket_key(0), bucket_key(revision_of(revision + 1))
@@ -197,18 +200,19 @@ class Compactor:
                         await backend.drained()
 
     def _hasher(self, previous: int, revision: int) -> Job[Hasher]:
-        """For the hash that etcd's compaction leaves: see `hash`."""
+        """Create a hasher that reproduces the hash of etcd's compaction (see `hash`)."""
         reader = self._reader
         if previous < 0:
             return Hasher(reader, previous, revision, revision)
         reborn = yield from reborn_keys(reader, revision)
         certain = yield from any_alive(reader, revision, reborn)
-        # A tombstone of just this revision stays, and where anything does, nothing else of before counts.
+        # A tombstone at exactly this revision survives. If any record survives, the older records that do not
+        # survive are left out of the hash.
         keeps_any = certain or reborn or (yield from self._deletes_any(revision))
         return Hasher(reader, previous, revision, revision if keeps_any else previous, certain=certain)
 
     def _deletes_any(self, revision: int) -> Job[bool]:
-        """Has just this revision deleted a key?"""
+        """Return whether exactly this revision deleted a key."""
         at, end = bucket_key(revision_of(revision)), bucket_key(revision_of(revision + 1))
         while True:
             while not self._reader.has_after(at, SLICE_RECORDS):
@@ -223,7 +227,7 @@ class Compactor:
 
 
 def _tell_failure(task: asyncio.Task[None]) -> None:
-    """Nobody may be waiting for a compaction: what ends one is the loop's to hear of."""
+    """Report a failed compaction to the loop's exception handler, since the task may have no waiter."""
     if not task.cancelled() and (error := task.exception()) is not None:
         context = {"message": "compaction failed", "exception": error, "task": task}
         task.get_loop().call_exception_handler(context)
@@ -241,7 +245,7 @@ async def _slices(job: Job[Result]) -> Result:
 
 
 class _Waiting:
-    """A compaction waits: `with` this the log says every minute for what."""
+    """A context manager that logs every minute what a compaction is waiting for."""
 
     def __init__(self, revision: int, awaited: Callable[[], Sequence[str]]) -> None:
         self._revision = revision

@@ -1,18 +1,17 @@
-"""Deletions of many keys in one revision, without holding up what comes behind them.
+"""Deletes many keys in one revision without delaying later log entries.
 
-Two hundred thousand deletions are half a second of work: history, tombstone records, leases. Later entries
-of the log must not wait for that. So the keys leave the live order at once (whole chunks move, a
-millisecond), and the revision counts as written. The backend takes the tombstones as one thing, of which each
-record is made when it is needed; it may commit them at any time. What is in memory alone, history and leases,
-is *settled* in slices in the background.
+Deleting 200,000 keys is half a second of work on history, tombstone records and leases. To avoid that wait,
+the keys leave the sorted live list at once, and the revision counts as written. This moves whole chunks and
+takes a millisecond. The backend receives the tombstones as one object that builds each record on demand, and
+may commit them at any time. The in-memory state, history and leases, is *settled* in background slices.
 
 Rules that hold here:
 
-* A single key that anybody wants to look up or write is settled first, alone.
-* A reader at a revision before an unsettled deletion settles it first, slice by slice (it does the work
-  instead of waiting for it). Reads at or after it need nothing: its keys are gone from the live order.
-* Sub revisions are given in key order, as etcd does, whatever order the keys are settled in.
-* A member that stops settles nothing: what it holds in memory, the next start makes anew.
+* A lookup or write of a single key first settles that key alone.
+* A reader at a revision before an unsettled deletion settles it first, slice by slice, instead of waiting. A
+  reader at or after the deletion needs nothing, because the keys have left the live list.
+* Sub revisions follow key order, as in etcd, regardless of the order of settling.
+* A stopping member settles nothing. The next start rebuilds the in-memory state.
 """
 
 from __future__ import annotations
@@ -82,7 +81,7 @@ class PendingDeletion:
         return self.first >> SHIFT
 
     def tombstone_of(self, key: bytes) -> int:
-        """The tombstone `key` still has to get; 0 when it is none of ours or has it."""
+        """Return the pending tombstone of `key`, or 0 if the key is settled or not in this block."""
         place = self.block.find(key)
         if place < self.done or key in self.alone:
             return 0
@@ -101,7 +100,7 @@ class Deletions:
         self.let_go = index.births_and_deaths.on_forgotten = partial(_let_go, background)
 
     def add(self, block: Block, first: int) -> None:
-        """The keys of `block` have just left the live order; their tombstones are `first`, `first + 2`, …"""
+        """Register keys that have just left the live list. Their tombstones are `first`, `first + 2`, …"""
         self._backend.append_rows(Tombstones(block, first))
         self.pending.append(PendingDeletion(block, first))
         if len(self.pending) == 1:
@@ -113,7 +112,7 @@ class Deletions:
             yield
 
     def settle_key(self, key: bytes) -> None:
-        """Make `live` and `history` tell the truth about `key`."""
+        """Bring `live` and `history` up to date for `key`."""
         for pending in self.pending:
             tombstone = pending.tombstone_of(key)
             if tombstone:
@@ -154,12 +153,12 @@ class Deletions:
             yield
 
     def settle_after(self, bound: int) -> Generator[None, None, None]:
-        """Settle until a reader at `bound` sees the truth: every deletion after it."""
+        """Settle every deletion after `bound`, so that a reader at `bound` sees the right keys."""
         while self.pending and self.pending[-1].first > bound:
             self.settle_slice()
             yield
 
 
 def _let_go(background: Background, keys: Block | KeyList) -> None:
-    """Nobody needs these any more."""
+    """Free keys that are no longer needed, in the background."""
     background(keys.drop())

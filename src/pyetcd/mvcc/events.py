@@ -1,8 +1,8 @@
-"""The change history, read in revision order from the backend: for watchers that are behind.
+"""Reads the change history from the backend in revision order, for watchers that are behind.
 
-An `EventReader` gives every change from a start revision on, in slices the caller asks for. It stops before
-a revision whose deletions are not settled yet and goes on there later; it notices a compaction that has
-overtaken it.
+An `EventReader` returns every change from a start revision on, in slices of the caller's size. It stops
+before a revision whose deletions are not settled yet, and continues there later. The caller must check that
+no compaction has passed `next_revision`.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ class EventReader:
         """Every change of the revisions before this one has been returned."""
 
     def read(self, current: int, limit: int) -> list[Change]:
-        """Up to `limit` changes of revisions up to `current` (0.9 us each); empty when there is none for now.
+        """Return up to `limit` changes of revisions up to `current` (0.9 us each).
 
-        The last revision may be cut: then `next_revision` is that revision, and its other changes come with
-        the next call.
+        The list is empty if nothing can be read yet. The last revision may be incomplete. In that case
+        `next_revision` is that revision, and the next call returns its other changes.
         """
         pending = self._deletions.pending
         last = min(current, pending[0].main - 1) if pending else current

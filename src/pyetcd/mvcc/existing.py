@@ -1,7 +1,7 @@
-"""The keys of a lease that exist, for whoever asks whether a user may touch them all.
+"""Looks up the existing keys of a lease, for checking that a user may access all of them.
 
-A lease can have millions of keys, a user has few ranges. So nobody walks the keys: who has found that a range
-is permitted goes on with the first key behind it.
+A lease can have millions of keys, but a user has few ranges. So the check does not walk the keys. After it
+finds a permitted range, it skips to the first key after that range.
 """
 
 from __future__ import annotations
@@ -13,18 +13,18 @@ from pyetcd.containers.key_list import KeyList
 
 
 class Existing:
-    """Those of `keys` that are `live` too. The keys of a lease are more until a large deletion is settled."""
+    """The `keys` that are also `live`. A lease still lists deleted keys until a large deletion settles."""
 
     __slots__ = ("_few", "_live", "_many")
 
     def __init__(self, keys: Collection[bytes], live: KeyList | None) -> None:
-        """`live` None: all of them exist."""
+        """If `live` is None, all keys exist."""
         self._live = live
         self._many = keys if isinstance(keys, KeyList) else None
         self._few = sorted(keys) if self._many is None else []
 
     def first_from(self, start: bytes) -> bytes | None:
-        """The first that is not before `start`."""
+        """Return the first existing key at or after `start`."""
         key = self._next(start)
         live = self._live
         while live is not None and key is not None and key not in live:

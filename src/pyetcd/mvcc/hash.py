@@ -1,21 +1,19 @@
-"""Hashes that equal Go etcd's: HashKV over the key history, Hash over the whole database.
+"""Computes the same hashes as Go etcd: HashKV over the key history, and Hash over the whole database.
 
-HashKV (server/storage/mvcc/hash.go) is CRC-32C over the bucket's name and every stored key and value up to
-a revision, without what a compaction may or may not have removed yet:
+HashKV (server/storage/mvcc/hash.go) is a CRC-32C over the bucket's name and every stored key and value up to
+a revision. It leaves out the records that a compaction may or may not have removed yet:
 
-* revisions at or before the compacted one count only if they are the latest of their key at the hashed
-  revision;
-* a key that the hashed revision itself deleted and wrote again (a transaction with a from-key deletion can)
-  is not alive there to etcd's keyIndex.keep: an oddity, kept;
-* a tombstone at exactly the compacted revision does not count, since older versions removed it.
+* A record at or before the compacted revision counts only if it is its key's latest at the hashed revision.
+* etcd's keyIndex.keep treats a key as dead if the hashed revision deleted it and wrote it again. A
+  transaction with a from-key deletion can do that. This module reproduces the quirk.
+* A tombstone at exactly the compacted revision does not count, because older versions removed it.
 
-Where no key is alive at the hashed revision, etcd has two values. Asked for the hash, it leaves nothing out,
-not even what a compaction is about to remove; a compaction itself does leave out what it removes, and keeps
-that value to answer with from then on. Here both are etcd's of a time when no compaction is under way. But
-another member may rightly tell the other value, or a third one, so such a hash proves nothing against it: it
-is not `certain`.
+If no key is alive at the hashed revision, etcd has two values. A hash request leaves nothing out, not even
+the records that a compaction is about to remove. A compaction does leave those out, and caches its value for
+later requests. Both values here match those of an etcd with no compaction running. A healthy member may still
+report the other value, or a third one. Such a hash cannot prove corruption, so it is not `certain`.
 
-Hash runs over every bucket of one committed state, names included, but for the consistent index, the term
+Hash covers every bucket of one committed state, including the names. It skips the consistent index, the term
 and the storage version in `meta`.
 """
 
@@ -45,8 +43,9 @@ HASHES_KEPT = 10
 
 
 class KeyValueHash(NamedTuple):
-    """A HashKV result: the history between `compact_revision` and `revision`. `certain`: whoever has another
-    one has other data.
+    """A HashKV result for the history between `compact_revision` and `revision`.
+
+    If it is `certain`, a member with a different hash has different data.
     """
 
     hash: int
@@ -67,8 +66,9 @@ class Hasher:
         reborn: frozenset[bytes] = frozenset(),
         certain: bool = True,
     ) -> None:
-        """Of what is not after the compacted revision, that counts which its key was at `kept_at`. `reborn`:
-        keys of which nothing of it does.
+        """A record at or before `compact_revision` counts only if it is its key's latest at `kept_at`.
+
+        No such record counts for the keys in `reborn`.
         """
         self._index = reader.index
         self._reborn = reborn
@@ -79,8 +79,9 @@ class Hasher:
         self._crc = crc32c(schema.KEY)
 
     def add(self, rows: Sequence[tuple[bytes, bytes]]) -> None:
-        """Records up to the hashed revision, in order (0.3 us each; 2 us at or before the compacted
-        revision).
+        """Add records up to the hashed revision, in order.
+
+        Each costs 0.3 us, or 2 us at or before the compacted revision.
         """
         if rows and main_of(parse_bucket_key(rows[0][0])) <= self._compacted:
             rows = [row for row in rows if self._counts(*row)]
@@ -127,8 +128,9 @@ def reborn_keys(reader: Reader, revision: int) -> Job[frozenset[bytes]]:
 
 
 def hash_kv(reader: Reader, compact_revision: int, revision: int) -> Job[KeyValueHash]:
-    """HashKV of all revisions up to `revision`; the caller has checked it against the compacted and the
-    current one.
+    """Compute HashKV up to `revision`.
+
+    The caller has checked that the revision is neither compacted nor in the future.
     """
     with reader.pins.at(0, "a hash"):  # no compaction may remove anything meanwhile
         yield from reader.deletions.settle_upto(revision)
@@ -151,7 +153,7 @@ def hash_kv(reader: Reader, compact_revision: int, revision: int) -> Job[KeyValu
 
 
 class Hashes:
-    """HashKV results of the last compactions, oldest revision first; what the corruption check compares."""
+    """The HashKV results of the last compactions, oldest first. The corruption check compares them."""
 
     def __init__(self) -> None:
         self._kept: list[KeyValueHash] = []
@@ -179,8 +181,9 @@ class Database(Protocol):
 
 
 def hash_database(database: Database, has_after: Callable[[bytes, bytes, int], bool]) -> Job[tuple[int, int]]:
-    """Hash of everything in the database, as the Maintenance service's Hash gives it, and the revision that
-    the database is at. `has_after` is of its `seams.Paging`.
+    """Return the hash of the whole database (Maintenance.Hash) and the database's revision.
+
+    `has_after` is the method of the database's `seams.Paging`.
     """
     crc = 0
     revision = 1
@@ -201,7 +204,7 @@ def hash_database(database: Database, has_after: Callable[[bytes, bytes, int], b
                 break
             at = rows[-1][0] + b"\0"
             yield
-    for name, value in database.scan(schema.META, b""):  # nothing may be left of a revision but that
+    for name, value in database.scan(schema.META, b""):  # the last revision may survive only in `meta`
         if name in (schema.SCHEDULED_COMPACT, schema.FINISHED_COMPACT):
             revision = max(revision, main_of(parse_bucket_key(value)))
     return crc, revision

@@ -1,24 +1,25 @@
-"""The key index: which revision a key has now, and which it had.
+"""The key index maps each key to its current and past revisions.
 
-What is kept, and why it is this little (bytes per key beside the key itself, at a million keys):
+The index stores little. Sizes are bytes per key at a million keys, without the key itself:
 
-* `live`: key → number of its latest revision, for keys that exist now (74 B). Create revision and version
-  are read from the stored record. A key updated once a second has one entry here, as every other.
-* `keys`: the live keys in order (8 B), so a range is a slice and a count is a difference of two positions.
-* `history`: the older revisions, only for keys that have some since the last compaction (see `past`). For a
-  dead key the last one is its tombstone.
-* `dead`: the keys with nothing but history, in order.
-* `births_and_deaths`: births and deaths, to correct counts at older revisions.
+* `live` maps each existing key to its latest revision number (74 B). A key has one entry however often it is
+  updated. Create revision and version come from the stored record.
+* `keys` holds the live keys in order (8 B). A range is a slice, and a count is a difference of two positions.
+* `history` holds older revisions, only for keys that have any since the last compaction (see `past`). The
+  last revision of a dead key is its tombstone.
+* `dead` holds the keys that have only history, in order.
+* `births_and_deaths` corrects counts at older revisions.
 
 Rules that hold here:
 
-* Revisions are numbers as in `revision`; `top` is the highest one the index knows.
-* A key is in `live` and in `keys`, or in `history` and in `dead`; `history` of a live key holds no revision
-  after the live one. The exception is a key of a pending deletion (see `deletion`): still in `live`, no
-  longer in `keys`. Whoever looks into `live` by a key that did not come from `keys` settles it first.
-* What a key was at a bound never changes while the bound is not compacted, wherever the key has moved
-  meanwhile: that is what lets a reader stop between two keys and go on after other writes.
-* No step grows with the number of keys, but for a few microseconds for each thousand: see `containers`.
+* Revisions are numbers as defined in `revision`. `top` is the highest one in the index.
+* A key is either in `live` and `keys`, or in `history` and `dead`. The history of a live key has no revision
+  after the live one.
+* A key of a pending deletion is the exception (see `deletion`): it is still in `live` but no longer in
+  `keys`. Settle a key before looking it up in `live`, unless it came from `keys`.
+* A key's state at a bound never changes until that bound is compacted. A reader can therefore pause between
+  two keys and continue after other writes.
+* No step costs more than a few microseconds per thousand keys in the index (see `containers`).
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 
 
 class KeyIndex:
-    """See the module. Methods do not check for pending deletions; their callers do."""
+    """The index of one store. Its callers, not its methods, check for pending deletions."""
 
     __slots__ = ("births_and_deaths", "dead", "history", "keys", "live", "top")
 
@@ -48,8 +49,9 @@ class KeyIndex:
     # Writing
 
     def put(self, key: bytes, revision: int, old: int) -> None:
-        """Note a put (0.4 us; 1.5 us for a new key). `old`: the revision number until now, 0 when the key did
-        not exist.
+        """Record a put (0.4 us, or 1.5 us for a new key).
+
+        `old` is the key's previous revision number, or 0 if the key did not exist.
         """
         self.top = revision
         part = hash(key) % SHARDS
@@ -64,7 +66,7 @@ class KeyIndex:
         self.births_and_deaths.add(revision, key)
 
     def delete(self, key: bytes, tombstone: int) -> int:
-        """Note the deletion of a live key; returns the revision number it had (3 us)."""
+        """Record the deletion of a live key, and return its previous revision number (3 us)."""
         self.top = tombstone
         self.keys.remove(key)
         old = self._bury(key, tombstone)
@@ -81,7 +83,7 @@ class KeyIndex:
         return old
 
     def bury_cut(self, keys: list[bytes], tombstones: range) -> None:
-        """The index part of settling: `keys` (sorted) are no longer in `keys` but still in `live`."""
+        """Settle sorted keys in the index. They have left `self.keys` but are still in `live`."""
         for key, tombstone in zip(keys, tombstones, strict=True):
             self._bury(key, tombstone)
         self.dead.merge(keys)
@@ -108,10 +110,10 @@ class KeyIndex:
     def walk(
         self, start: bytes, end: bytes | None, bound: int, limit: int
     ) -> tuple[list[bytes], list[int], bytes | None]:
-        """Keys of [start, end) that exist at `bound`, in order, with their revision numbers.
+        """Return the keys of [start, end) that exist at `bound`, in order, and their revision numbers.
 
-        Looks at no more than `limit` live and `limit` dead keys. The third result is where to go on, None
-        when all was seen.
+        One call examines at most `limit` live and `limit` dead keys. The third result is the key to continue
+        from, or None at the end.
         """
         keys = self.keys.slice(start, end, limit)
         after = keys[-1] + b"\0" if len(keys) == limit else None
@@ -139,7 +141,7 @@ class KeyIndex:
         return [key for key, _ in found], [then for _, then in found], after
 
     def count(self, start: bytes, end: bytes | None, bound: int) -> int | None:
-        """How many keys of [start, end) exist at `bound`; None when only a walk can tell."""
+        """Count the keys of [start, end) that exist at `bound`. Return None if that needs a walk."""
         now = self.keys.count(start, end)
         if bound >= self.top:
             return now
@@ -151,12 +153,12 @@ class KeyIndex:
         return self._cut(self.keys.cut(start, end), first_tombstone)
 
     def cut_keys(self, keys: list[bytes], first_tombstone: int) -> Block:
-        """`cut` for sorted live keys that need not lie together."""
+        """Like `cut`, for sorted live keys that need not be adjacent."""
         self.keys.discard_many(keys)
         return self._cut(Block([keys]), first_tombstone)
 
     def part(self, block: Block, left: KeyList, first_tombstone: int) -> Block:
-        """`cut` for what `keys.parted` has told apart."""
+        """Like `cut`, for the result of `keys.parted`."""
         self.keys = left
         return self._cut(block, first_tombstone)
 
@@ -203,7 +205,7 @@ class KeyIndex:
             self.dead.remove(key)
 
     def drop(self) -> Generator[None, None, None]:
-        """Forget everything, in slices: nobody reads this index any more."""
+        """Return a job that empties the index in slices. The index must have no readers left."""
         return _dropped(self.keys, self.dead, self.live, self.history)
 
 

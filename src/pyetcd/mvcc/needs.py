@@ -1,7 +1,7 @@
-"""Which records a request reads in the one step in which it is carried out.
+"""Lists the records that a request reads within the single step that executes it.
 
-Where the database does not fit into memory, these are to be there before (see `Store.waits_for`). Ranges of
-many keys are read in slices, and see to it themselves.
+If the database does not fit into memory, these records must be paged in first (see `Store.waits_for`). Ranges
+of many keys are read in slices and do their own paging.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, T
 
 
 def needs(reader: Reader, request: Request, bound: int) -> list[int]:
-    """Their revision numbers; `bound`: that of now."""
+    """Return the revision numbers of the records that `request` reads. `bound` is the current bound."""
     return [revision for revision in _needs(reader, request, bound) if revision]
 
 
@@ -28,7 +28,7 @@ def _needs(reader: Reader, request: Request, bound: int) -> Iterator[int]:
             at = bound_of(request.revision) if request.revision > 0 else bound
             yield reader.index.at(request.key, min(at, bound))
     elif isinstance(request, PutRequest | PlainPut):
-        yield reader.index.at(request.key, bound)  # the new record goes on from it
+        yield reader.index.at(request.key, bound)  # the new record is derived from this one
     elif isinstance(request, DeleteRangeRequest):
         if not request.range_end:
             yield reader.index.at(request.key, bound)  # watchers may want it

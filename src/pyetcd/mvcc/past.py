@@ -1,7 +1,7 @@
-"""The older revisions of one key, in as little memory as may be.
+"""Stores the older revisions of one key compactly.
 
-One revision is an int. Several are a bytearray, `WIDTH` bytes each, big-endian and ascending. That is a third
-of what a list of ints takes, and spares the collector of cycles, which would look into millions of lists.
+A single revision is an int. Several are a bytearray of ascending big-endian numbers, `WIDTH` bytes each. That
+takes a third of the memory of a list of ints, and the cycle collector need not visit millions of lists.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ WIDTH: Final = 12  # a main revision takes up to 63 bits, a sub revision 27
 
 
 def push(history: dict[bytes, Past], key: bytes, revision: int) -> None:
-    """Note the latest of a key's older revisions (0.2 us)."""
+    """Append a revision to a key's history (0.2 us)."""
     past = history.get(key)
     if past is None:
         history[key] = revision
@@ -25,19 +25,19 @@ def push(history: dict[bytes, Past], key: bytes, revision: int) -> None:
 
 
 def revisions_of(past: Past) -> list[int]:
-    """All of them, in ascending order."""
+    """Return all revisions in ascending order."""
     if isinstance(past, int):
         return [past]
     return [int.from_bytes(past[at : at + WIDTH], "big") for at in range(0, len(past), WIDTH)]
 
 
 def place_of(past: bytearray, bound: int) -> int:
-    """Where in `past` the latest revision up to `bound` begins; negative: there is none."""
-    if bound < 0:  # a client may ask for any
+    """Return the offset of the latest revision up to `bound`, or a negative number if there is none."""
+    if bound < 0:  # a client may ask for any revision
         return bound
     wanted = bound.to_bytes(WIDTH, "big")
     low, high = 0, len(past) // WIDTH
-    if past[-WIDTH:] <= wanted:  # nearly always: who looks back looks back a little
+    if past[-WIDTH:] <= wanted:  # the usual case: most reads go back only a little
         return len(past) - WIDTH
     while low < high:
         middle = (low + high) // 2

@@ -1,7 +1,7 @@
-"""Revisions that somebody still reads: no compaction removes anything that is needed for them.
+"""Pins keep a compaction from removing the records of a revision that is still being read.
 
-A pin is an object, and it holds as long as that object lives, or until it is released. So whoever forgets a
-job half-way gives back what it held: a compiled generator that is dropped runs no `finally`.
+A pin holds until it is released or garbage-collected. An abandoned job therefore releases its pin, even
+though a compiled generator runs no `finally` block when it is dropped.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from types import TracebackType
 
 
 class Pins:
-    """What is pinned in one store."""
+    """The pinned revisions of one store."""
 
     __slots__ = ("_counts",)
 
@@ -19,16 +19,16 @@ class Pins:
         self._counts: dict[tuple[int, str], int] = {}
 
     def at(self, main: int, reader: str) -> Pin:
-        """Keep main revision `main` whole, for `with`. `reader` names who needs it, in the log."""
+        """Pin main revision `main`, for use in `with`. `reader` names the holder in log lines."""
         return Pin(self._counts, main, reader)
 
     def below(self, main: int) -> Sequence[str]:
-        """Who reads at a revision before `main`, and at which."""
+        """Describe each reader that pins a revision before `main`."""
         return [f"{reader} at revision {pinned}" for pinned, reader in self._counts if pinned < main]
 
 
 class Pin:
-    """One of them."""
+    """One reader's pin on one revision."""
 
     __slots__ = ("_counts", "_is_released", "_place")
 

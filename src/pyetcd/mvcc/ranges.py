@@ -1,17 +1,17 @@
-"""Range: every option of a RangeRequest, answered as bytes.
+"""Answers a RangeRequest, with all its options, as encoded bytes.
 
-The order of things is etcd's (server/etcdserver/txn/range.go), since its quirks are visible:
+The steps follow etcd's order (server/etcdserver/txn/range.go), because clients can see its quirks:
 
-* the limit is applied while reading only when the order is the default one and no revision filter is given;
-  else everything is read, filtered, sorted and then cut;
-* a sort target other than KEY with no order means: first cut at limit + 1 in key order, then sort ascending
-  by the target;
-* `count` is the number of keys in the range at the revision, whatever filters and limit say;
-* `more` is set only when a positive limit cut something off;
-* keys_only leaves out values alone. Etcd 3.7 leaves out leases too, by which locks are known, unless the sort
-  target is VALUE; 3.6 did not.
+* The limit applies during the read only with the default order and no revision filter. Otherwise the whole
+  range is read, filtered, sorted and then truncated.
+* With a sort target other than KEY and no sort order, the first limit + 1 keys are taken in key order. They
+  are then sorted ascending by the target.
+* `count` is the number of keys in the range at the revision, regardless of filters and limit.
+* `more` is set only if a positive limit truncated the result.
+* keys_only omits only the values, as in etcd 3.6. etcd 3.7 also omits the leases, which identify locks,
+  unless the sort target is VALUE.
 
-A range is one generator. The first slices run at once, so a small range never becomes a job.
+A range is one generator. Its first slices run immediately, so a small range never becomes a job.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ def resolve(revision: int, current: int, compacted: int) -> int:
 
 
 def run_at_once(job: Job[Parts], slices: int = AT_ONCE_SLICES) -> Parts | Job[Parts]:
-    """The result if it takes few slices, else the job, begun."""
+    """Run up to `slices` slices. Return the result if the job ended, otherwise the started job."""
     try:
         for _ in range(slices):
             next(job)
@@ -97,7 +97,7 @@ class Ranges:
         self._reader = reader
 
     def body(self, request: RangeRequest, bound: int) -> Parts | Job[Parts]:
-        """The fields of the RangeResponse behind its header, for the state at `bound`."""
+        """Encode the RangeResponse, without its header, for the state at `bound`."""
         if not request.range_end:
             return self._single(request, bound)
         return run_at_once(self._range(request, bound))
@@ -127,7 +127,7 @@ class Ranges:
             return (yield from self._selected(request, bound))
 
     def _plain(self, request: RangeRequest, bound: int) -> Job[Parts]:
-        """Keys in order, cut at the limit: nothing is held but what is answered."""
+        """Answer a range in key order, holding only the records of the response."""
         reader = self._reader
         start, end, limit = request.key, upper_end(request.range_end), request.limit
         total = reader.known_count(start, end, bound)
@@ -154,8 +154,9 @@ class Ranges:
         return parts
 
     def _last(self, request: RangeRequest, bound: int) -> Job[Parts | None]:
-        """The last few keys as of now, without reading those before them; None when that is not what is
-        asked for.
+        """Answer a request for the last few current keys without reading the keys before them.
+
+        Return None for any other request.
         """
         index = self._reader.index
         limit = request.limit
@@ -181,7 +182,7 @@ class Ranges:
         return parts
 
     def _selected(self, request: RangeRequest, bound: int) -> Job[Parts]:
-        """The general way: read, filter, sort, cut."""
+        """Answer any range: read, filter, sort and truncate."""
         reader = self._reader
         start, end, limit = request.key, upper_end(request.range_end), request.limit
         filtered = has_filters(request)
@@ -215,8 +216,9 @@ class Ranges:
     def _sort_rows(
         self, request: RangeRequest, keys: list[bytes], revisions: list[int], filtered: bool
     ) -> list[Row]:
-        """(sort key, revision number) of the keys that pass the filters. Records are read only where they
-        are needed.
+        """Return (sort key, revision number) for each key that passes the filters.
+
+        Records are read only if the filters or the sort target need them.
         """
         target = request.sort_target
         if not filtered:
@@ -233,7 +235,7 @@ class Ranges:
 
 
 def sort_key(target: int, key: bytes, revision: int, record: bytes) -> bytes | int:
-    """What a row is sorted by. `target`: a RangeRequest.SortTarget."""
+    """Return the sort key of a row. `target` is a RangeRequest.SortTarget."""
     if target == KEY:
         return key
     if target == MOD:

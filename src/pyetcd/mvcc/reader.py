@@ -1,12 +1,11 @@
-"""Reading at a fixed revision: records, counts and walks, in slices.
+"""Reads records, counts and key ranges at a fixed revision, in slices.
 
 Rules that hold here:
 
-* A reader has a bound (see `revision`). What it sees never changes, however many writes come between two of
-  its slices: it resumes by key, and the index knows what each key was at the bound.
-* As long as a reader runs, its main revision is pinned, and a compaction above it waits before it removes
-  anything.
-* An unsettled deletion after the bound is settled by the reader itself.
+* A read has a bound (see `revision`), and writes between its slices never change its view. It resumes by key,
+  and the index knows each key's state at the bound.
+* A running read pins its main revision. A compaction above that revision waits before it removes anything.
+* A read itself settles any pending deletion after its bound.
 """
 
 from __future__ import annotations
@@ -76,7 +75,7 @@ class Reader:
         return self.record(revision) if revision else None
 
     def has(self, revisions: Sequence[int]) -> bool:
-        """Whether these records can be read without waiting for the disk. If not, they are there soon."""
+        """Return whether these records are in memory. If they are not, start paging them in."""
         paging = self.backend.paging
         if paging is None:
             return True
@@ -91,9 +90,7 @@ class Reader:
     # Many keys
 
     def records(self, revisions: list[int]) -> list[bytes]:
-        """The records of many puts, in the same order. What is read from the backend here does not enter
-        the cache.
-        """
+        """Return the records of many puts, in the same order, without adding them to the cache."""
         young, old = self.cache.young, self.cache.old
         found: list[bytes | None] = [young.get(r) or old.get(r) for r in revisions]
         if None not in found:
@@ -107,7 +104,7 @@ class Reader:
         return found  # type: ignore[return-value]
 
     def known_count(self, start: bytes, end: bytes | None, bound: int) -> int | None:
-        """The count of keys in [start, end) at `bound` if it can be told without a walk."""
+        """Count the keys in [start, end) at `bound`. Return None if that needs a walk."""
         if bound >= self.index.top:
             return self.index.count(start, end, bound)
         count = self._counts.get((bound, start, end))
@@ -118,9 +115,7 @@ class Reader:
         return count
 
     def keep_count(self, start: bytes, end: bytes | None, bound: int, count: int) -> None:
-        """Remember a count at a bound: it never changes. This is what makes the next page of a listing
-        cheap.
-        """
+        """Cache a count at a bound, where it never changes. This makes a listing's next page cheap."""
         counts = self._counts
         if len(counts) >= COUNTS_KEPT:
             for old in list(counts)[: COUNTS_KEPT // 2]:
@@ -128,11 +123,11 @@ class Reader:
         counts[(bound, start, end)] = count
 
     def forget_counts(self) -> None:
-        """Counts at compacted revisions are of no use any more."""
+        """Clear the cached counts after a compaction."""
         self._counts.clear()
 
     def count(self, start: bytes, end: bytes | None, bound: int) -> Job[int]:
-        """The count, by a walk when there is no other way."""
+        """Count the keys in [start, end) at `bound`, walking the range if necessary."""
         count = self.known_count(start, end, bound)
         if count is not None:
             return count
@@ -149,10 +144,10 @@ class Reader:
     def rows(
         self, start: bytes, end: bytes | None, bound: int, limit: int = MAX_ROWS
     ) -> Iterator[tuple[list[bytes], list[int]]]:
-        """The first `limit` keys of [start, end) at `bound` with their revision numbers, slice by slice
-        (some may be empty). Their records can be read without waiting for the disk.
+        """Yield the first `limit` keys of [start, end) at `bound`, with their revision numbers, in slices.
 
-        The consumer may let others write between two slices.
+        A slice may be empty. Its records can be read without waiting for the disk. The consumer may allow
+        writes between two slices.
         """
         index, deletions = self.index, self.deletions
         at: bytes | None = start

@@ -1,15 +1,14 @@
-"""From the `key` bucket back to the index: what happens at every start.
+"""Rebuilds the key index from the `key` bucket, at every start and after a snapshot.
 
-All stored revisions are read in order; of each only the key, the revision and the lease are looked at,
-without building any message. A record whose last byte but one cannot belong to a lease field is not parsed
-further: that spares most of the work (0.8 us a revision beside the scan). A tombstone whose puts are
-compacted away still makes a dead key.
+The job reads all stored revisions in order and extracts only key, revision and lease, without building a
+message. It parses a record fully only if the second-to-last byte could belong to a lease field. That saves
+most of the work: a revision costs 0.8 us on top of the scan. A tombstone whose puts were compacted still
+yields a dead key.
 
-A snapshot from the leader is read while the member runs, so all of it goes in slices, the sorting of the keys
-too.
+A snapshot from the leader is read while the member runs. All work is therefore sliced, including the sort.
 
-The current revision is the highest one stored, or the compacted one, or the scheduled one: a compaction may
-have removed a tombstone that was the last revision there was.
+The current revision is the highest of the last stored, the compacted and the scheduled revision. A compaction
+may have removed a tombstone that was the last revision.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ _log = logs.get("mvcc")
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """What a database holds. `scheduled`: a compaction that was accepted and is not finished, or 0."""
+    """The state read from a database. `scheduled` is the revision of an unfinished compaction, or 0."""
 
     index: KeyIndex
     revision: int
@@ -55,7 +54,7 @@ class Restored:
 
 
 def restore(backend: Backend, paging: Paging | None = None) -> Job[Restored]:
-    """Read the whole `key` bucket. `paging`: of this database, where the disk must not be waited for."""
+    """Read the whole `key` bucket. Pass the database's `paging` if the loop must not wait for the disk."""
     index = KeyIndex()
     leases: Shards[bytes, int] = Shards()
     at = bucket_key(revision_of(1))
@@ -98,7 +97,7 @@ def _revision_in(backend: Backend, key: bytes) -> int:
 
 
 def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes, int]) -> int:
-    """Note one chunk of stored revisions; the number of the last one."""
+    """Index one chunk of stored revisions, and return the number of the last one."""
     number = 0
     for bucket, record in rows:
         # The common case of parse_bucket_key, in place: a put whose sub revision is below 2**24.
@@ -120,8 +119,8 @@ def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes
                 del live[key]
         else:
             live[key] = number
-            # May it end in a lease field, tag 0x30 and a varint? Empty is what `etcdutl snapshot restore
-            # --bump-revision` puts to raise the revision.
+            # Could the record end in a lease field (tag 0x30 and a varint)? The record may also be empty:
+            # `etcdutl snapshot restore --bump-revision` writes one to raise the revision.
             if record and (record[-2] >= 0x80 or record[-2] == 0x30):
                 lease = view(record).lease
         if lease:

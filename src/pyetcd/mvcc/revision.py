@@ -5,12 +5,12 @@ key costs one int and comparing is one operation:
 
     main << 27  |  sub << 1  |  1 for a tombstone
 
-up to main 2**33 such an int takes 32 bytes; beyond it only grows. Sub revisions end at 2**26 (67 million
-changes in one transaction). A *bound* is a number of the same scale, used for "up to and including":
+Such an int takes 32 bytes up to main revision 2**33, and simply grows beyond that. Sub revisions end at 2**26
+(67 million changes in one transaction). A *bound* is an inclusive upper limit on the same scale:
 `bound_of(main)` covers all of `main`.
 
-In the bucket a revision is 17 bytes, big-endian main, `_`, big-endian sub, with a `t` behind it for a
-tombstone (etcd server/storage/mvcc/revision.go).
+In the bucket a revision takes 17 bytes: big-endian main, `_`, and big-endian sub. A tombstone has a trailing
+`t` (etcd's server/storage/mvcc/revision.go).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _UNDERSCORE: Final = 0x5F
 
 
 class MalformedRevision(ValueError):
-    """A key of the `key` bucket is no revision."""
+    """A key in the `key` bucket is not a valid revision."""
 
 
 def revision_of(main: int, sub: int = 0) -> int:
@@ -49,9 +49,7 @@ def bound_of(main: int) -> int:
 
 
 def whole_main(bound: int) -> int:
-    """The last main revision that lies wholly at or before `bound`: what a reader at this bound needs
-    uncompacted.
-    """
+    """Return the last main revision that is complete at `bound`. A reader at `bound` must pin it."""
     return ((bound + 1) >> SHIFT) - 1
 
 
@@ -67,7 +65,7 @@ def bucket_keys(revisions: list[int]) -> list[bytes]:
 
 
 def parse_bucket_key(key: bytes) -> int:
-    """The number of the revision a bucket key stands for. MalformedRevision when it is none."""
+    """Return the revision number of a bucket key. Raises MalformedRevision."""
     length = len(key)
     if length == REVISION_BYTES + 1 and key[REVISION_BYTES] == 0x74:
         mark = TOMBSTONE

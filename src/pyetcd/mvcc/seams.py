@@ -1,6 +1,4 @@
-"""What the store needs from its neighbours, as protocols: the backend below it and the lease book beside
-it.
-"""
+"""The protocols through which the store uses the backend and the lessor."""
 
 from __future__ import annotations
 
@@ -11,8 +9,10 @@ from pyetcd.storage.write_buffer import Rows
 
 
 class Paging(Protocol):
-    """The part of `storage.paging.Paging` that mvcc uses. Both tell whether this can be read without waiting
-    for the disk, and if not have it in memory soon."""
+    """The part of `storage.paging.Paging` that mvcc uses.
+
+    Both methods return whether the rows are in memory, and start paging them in if they are not.
+    """
 
     def has(self, bucket: bytes, keys: Sequence[bytes]) -> bool: ...
     def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool: ...
@@ -42,7 +42,7 @@ class Backend(Protocol):
 
 
 class LeaseBook(Protocol):
-    """Which lease a key hangs on; `lease.Lessor` keeps it. Lease 0 is no lease."""
+    """Tracks the lease of each key. `lease.Lessor` implements it. Lease 0 means no lease."""
 
     def exists(self, lease: int) -> bool: ...
     def lease_of(self, key: bytes) -> int: ...
@@ -67,4 +67,4 @@ class NoLeases:
 
 
 Background: TypeAlias = Callable[[Generator[None, None, None]], None]
-"""Hands a job to whoever runs jobs (`member.jobs`): a slice a turn until it ends."""
+"""Submits a job to the job runner (`member.jobs`), which runs one slice per turn until the job ends."""

@@ -1,11 +1,10 @@
-"""Sorting rows without stopping the loop.
+"""Sorts rows without stalling the loop.
 
-Sorting a million rows in one go takes a second, and freeing them a tenth of one. So runs of `RUN` rows are
-sorted one a slice, then merged as they are asked for, and what has been merged is let go of row by row.
-When only the first few are wanted, no more than these are ever held. Rows with equal sort keys keep the
-order they came in, the order of their keys.
+Sorting a million rows at once takes a second, and freeing them takes a tenth of a second. So each slice sorts
+one run of `RUN` rows. The runs are merged on demand, and merged rows are freed one by one. If only the first
+few rows are wanted, only those are held. The sort is stable, so equal rows stay in key order.
 
-A row is (sort key, anything).
+A row is a pair of a sort key and any value.
 """
 
 from __future__ import annotations
@@ -61,23 +60,21 @@ class SortedRows(Generic[Row]):
             self._end_run()
 
     def _end_run(self) -> None:
-        """Sorted backwards, so that the merge takes rows from the end and each is freed when it is done
-        with.
-        """
+        """Sort the current run and reverse it, so that the merge can pop and free rows from its end."""
         self._rows.sort(key=_sort_key, reverse=self._descending)
         self._rows.reverse()
         self._runs.append(self._rows)
         self._rows = []
 
     def take(self, count: int) -> list[Row]:
-        """The next `count` rows; nothing is added after the first call."""
+        """Return the next `count` rows. Add no rows after the first call."""
         if self._merged is None:
             self._end_run()
             self._merged = merge(*map(_drain, self._runs), key=_sort_key, reverse=self._descending)
         return list(islice(self._merged, count))
 
     def drop(self) -> bool:
-        """Let go of some of the rows nobody takes any more; False when there are none left."""
+        """Free one run of unused rows, and return whether any runs remain."""
         if self._runs:
             self._runs.pop().clear()
         return bool(self._runs)

@@ -1,12 +1,11 @@
-"""The store: what one member's keys are, and were, at every revision that is not compacted.
+"""The store holds a member's keys at every revision that is not compacted.
 
-Writes are applied in log order, each at once and whole: everything that can fail is checked before anything
-is changed, so an entry that cannot be applied raises `EtcdError` and leaves no trace. Reads are answered at
-a fixed revision and may take many slices (see `reader`). What is long about a write (settling large
-deletions) is done behind it (see `deletion`).
+Writes are applied atomically, in log order. Every check runs before the first change, so an entry that cannot
+be applied raises `EtcdError` and leaves no trace. Reads use a fixed revision and may take many slices (see
+`reader`). The slow part of a large deletion runs after the write (see `deletion`).
 
-This module is the door of the room; what it hands out is in `answer`, `change` and `stream`, what it needs
-in `seams`.
+This module is the entry point of the package. Its result types are in `answer`, `change` and `stream`. Its
+dependencies are in `seams`.
 """
 
 from __future__ import annotations
@@ -43,8 +42,10 @@ NOTHING: Final[Sequence[bytes]] = ()  # an answer with nothing but its header
 
 
 class Counts(NamedTuple):
-    """Operations since the start, those within transactions too, counted as etcd does; `transactions` are
-    those of more than one operation.
+    """Operation counts since the start, by etcd's rules.
+
+    Operations inside transactions are included. `transactions` counts only those with more than one
+    operation.
     """
 
     ranges: int
@@ -65,8 +66,9 @@ class Store:
         restored: Restored | None = None,
         compaction: CompactionConfig = CompactionConfig(),  # noqa: B008 (frozen)
     ) -> None:
-        """`restored`: what `restore(backend)` found; None for an empty backend. `background` runs what is
-        settled later.
+        """`restored` is the result of `restore(backend)`, or None for an empty backend.
+
+        `background` runs the jobs that settle deletions and free memory.
         """
         self._backend = backend
         self._leases = leases
@@ -93,9 +95,11 @@ class Store:
         self._index = index
 
     def replace(self, restored: Restored) -> None:
-        """The database is another one, of a later revision: a snapshot has taken its place. Jobs of reads and
-        of deletions have been ended; compactions end here, lest the index of the old database decides what
-        is removed from the new one. Counts go on."""
+        """Switch to the state of a snapshot that has replaced the database at a later revision.
+
+        The caller has ended the jobs of reads and deletions. Compactions stop here, so that the old index
+        cannot decide what to remove from the new database. The counters carry over.
+        """
         self._compactor.stop()
         writer, transactions, times = self._writer, self._transactions, self._compactor.times
         self._background(self._index.drop())
@@ -114,59 +118,57 @@ class Store:
 
     @property
     def compact_revision(self) -> int:
-        """Nothing before it can be read; -1 as long as nothing was compacted."""
+        """The oldest readable revision, or -1 if nothing has been compacted."""
         return self._reader.compact_revision
 
     @property
     def settled_revision(self) -> int:
-        """Behind it a large deletion is still being settled: its keys hang on leases, and nobody can read its
-        events.
+        """The last revision before the oldest unsettled deletion, or the current revision.
+
+        The keys of an unsettled deletion are still attached to leases, and its events cannot be read yet.
         """
         pending = self._deletions.pending
         return pending[0].main - 1 if pending else self._writer.revision
 
     def settle(self) -> Job[None]:
-        """Settle all large deletions; until then their keys hang on leases."""
+        """Settle all large deletions. Until then, their keys stay attached to leases."""
         while self._deletions.pending:
             self._deletions.settle_slice()
             yield
 
     @property
     def counts(self) -> Counts:
-        """What was done since the start."""
+        """The operation counts since the start."""
         writer, transactions = self._writer, self._transactions
         ranges = self._ranges_run + transactions.range_operations
         return Counts(ranges, writer.puts, writer.deletes, transactions.transactions, writer.put_bytes)
 
     @property
     def key_count(self) -> int:
-        """Keys that exist now."""
+        """The number of keys that exist now."""
         return len(self._index.keys)
 
     @property
     def compactions(self) -> CompactionTimes:
-        """How the compactions since the start went."""
+        """The compaction statistics since the start."""
         return self._compactor.times
 
     def watch(
         self, on_change: OnChange, on_bulk: OnBulk, on_replaced: Callable[[], None] = lambda: None
     ) -> None:
-        """Be told of every finished write, in revision order, and when a snapshot has brought many at
-        once."""
+        """Set the callbacks for finished writes, which come in revision order, and for a snapshot."""
         self._writer.on_change = on_change
         self._writer.on_bulk = on_bulk
         self._on_replaced = on_replaced
 
     def waits_for(self, request: Request) -> bool:
-        """Whether the disk would be waited for if this were carried out now. If so, it is worth another try
-        soon.
-        """
+        """Return whether executing this request now would wait for the disk. If so, retry soon."""
         if self._backend.paging is None:
             return False
         return not self._reader.has(needs(self._reader, request, self._writer.bound))
 
     def _once_there(self, request: RangeRequest | TxnRequest) -> Job[Answer]:
-        """A read whose records are being brought into memory."""
+        """Answer a read once its records are paged in."""
         while self.waits_for(request):
             yield
         work = self.range(request) if isinstance(request, RangeRequest) else self.txn_read(request)
@@ -197,13 +199,16 @@ class Store:
         return Answer(self._writer.revision, (KVS(len(record)), record, COUNT_ONE))
 
     def range_stream(self, request: RangeRequest, max_request_bytes: int) -> Stream:
-        """Answer a checked RangeRequest in messages. Raises when it is first asked for one, or later."""
+        """Answer a checked RangeRequest as a stream of messages. Errors are raised during iteration."""
         stream = range_stream(self._reader, request, self._writer.revision, max_request_bytes)
         return self._counted(stream, self._reader)
 
     def _counted(self, stream: Stream, reader: Reader) -> Stream:
-        """Each message is a range to etcd, and so is the count of the rest. It may lie still for long, its
-        client not reading, and ends when the database has been replaced meanwhile."""
+        """Count a stream's messages, and end the stream if the database is replaced.
+
+        etcd counts one range per message and one for counting the remaining keys. A stream can be idle for a
+        long time if its client does not read.
+        """
         try:
             for message in stream:
                 if message is not None:
@@ -226,24 +231,22 @@ class Store:
         return Existing(keys, self._index.keys if self._deletions.pending else None)
 
     def record_at(self, key: bytes, revision: int) -> bytes | None:
-        """The record of `key` as of main revision `revision`; None when it did not exist or that is
-        compacted.
-        """
+        """Return the record of `key` at a main revision, or None if it did not exist or is compacted."""
         if revision < self._reader.compact_revision:
             return None
         return self._reader.record_at(key, bound_of(revision))
 
     def previous_record(self, change: Change) -> bytes | None:
-        """What `change` replaced: the prev_kv of its event. None when there was nothing, or it is
-        compacted, or the key was deleted before in the same revision.
+        """Return the record that `change` replaced, which is its event's prev_kv.
+
+        Return None if the key did not exist, the record is compacted, or the same revision deleted the key
+        earlier.
         """
         previous = self._previous(change)
         return self._reader.record(previous) if previous else None
 
     def has_previous(self, changes: Iterable[Change]) -> bool:
-        """Whether `previous_record` of all of them would not wait for the disk. If not, it is worth another
-        try soon.
-        """
+        """Return whether the previous records of all `changes` are in memory. If not, retry soon."""
         if self._backend.paging is None:
             return True
         return self._reader.has([previous for change in changes if (previous := self._previous(change))])
@@ -258,7 +261,7 @@ class Store:
                 return 0
         elif change.previous <= bound_of(before):
             return change.previous
-        return self._reader.revision_of(change.key, bound_of(before))  # not what its own transaction wrote
+        return self._reader.revision_of(change.key, bound_of(before))  # skips writes of the same transaction
 
     def events(self, start_revision: int) -> EventReader:
         """Every change from `start_revision` on, to be read in slices."""
@@ -294,8 +297,9 @@ class Store:
         return as_answer(self._writer.revision, body)
 
     def delete_keys(self, keys: Collection[bytes]) -> int | Job[int]:
-        """Delete those of `keys` that exist, under one revision, as revoking a lease does; how many there
-        were. Of a KeyList it is the job that does so, to be run to its end before anything else is written.
+        """Delete the existing `keys` under one revision, for a lease revocation, and return their number.
+
+        For a KeyList, return a job that does this. The job must finish before anything else is written.
         """
         if isinstance(keys, KeyList):
             return self._delete_many(keys)
@@ -312,8 +316,9 @@ class Store:
         return count
 
     def txn(self, request: TxnRequest, answered: bool = True) -> Applied:
-        """Apply a transaction. Raises EtcdError with nothing changed. `answered`: somebody waits for what
-        its ranges read.
+        """Apply a transaction. Raises EtcdError with nothing changed.
+
+        `answered` says whether a client is waiting for the results of its ranges.
         """
         return self._transactions.write(request, answered)
 
@@ -325,8 +330,10 @@ class Store:
         self._ranges_run += 1  # etcd reads a key to learn the revision, and counts it
 
     async def compacted(self) -> None:
-        """Wait until all accepted compactions have removed what they remove; `backend.commit()` makes it
-        durable. Those of a database that is replaced go on in the new one.
+        """Wait until all accepted compactions have finished.
+
+        `backend.commit()` then makes the removals durable. If the database is replaced, the wait continues
+        with the new one's compactions.
         """
         compactor = None
         while compactor is not self._compactor:
@@ -334,20 +341,18 @@ class Store:
             await compactor.finished()
 
     def resume_compaction(self) -> None:
-        """After a restart, before anything is applied: go on with a compaction that was accepted and not
-        finished.
-        """
+        """Resume an unfinished compaction. Call this after a restart, before applying any entry."""
         scheduled, self._scheduled = self._scheduled, 0
         if scheduled:
             self._compactor.schedule(scheduled, self._writer.revision)
 
     def hash_kv(self, revision: int) -> Job[KeyValueHash]:
-        """HashKV up to `revision`, 0: the current one. Raises COMPACTED or FUTURE_REVISION."""
+        """Compute HashKV up to `revision` (0 means current). Raises COMPACTED or FUTURE_REVISION."""
         kept = self.hashes.of(revision)
         if kept is not None:
             return ended(kept)
         current = self._writer.revision
-        compacted = self._scheduled or self._reader.compact_revision  # also before that is gone on with
+        compacted = self._scheduled or self._reader.compact_revision  # even before `resume_compaction`
         if 0 < revision < compacted:
             raise errors.COMPACTED
         if revision > current:
@@ -360,7 +365,7 @@ class Store:
         return self._compactor.hashes
 
     async def close(self) -> None:
-        """Stop what runs in the background. What it has not come to, the next start does."""
+        """Stop the background work. The next start completes it."""
         await self._compactor.close()
 
 

@@ -1,15 +1,14 @@
-"""RangeStream: one range in many messages.
+"""RangeStream answers one range in many messages.
 
-The messages are cut as etcd cuts them (server/etcdserver/v3_server.go): the first holds up to 10 keys, and
-each next one twice or half as many as long as a message stays below half, or above twice, the request size
-limit. The revision is fixed with the first. Only the last message has a header, `more` and `count`; `count`
-is that of the whole range from the start key on.
+Messages are sized as in etcd (server/etcdserver/v3_server.go). The first holds up to 10 keys. The key count
+doubles after a message below half the request size limit, and halves after one above twice the limit. The
+first message fixes the revision. Only the last has a header, `more` and `count`. `count` covers the whole
+range from the start key.
 
-A sort target without an order sorts each message for itself. (etcd then goes on behind the key that happens
-to be last, so that its later messages repeat or miss keys; here none is repeated or missed.)
+A sort target without a sort order sorts each message separately. etcd then continues after whichever key
+sorted last, so its later messages repeat or miss keys. This module returns each key exactly once.
 
-A stream may be slow, so it pins nothing: when a compaction overtakes it, it fails with COMPACTED, as etcd's
-does.
+A stream may be slow, so it pins nothing. If a compaction overtakes it, it fails with COMPACTED, as in etcd.
 """
 
 from __future__ import annotations
@@ -121,7 +120,7 @@ class _Rows:
         return not self._exhausted and len(self.revisions) <= limit
 
     def read_slice(self) -> bool:
-        """False: nothing is there yet."""
+        """Read one slice ahead. Return False if no rows are available yet."""
         found = next(self._rows, None)
         if found is None:
             self._exhausted = True
@@ -131,7 +130,7 @@ class _Rows:
         return bool(found[0])
 
     def take(self, limit: int) -> tuple[bytes, list[int]]:
-        """The first `limit` rows: the last key of them, and their revision numbers."""
+        """Remove the first `limit` rows, and return their last key and their revision numbers."""
         revisions = self.revisions[:limit]
         last_key = self._keys[len(revisions) - 1] if revisions else b""
         del self.revisions[:limit], self._keys[:limit]

@@ -1,12 +1,16 @@
-"""Txn: compare, check, execute; and DeleteRange, which shares the last.
+"""Executes Txn in three phases: compare, check and execute. DeleteRange shares the last phase.
 
-A transaction first takes its path: the compares of every transaction on it are evaluated on the state
-before it. Then the whole path is checked, and only then anything is written (etcd
-server/etcdserver/txn/txn.go). What can still fail in etcd while executing, and kills every member there, is
-checked here: an operation without a request, a put with ignore_value or ignore_lease whose key an earlier
-operation of the same transaction has deleted, a lease that is gone.
+A transaction first determines its path. All compares on the path, nested ones included, see the state before
+the transaction. The whole path is then checked before anything is written (etcd's
+server/etcdserver/txn/txn.go).
 
-Answers inside an answer carry a header with the revision only; that of a nested transaction is empty.
+The check also covers three failures that etcd meets only during execution, where they crash every member:
+
+* an operation without a request;
+* a put with ignore_value or ignore_lease whose key an earlier operation of the transaction deleted;
+* a lease that no longer exists.
+
+`txn_answer` assembles the response.
 """
 
 from __future__ import annotations
@@ -38,13 +42,13 @@ AT_ONCE_SLICES = 4
 
 
 class Path:
-    """The branch a transaction takes: its operations in order, a transaction within it as its own path."""
+    """The operations of the branch that a transaction takes. A nested transaction is a nested path."""
 
     __slots__ = ("compared", "operations", "succeeded")
 
     def __init__(self, succeeded: bool, compared: int) -> None:
         self.succeeded = succeeded
-        self.compared = compared  # conditions looked at, those of inner transactions too
+        self.compared = compared  # the number of conditions evaluated, including nested ones
         self.operations: list[RangeRequest | PutRequest | DeleteRangeRequest | Path] = []
 
 
@@ -60,20 +64,22 @@ class Transactions:
         self._reader = reader
         self._ranges = ranges
         self._leases = leases
-        # As etcd counts: a look at a condition or a previous value is a range, and whatever did more than one
-        # operation a transaction. The conditions of one that writes are a transaction by themselves.
+        # These follow etcd's counting. Reading a condition or a previous value counts as a range. Any request
+        # with more than one operation counts as a transaction. The conditions of a writing transaction count
+        # as a separate one.
         self.transactions = 0
         self.range_operations = 0
         self._header_revision = 0
         self._header_bytes = b""
 
     def go_on_from(self, before: Transactions) -> None:
-        """Count on."""
+        """Take over the counters of the previous instance."""
         self.transactions, self.range_operations = before.transactions, before.range_operations
 
     def write(self, request: TxnRequest, answered: bool = True) -> Applied:
-        """Apply a transaction. Raises EtcdError with nothing changed. Where nobody is `answered`, nothing is
-        read for the answer.
+        """Apply a transaction. Raises EtcdError with nothing changed.
+
+        If `answered` is false, no client is waiting and the ranges are skipped.
         """
         path = self._plain_path(request, self._writer.bound)
         if path is not None:
@@ -130,8 +136,9 @@ class Transactions:
     # Compare
 
     def _plain_path(self, request: TxnRequest, bound: int) -> Path | None:
-        """The path if it can be told at once: no condition is on a range, and no transaction within. Most are
-        like that, and a generator would cost them a tenth of their time.
+        """Return the path, or None if it has a range condition or a nested transaction.
+
+        Most transactions have neither, and a generator would cost them a tenth of their time.
         """
         succeeded = True
         compared = 0
@@ -181,7 +188,7 @@ class Transactions:
         return record_holds(compare, self._reader.record(revision))
 
     def _range_holds(self, compare: Compare, bound: int) -> Job[bool]:
-        """Do all keys of a range compare so?"""
+        """Return whether every key in the range satisfies the condition."""
         empty = True
         for keys, revisions in self._reader.rows(compare.key, upper_end(compare.range_end), bound):
             if keys:
@@ -194,7 +201,7 @@ class Transactions:
     # Check
 
     def _check(self, path: Path, deleted: list[DeleteRangeRequest]) -> None:
-        """Raise what executing `path` would fail with. `deleted`: the deletions that come before it."""
+        """Raise the error that executing `path` would meet. `deleted` lists the earlier deletions."""
         for operation in path.operations:
             if isinstance(operation, PutRequest):
                 self.check_put(operation)
@@ -208,14 +215,14 @@ class Transactions:
                 self._check(operation, deleted)
 
     def _check_revision(self, revision: int) -> None:
-        """Not `resolve`: within a transaction a negative revision counts as compacted once anything is."""
+        """Check a range's revision. Unlike in `resolve`, a negative one is compacted once any is."""
         if revision > self._writer.revision:
             raise errors.FUTURE_REVISION
         if revision and revision < self._reader.compact_revision:
             raise errors.COMPACTED
 
     def check_put(self, request: PutRequest) -> None:
-        """LEASE_NOT_FOUND, or KEY_NOT_FOUND for a put that takes over from a key that is not there."""
+        """Raise LEASE_NOT_FOUND, or KEY_NOT_FOUND if the put reuses a missing key's value or lease."""
         if request.lease and not self._leases.exists(request.lease):
             raise errors.LEASE_NOT_FOUND
         if request.prev_kv or request.ignore_value or request.ignore_lease:
@@ -232,7 +239,7 @@ class Transactions:
     # Execute
 
     def _execute(self, path: Path, read_at: int | None, answered: bool = True) -> Pieces:
-        """`read_at`: the revision of a read-only transaction; None for one that may write."""
+        """Execute a checked path. `read_at` is the revision of a read-only transaction, otherwise None."""
         pieces = Pieces(path.succeeded)
         for operation in path.operations:
             body: Parts | Job[Parts] | Pieces
@@ -267,15 +274,16 @@ class Transactions:
         return self._ranges.body(request, bound if revision == seen else bound_of(revision))
 
     def put(self, request: PutRequest) -> Parts:
-        """Check and write a put with flags, which is a transaction to etcd's count; the fields of the
-        PutResponse behind its header. Raises LEASE_NOT_FOUND or KEY_NOT_FOUND with nothing changed.
+        """Check and write a put with flags, and return the PutResponse without its header.
+
+        etcd counts such a put as a transaction. Raises LEASE_NOT_FOUND or KEY_NOT_FOUND with nothing changed.
         """
         self.check_put(request)
         self.transactions += 1
         return self._put_over(request)
 
     def _put_body(self, request: PutRequest) -> Parts:
-        """Write a checked put; the fields of the PutResponse behind its header."""
+        """Write a checked put, and return the PutResponse without its header."""
         if not (request.prev_kv or request.ignore_value or request.ignore_lease):
             self._writer.put(request.key, request.value, request.lease)
             return []
@@ -283,7 +291,7 @@ class Transactions:
         return self._put_over(request)
 
     def _put_over(self, request: PutRequest) -> Parts:
-        """`_put_body` where it depends on what is there."""
+        """Like `_put_body`, for a put that depends on the key's current record."""
         writer = self._writer
         value, lease = request.value, request.lease
         parts: Parts = []
@@ -299,7 +307,7 @@ class Transactions:
         return parts
 
     def delete_body(self, request: DeleteRangeRequest) -> Body:
-        """Delete; the fields of the DeleteRangeResponse behind its header."""
+        """Execute a deletion, and return the DeleteRangeResponse without its header."""
         writer = self._writer
         before = writer.bound
         key = request.key
@@ -324,9 +332,7 @@ class Transactions:
         return finish(previous)
 
     def _previous(self, start: bytes, end: bytes | None, bound: int) -> Job[Parts]:
-        """The answer of a deletion with prev_kv: the number of keys and their records as they were at
-        `bound`.
-        """
+        """Encode the response to a deletion with prev_kv: the key count and the records at `bound`."""
         reader = self._reader
         with reader.pins.at(whole_main(bound), "a deletion that lists its keys"):
             yield
@@ -359,7 +365,7 @@ def _request_of(operation: RequestOp) -> PutRequest | RangeRequest | DeleteRange
 
 
 def _at_once(steps: Generator[None, None, Result]) -> Result | None:
-    """The result if a few slices bring it."""
+    """Run a few slices. Return the result, or None if the job needs more."""
     try:
         for _ in range(AT_ONCE_SLICES):
             next(steps)

@@ -1,7 +1,6 @@
-"""The TxnResponse: responses within a response, put together when all of them are there.
+"""Assembles a TxnResponse once all its inner responses are complete.
 
-Every inner response carries a header with the revision only; that of a nested transaction is empty, as in
-etcd.
+As in etcd, the header of an inner response holds only the revision. A nested transaction's header is empty.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Compare: does a key, or the absence of one, fulfil a condition of a transaction?
+"""Evaluates a transaction's condition against a record or a missing key.
 
-Targets and results etcd does not know count as zero and as fulfilled (server/etcdserver/txn/txn.go,
-compareKV).
+As in etcd, an unknown target compares as zero, and an unknown operator always holds (compareKV in
+server/etcdserver/txn/txn.go).
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ def satisfies(result: int, left: int | bytes, right: int | bytes) -> bool:
         return left > right  # type: ignore[operator]
     if result == LESS:
         return left < right  # type: ignore[operator]
-    return True  # etcd lets a result it does not know pass
+    return True  # etcd accepts an unknown operator
 
 
 def missing_holds(compare: Compare) -> bool:
-    """A key that does not exist has no value, and zero everywhere else."""
+    """Evaluate a condition for a missing key. It has no value, and all its other fields are zero."""
     target = compare.target
     if target == VALUE:
         return False

@@ -1,19 +1,18 @@
-"""Watchers that are behind: they read history from the backend, together and in slices, until they are up
-to date.
+"""Brings watchers that are behind up to date, by reading history from the backend in shared slices.
 
-A *round* is one pass over history: a reader that starts at some revision, and an audience of watchers that
-want events from there on. Each turn of the loop one round reads a slice, about a millisecond; when it has
-reached the present its watchers become live. Several rounds run side by side, so that somebody a few
-revisions behind need not wait for somebody a million behind; within a round thousands of watchers share one
-pass and, where they want the same, one message.
+A *round* is one pass over history. It has a reader that starts at some revision, and an audience of watchers
+that want events from there on. In each turn of the loop, one round reads a slice of about a millisecond. When
+a round reaches the current revision, its watchers become live.
+
+Several rounds run side by side, so a watcher that is a few revisions behind does not wait for one that is a
+million behind. Up to `ROUND_WATCHERS` watchers share a round, and identical watchers share its messages.
 
 Rules that hold here:
 
-* A watcher belongs to one round at most, and joins it before the round has read anything the watcher wants.
-* What the history no longer has is never skipped in silence: a watcher that needs a revision below the
-  compacted one is ended with the compact revision (the compacted revision itself can still be read, as in
-  etcd).
-* Short histories leave as one message, as from etcd; of long ones something leaves every few slices.
+* A watcher belongs to at most one round. It joins before the round has read anything that it wants.
+* Compacted history is never skipped silently. A watcher that needs a revision below the compact revision is
+  canceled with that revision. As in etcd, the compact revision itself is still readable.
+* A short history is sent as one message, as in etcd. A long one is flushed every few slices.
 """
 
 from __future__ import annotations
@@ -30,10 +29,10 @@ from pyetcd.mvcc.watch_send import Sender, Stall
 
 SLICE_CHANGES = 512  # read and matched in one turn: about 1 ms
 SLICES_PER_FLUSH = 8
-ROUND_BYTES = 4 << 20  # a round that has gathered so much sends it
+ROUND_BYTES = 4 << 20  # a round flushes when it has buffered this much
 ROUND_WATCHERS = 1024
 ROUNDS = 8
-NEAR_REVISIONS = 10_000  # join a round under way that is at most so far behind what the watcher wants
+NEAR_REVISIONS = 10_000  # a watcher joins a running round that is at most this far behind it
 ADMIT_PER_TURN = 1024
 RETRY_SECONDS = 0.005  # when history has nothing more to read yet (a large deletion is being settled)
 
@@ -41,8 +40,10 @@ _next_revision = attrgetter("next_revision")
 
 
 class Round:
-    """One pass over history. `unheard`: changes that were read, while what was before them is still on the
-    disk.
+    """One pass over history.
+
+    `unheard` holds changes that were read but not published, because their previous records are still being
+    paged in.
     """
 
     __slots__ = ("audience", "events", "slices", "unheard")
@@ -55,19 +56,20 @@ class Round:
 
     @property
     def next_revision(self) -> int:
-        """All changes of the revisions before this one have been heard."""
+        """The first revision whose changes have not all been published."""
         return self.unheard[0].revision if self.unheard else self.events.next_revision
 
     def takes(self, watcher: Watcher, near: int) -> bool:
-        """Whether the watcher can join: everything it wants is still ahead, at most `near` revisions."""
+        """Return whether the watcher can join: it must be ahead of the reader, by at most `near`."""
         ahead = watcher.next_revision - self.events.next_revision
         # Once reading has begun, the next revision may be half read.
         return (0 if self.slices == 0 else 1) <= ahead <= near and self.audience.watchers < ROUND_WATCHERS
 
 
 class CatchUp:
-    """All watchers that are behind and whose streams take messages. The hub is told through three
-    callbacks: `arrived` (before they join the live ones), `compacted` and `stall`.
+    """All watchers that are behind and whose streams are writable.
+
+    Three callbacks return watchers to the hub: `arrived` (they are up to date), `compacted` and `stall`.
     """
 
     def __init__(
@@ -104,7 +106,7 @@ class CatchUp:
         self._schedule(True)
 
     def remove(self, watcher: Watcher) -> None:
-        """A watcher that is QUEUED or CATCHING_UP wants no more."""
+        """Remove a watcher that is QUEUED or CATCHING_UP."""
         if watcher.place == QUEUED:
             del self._queue[watcher]
         else:
@@ -112,7 +114,7 @@ class CatchUp:
             watcher.group.audience.leave(watcher)
 
     def restart(self) -> None:
-        """The history has been replaced: all begin anew at what they have not been sent."""
+        """Queue every watcher again at its first unsent revision, after the history was replaced."""
         rounds, self._rounds = self._rounds, []
         for each in rounds:
             for group in list(each.audience):
@@ -147,7 +149,7 @@ class CatchUp:
     # Admission
 
     def _admit(self) -> None:
-        # The oldest first: those who want nearly the same then find a round that is about to read it.
+        # Admit the oldest first, so that watchers at slightly later revisions can share its round.
         for watcher in sorted(islice(self._queue, ADMIT_PER_TURN), key=_next_revision):
             if watcher.next_revision < self._history.compact_revision:
                 del self._queue[watcher]
@@ -161,9 +163,7 @@ class CatchUp:
             chosen.audience.join(watcher, watcher.next_revision, self._sender.flushes)
 
     def _choose(self, watcher: Watcher) -> Round | None:
-        """A round that has what the watcher wants a little ahead, else a new one, else the nearest that has
-        it ahead at all.
-        """
+        """Pick a round shortly behind the watcher, else a new round, else the nearest one behind it."""
         for each in self._rounds:
             if each.takes(watcher, NEAR_REVISIONS):
                 return each
@@ -178,7 +178,7 @@ class CatchUp:
     # Reading
 
     def _slice(self, each: Round) -> bool:
-        """Read on; False when there was nothing to be read."""
+        """Read and publish one slice. Return False if nothing could be read yet."""
         if each.next_revision < self._history.compact_revision:
             self._overtaken(each)
             return True
@@ -202,7 +202,7 @@ class CatchUp:
         return bool(changes) or position > current
 
     def _finish(self, each: Round, current: int) -> None:
-        """The round has reached the present: send what is left, then its watchers are live."""
+        """End a round that has reached the current revision: flush it and hand over its watchers."""
         self._sender.send(each.audience, self._stall, revision=current)
         self._rounds.remove(each)
         watchers = [watcher for group in each.audience for watcher in group.watchers()]
@@ -212,8 +212,10 @@ class CatchUp:
         self._arrived(watchers)
 
     def _overtaken(self, each: Round) -> None:
-        """A compaction has passed the reader. What was read whole is sent; who needs more than is left is
-        ended.
+        """End a round that a compaction has overtaken.
+
+        Complete batches are sent. Watchers that need compacted revisions are canceled, and the others are
+        queued again.
         """
         position = each.next_revision
         self._sender.send(each.audience, self._stall, before=position)

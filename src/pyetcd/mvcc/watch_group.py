@@ -1,20 +1,20 @@
-"""Watchers that want the same, kept together, so that an event costs once for all of them.
+"""Groups identical watchers, so that an event is processed once for all of them.
 
-A *shape* is what decides which events a watcher gets and how they look. Watchers of one shape form a
-*group*; within it those with the same watch id form a *cohort*, to whom the very same message goes, each on
-its own stream. An event is encoded once, appended once to each group that wants it, and gathers there in a
-*batch* until the hub flushes: then a batch becomes one message for a whole cohort. So an event costs
-nothing per watcher; a message costs what the wire needs.
+* A *shape* determines which events a watcher gets and how they are encoded.
+* A *group* holds the watchers of one shape.
+* A *cohort* holds the watchers of a group that have the same watch ID. They get the same message, each on its
+  own stream.
+* An *audience* is a set of groups that receive the same part of history. The live watchers are one audience,
+  and each catch-up round is another (see `watch_catchup`).
 
-An *audience* is a set of groups that hear the same part of history: all watchers that are up to date are
-one audience, those that catch up together are another (see `watch_catchup`).
+An event is encoded once and appended to a *batch* in each group that wants it. When the hub flushes, a batch
+becomes one message per cohort. The only cost per watcher is sending that message.
 
 Rules that hold here:
 
-* A batch ends between two revisions, never within one: clients rely on a revision coming whole.
-* A batch is closed at `BATCH_BYTES` or `BATCH_REVISIONS`, whichever comes first, so what gathers is bounded
-  by that and one revision.
-* A group that nobody is left in is forgotten, with its events.
+* A batch never ends inside a revision, because clients rely on receiving a revision whole.
+* A batch is closed at `BATCH_BYTES` or `BATCH_REVISIONS`, so it exceeds them by at most one revision.
+* An empty group is dropped together with its events.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from pyetcd.mvcc.watch_index import WatchIndex
 from pyetcd.mvcc.watch_places import GONE, MOVES, NEW
 from pyetcd.proto.splice import varint
 
-BATCH_BYTES: Final = 1 << 20  # well below the 4 MiB most gRPC clients take unless told otherwise
+BATCH_BYTES: Final = 1 << 20  # well below the default 4 MiB limit of most gRPC clients
 BATCH_REVISIONS: Final = 1000  # as etcd's watchBatchMaxRevs
-JOIN_PARTS: Final = 512  # so many parts of a batch are made one, so that the wire has few of them to look at
+JOIN_PARTS: Final = 512  # this many parts of a batch are joined, so that the wire handles few parts
 LOGGED_KEY_BYTES: Final = 256  # a debug line shows only the start of a longer key
 
 _EVENTS: Final = b"\x5a"  # WatchResponse.events
@@ -42,8 +42,10 @@ _log = logs.get("mvcc")
 
 
 class Shape(NamedTuple):
-    """What a watcher wants: a key (`end` None), `[key, end)` or, with an empty end, all from key on; and in
-    which form.
+    """The keys that a watcher watches, and the form of its events.
+
+    The range is `[key, end)`. An `end` of None means the single key, and an empty `end` means every key from
+    `key` on.
     """
 
     key: bytes
@@ -70,8 +72,10 @@ class WatchStream:
 
 
 class Watcher:
-    """One watcher. It has been sent every event it wants of the revisions before `next_revision`, unless it
-    is LIVE or CATCHING_UP: then its group knows.
+    """One watcher. `place` is one of `watch_places`.
+
+    The watcher has been sent all its events before `next_revision`. That field does not advance while the
+    watcher is LIVE or CATCHING_UP, because its group tracks the position.
     """
 
     __slots__ = (
@@ -135,19 +139,19 @@ class Batch:
         self.last_revision = revision
         self.revisions = 1
         self.parts: list[bytes] = []
-        self.joined = 0  # the first so many parts are joined ones
+        self.joined = 0  # the number of leading parts that are already joined
         self.size = 0
         self.count = 0  # of events
 
     def join(self) -> None:
-        """Make one part of those appended since the last time."""
+        """Join the parts appended since the last join."""
         parts = self.parts
         parts[self.joined :] = [b"".join(parts[self.joined :])]
         self.joined += 1
 
 
 class Cohort:
-    """Watchers of one group with the same id, by the call of their stream."""
+    """The watchers of one group that have the same ID, keyed by their stream's call."""
 
     __slots__ = ("_calls", "members")
 
@@ -185,7 +189,7 @@ class Group:
     def __init__(self, audience: Audience, shape: Shape, min_revision: int) -> None:
         self.audience = audience
         self.shape = shape
-        self.min_revision = min_revision  # earlier events are not for it
+        self.min_revision = min_revision  # the group skips earlier events
         self.no_put = shape.no_put
         self.no_delete = shape.no_delete
         self.prev_kv = shape.prev_kv
@@ -226,12 +230,12 @@ Previous = Callable[[Change], bytes | None]
 
 
 class Audience:
-    """Groups that hear the same part of history. `previous` reads the KeyValue before a change."""
+    """Groups that receive the same part of history. `previous` reads the KeyValue before a change."""
 
     def __init__(self, previous: Previous) -> None:
         self.index: WatchIndex[Group] = WatchIndex()
         self.dirty: list[Group] = []  # groups with events to send
-        self.pending_bytes = 0  # encoded for them so far (those of groups forgotten since included)
+        self.pending_bytes = 0  # bytes encoded for them, including for groups dropped since
         self.watchers = 0
         self._groups: dict[tuple[Shape, int], Group] = {}
         self._previous = previous
@@ -240,8 +244,9 @@ class Audience:
         return iter(self._groups.values())
 
     def join(self, watcher: Watcher, min_revision: int, flush: int) -> None:
-        """Let a watcher hear what comes, from `min_revision` on. Its group has no events waiting, or they
-        are for it too. `flush`: the number of the last flush.
+        """Subscribe a watcher to the events from `min_revision` on.
+
+        Any events pending in its group must also be meant for it. `flush` is the number of the last flush.
         """
         assert watcher.group is None, "a watcher hears of an event once"
         shape = watcher.shape
@@ -259,7 +264,7 @@ class Audience:
         self.watchers += 1
 
     def leave(self, watcher: Watcher) -> None:
-        """The watcher hears no more; events of its group that wait to be sent are not sent to it."""
+        """Unsubscribe a watcher. It does not get the events that are pending in its group."""
         group = watcher.group
         assert group is not None, "only who hears can leave"
         assert group.audience is self, "it is one of ours"
@@ -285,7 +290,7 @@ class Audience:
                 self.pending_bytes = 0
 
     def wanted_with_previous(self, changes: Sequence[Change]) -> Iterator[Change]:
-        """Those of `changes` that somebody wants to hear of together with what was before."""
+        """Yield the changes that some group watches with prev_kv."""
         match = self.index.match
         for change in changes:
             if any(group.prev_kv for group in match(change.key)):
@@ -323,7 +328,7 @@ class Audience:
         ]
 
     def take_dirty(self) -> list[Group]:
-        """The groups with events to send; they count as sent."""
+        """Return the groups with pending events, and mark them as clean."""
         dirty, self.dirty = self.dirty, []
         self.pending_bytes = 0
         return dirty

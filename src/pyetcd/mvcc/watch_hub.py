@@ -1,22 +1,17 @@
-"""The watch hub: every watcher of one member, where it stands, and what it is told.
+"""The watch hub tracks every watcher of a member and delivers its events.
 
-A watcher is live (it hears each change as it happens), behind (it catches up from the backend, see
-`watch_catchup`), stalled (its stream takes no more for now; when it does, the watcher is behind), or in the
-future (its first revision has not come). Changes reach the hub with `on_change`, in revision order; they
-gather and leave with `flush`, at the end of the turn: one message with many events where many happened, one
-with one event where one did.
+Changes arrive through `on_change`, in revision order. The hub buffers them until `flush` at the end of the
+turn, so one message can carry many events. A watcher that is behind reads from the backend instead (see
+`watch_catchup`). `watch_places` lists where a watcher can be and why it moves.
 
 Rules that hold here:
 
-* A watcher is sent every event it wants of the revisions from its first on, once, in order, until it is
-  canceled.
-* A progress notice of revision r is sent only when everything up to r has been sent before it on the same
-  stream.
-* Messages, their headers and odd cases are those of etcd 3.7 (server/etcdserver/api/v3rpc/watch.go,
-  storage/mvcc/watch*.go), but that events of several revisions may share a message and a compaction is
-  reported at once.
-* Nothing here is bounded by hope: a slow stream costs the wire's backlog and one message (see
-  `watch_send`).
+* A watcher gets every matching event from its start revision on, once and in order, until it is canceled.
+* A progress notice for revision r follows all events up to r on the same stream.
+* Messages, headers and edge cases follow etcd 3.7 (server/etcdserver/api/v3rpc/watch.go and
+  storage/mvcc/watch*.go), with two differences. Events of several revisions may share a message, and a
+  compaction is reported immediately.
+* A slow stream costs at most the wire's backlog plus one message (see `watch_send`).
 """
 
 from __future__ import annotations
@@ -39,7 +34,7 @@ from pyetcd.proto.splice import field_bytes, field_varint
 
 AUTO_ID: Final = 0  # asks the hub to choose an id
 NO_ID: Final = -1  # in a response: not about one watcher
-GATHER_BYTES = 4 << 20  # events that have gathered to so much are sent before the end of the turn
+GATHER_BYTES = 4 << 20  # buffered events of this size are sent before the end of the turn
 CLOSE_PER_TURN: Final = 1024  # watchers of a closed stream taken out in one turn, about 2 ms
 
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -68,12 +63,13 @@ class WatchHub:
         message_bytes_max: int = DEFAULT_MESSAGE_BYTES,
         progress_seconds: float = DEFAULT_PROGRESS_SECONDS,
     ) -> None:
-        """`backlog_bytes_max` is the wire's Limits.stream_backlog_bytes; `message_bytes_max` is
-        max-request-bytes plus 512 KiB, where fragments are cut.
+        """`backlog_bytes_max` is the wire's Limits.stream_backlog_bytes.
+
+        `message_bytes_max` is the size at which responses are fragmented: max-request-bytes plus 512 KiB.
         """
         self._history = history
         self._loop = loop
-        self._revision = history.revision  # the last revision whose changes the live watchers have heard
+        self._revision = history.revision  # the last revision published to the live watchers
         self._sender = Sender(wire, header, backlog_bytes_max, message_bytes_max, loop.time)
         self._live = Audience(history.previous_record)
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
@@ -104,12 +100,12 @@ class WatchHub:
 
     @property
     def send_times(self) -> list[Sent]:
-        """What messages took to be sent; to be taken away by who reads it."""
+        """The durations of recent sends. The reader drains the list."""
         return self._sender.times
 
     @property
     def progress_seconds(self) -> list[float]:
-        """What rounds of periodic progress notices took; to be taken away by who reads it."""
+        """The durations of recent rounds of periodic progress notices. The reader drains the list."""
         return self._progress.seconds
 
     @property
@@ -129,7 +125,7 @@ class WatchHub:
         return WatchStream(call, self._loop.time())
 
     def close(self, stream: WatchStream) -> None:
-        """The stream is gone; nothing is sent on it any more. Called once."""
+        """Remove a closed stream and its watchers. Call this once per stream."""
         self.streams -= 1
         self._sender.full.discard(stream.call)
         self._progress.stop(stream)
@@ -147,12 +143,12 @@ class WatchHub:
             self._loop.call_soon(self._close_some)
 
     def set_overrun(self, on_overrun: Callable[[int], None]) -> None:
-        """`on_overrun(call)` is told of streams whose client asks on and on without reading the answers."""
-        # Later, since it closes the stream in whose midst the hub may be.
+        """Set the callback for a stream whose client keeps sending requests but reads no responses."""
+        # The callback is deferred, because it closes a stream that the hub may be working on.
         self._sender.on_overrun = lambda call: self._loop.call_soon(lambda: on_overrun(call))
 
     def writable(self, stream: WatchStream) -> None:
-        """The wire takes messages of this stream again."""
+        """Resume the stalled watchers of a stream that has become writable."""
         self._sender.full.discard(stream.call)
         stalled, stream.stalled = stream.stalled, {}
         self._stalled -= len(stalled)
@@ -169,7 +165,7 @@ class WatchHub:
         start_revision: int = 0,
         progress_notify: bool = False,
     ) -> None:
-        """Start a watcher, or refuse it, and say so on the stream. `start_revision` 0: from now on."""
+        """Create or refuse a watcher, and send the response. A `start_revision` of 0 means from now on."""
         if shape.end and shape.key >= shape.end:
             self.refuse(stream, EMPTY_RANGE)
             return
@@ -194,12 +190,12 @@ class WatchHub:
             self._progress.want(watcher)
 
     def refuse(self, stream: WatchStream, reason: str) -> None:
-        """Answer a request to create a watcher that cannot be."""
+        """Refuse a create request, giving `reason`."""
         self.flush()
         self._control(stream, self._history.revision, _REFUSED + field_bytes(6, reason.encode()))
 
     def cancel(self, stream: WatchStream, watch_id: int) -> None:
-        """End a watcher and say so. An id that is not known is passed over in silence, as etcd does."""
+        """Cancel a watcher and send the response. An unknown ID is ignored, as in etcd."""
         watcher = stream.watchers.get(watch_id)
         if watcher is None:
             return
@@ -208,9 +204,7 @@ class WatchHub:
         self._control(stream, self._history.revision, field_varint(2, watch_id) + _CANCELED)
 
     def request_progress(self, stream: WatchStream) -> None:
-        """Tell the stream how far all its watchers are, if none of them is behind; else say nothing, as
-        etcd does.
-        """
+        """Send a progress notice for the whole stream. As in etcd, send none if a watcher is behind."""
         self.flush()
         self._progress.answer(stream)
         self._schedule_flush()
@@ -222,7 +216,7 @@ class WatchHub:
     # Changes
 
     def on_change(self, revision: int, changes: Sequence[Change]) -> None:
-        """A revision has become visible (see `change.OnChange`)."""
+        """Publish a revision that has become visible (see `change.OnChange`)."""
         live = self._live
         if not self._history.has_previous(live.wanted_with_previous(changes)):
             self.on_bulk(revision, [Span(change.key, change.key) for change in changes])
@@ -238,8 +232,10 @@ class WatchHub:
                 self._schedule_flush()
 
     def on_bulk(self, revision: int, spans: Sequence[Span]) -> None:
-        """A revision has become visible whose changes are very many (see `change.OnBulk`), or would have to
-        wait for the disk: who watches any of them reads them from the backend.
+        """Make the watchers of `spans` read a new revision from the backend.
+
+        The revision either has very many changes (see `change.OnBulk`) or needs previous records that are not
+        in memory.
         """
         self._revision = revision
         if self._next_future <= revision:
@@ -252,7 +248,7 @@ class WatchHub:
                 self._catch_up.add(watcher)
 
     def restored(self) -> None:
-        """The store has been replaced by a later state: everybody reads what came in between."""
+        """Make all watchers catch up after a snapshot has replaced the store."""
         self.flush()
         first = self._revision + 1
         self._revision = self._history.revision
@@ -265,7 +261,7 @@ class WatchHub:
         self._activate(self._revision + 1)
 
     def flush(self) -> None:
-        """Send what has gathered. Called at the end of a turn; also by itself soon after the first change."""
+        """Send the buffered messages. This runs at the end of a turn, and soon after any change."""
         if self._live.dirty:
             self._sender.send(self._live, self._stall)
         elif self._sender.has_controls:
@@ -280,7 +276,7 @@ class WatchHub:
         self._flush_scheduled = False
         self.flush()
 
-    # Where watchers are
+    # Moves between places (see `watch_places`)
 
     def _place(self, watcher: Watcher) -> None:
         """Put a watcher where its next revision belongs."""
@@ -301,7 +297,7 @@ class WatchHub:
             self._place(watcher)
 
     def _activate(self, revision: int) -> None:
-        """The first revision of some future watchers is `revision`, about to be told, or an earlier one."""
+        """Start the future watchers that begin at or before `revision`, the next one to be published."""
         self.flush()
         while self._future and self._future.peekitem(0)[0] <= revision:
             first, watchers = self._future.popitem(0)
@@ -314,7 +310,7 @@ class WatchHub:
         self._next_future = self._future.peekitem(0)[0] if self._future else _NEVER
 
     def _stall(self, watcher: Watcher, revision: int) -> None:
-        """Its stream is full: it is not sent what happened from `revision` on."""
+        """Stall a watcher whose stream is full. `revision` is the first one that it has not been sent."""
         group = watcher.group
         assert group is not None, "only who hears can be stalled"
         group.audience.leave(watcher)
@@ -324,7 +320,10 @@ class WatchHub:
         self._stalled += 1
 
     def _compacted(self, watcher: Watcher, compact_revision: int) -> None:
-        """What it wants next is compacted. Its id stays taken until the client cancels it, as in etcd."""
+        """End a watcher whose next revision is compacted.
+
+        As in etcd, its ID stays in use until the client cancels it.
+        """
         watcher.move(COMPACTED)
         self._progress.unwant(watcher)
         fields = field_varint(2, watcher.id) + _CANCELED + field_varint(5, compact_revision)

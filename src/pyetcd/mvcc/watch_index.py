@@ -1,17 +1,15 @@
-"""Which watchers want a key: an index from keys and ranges to whatever watches them.
+"""An index that finds the watchers of a key.
 
-Every written key is looked up here, so a look-up must not depend on how many others watch. Three
-structures, by the form of what is watched:
+Every written key is looked up here, so unrelated watchers must not slow a lookup down. Each kind of watch has
+its own structure:
 
-* single keys in a dict;
-* ranges with an end in a treap ordered by `(start, end)`, each node of which knows the greatest end below
-  it: a subtree that ends before the key, or starts behind it, is not entered. O(log n + matches) per key;
-* ranges without an end ("from this key on") in a list ordered by start: those that match are its first so
-  many.
+* Single keys are in a dict.
+* Bounded ranges are in a treap ordered by `(start, end)`. Each node stores the greatest end in its subtree,
+  so a lookup skips subtrees that end before the key or start after it. It costs O(log n + matches).
+* Open ranges ("from this key on") are in a list ordered by start. The matches are a prefix of that list.
 
-Items with equal ranges share one node. Priorities of the treap come from a fixed mixing function, so that
-the tree has the same shape in every run. Measured with 10,000 disjoint ranges: 2.5 us to look a key up, 25
-us to add one.
+Items with equal ranges share a node. Treap priorities come from a fixed mixing function, so the tree has the
+same shape in every run. With 10,000 disjoint ranges, a lookup takes 2.5 us and an insertion 25 us.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ from typing import Final, Generic, TypeVar
 
 Item = TypeVar("Item")
 
-FROM_KEY: Final = b""  # the end of a range that has none; None as the end stands for a single key
+FROM_KEY: Final = b""  # the end of an open range; an end of None means a single key
 
 _U64: Final = (1 << 64) - 1
 
@@ -48,7 +46,7 @@ class _Node(Generic[Item]):
         self.right: _Node[Item] | None = None
 
     def measure(self) -> None:
-        """Compute `max_end` anew after a child has changed."""
+        """Recompute `max_end` after a child has changed."""
         greatest = self.end
         if self.left is not None and self.left.max_end > greatest:
             greatest = self.left.max_end
@@ -119,7 +117,7 @@ def _insert(root: _Node[Item] | None, node: _Node[Item]) -> _Node[Item]:
 def _split(
     root: _Node[Item] | None, start: bytes, end: bytes
 ) -> tuple[_Node[Item] | None, _Node[Item] | None]:
-    """The nodes before `(start, end)` and those behind it."""
+    """Split a tree into the nodes before `(start, end)` and the nodes after it."""
     if root is None:
         return None, None
     if (root.start, root.end) < (start, end):
@@ -158,7 +156,7 @@ def _merge(left: _Node[Item] | None, right: _Node[Item] | None) -> _Node[Item] |
 
 
 class WatchIndex(Generic[Item]):
-    """Items by what they watch. An item may be added once for a key or range."""
+    """Maps watched keys and ranges to items. Add an item at most once per key or range."""
 
     def __init__(self) -> None:
         self._keys: dict[bytes, list[Item]] = {}
@@ -198,9 +196,7 @@ class WatchIndex(Generic[Item]):
             del self._open[at]
 
     def match(self, key: bytes) -> list[Item]:
-        """The items that watch `key`, in no particular order. The list is the caller's to read, not to
-        change.
-        """
+        """Return the items that watch `key`, in no particular order. Do not modify the list."""
         exact = self._keys.get(key)
         if self._ranges.root is None and not self._open:
             return exact if exact is not None else []

@@ -1,12 +1,13 @@
-"""Progress notices: a message without events that says up to which revision everything has been sent.
+"""Sends progress notices: messages without events that confirm delivery up to a revision.
 
-Two kinds, as in etcd: a watcher that asked for them gets one each interval in which it was sent nothing;
-and a client may ask for one that speaks for all watchers of its stream. A notice of a revision is a promise
-that no event up to it will follow, which Kubernetes builds its caches on. So a notice goes out only behind
-a flush, and only for live watchers: those that are behind or on a full stream get none.
+There are two kinds, as in etcd. A watcher can ask for a notice after each interval in which it got no events.
+A client can also request one notice for all watchers of its stream.
 
-The interval starts with the stream, with up to a tenth of it added by chance, so that a thousand clients
-which came at once do not tick at once.
+A notice promises that no event up to its revision will follow, and Kubernetes builds its caches on that
+promise. So a notice is sent only after a flush, and only for live watchers on a stream that is not full.
+
+The interval starts when the stream opens. It has up to 10% of random jitter, so that a thousand clients that
+connected together do not tick together.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _ALL = field_varint(2, -1)  # WatchResponse.watch_id of a notice for the whole s
 
 
 class Progress:
-    """When notices are due, and which. `flush` sends all events that have gathered."""
+    """Schedules and sends progress notices. `flush` sends all buffered events."""
 
     def __init__(
         self,
@@ -42,10 +43,10 @@ class Progress:
         self._interval_seconds = max(interval_seconds, MIN_INTERVAL_SECONDS)
         self._flush = flush
         self._timers: dict[WatchStream, tuple[Timer, float]] = {}
-        self.seconds: list[float] = []  # of rounds; bounded
+        self.seconds: list[float] = []  # the duration of each tick, up to TIMES_KEPT
 
     def want(self, watcher: Watcher) -> None:
-        """Let a watcher have periodic notices."""
+        """Enable periodic notices for a watcher."""
         stream = watcher.stream
         stream.progress[watcher] = None
         if stream not in self._timers:
@@ -54,7 +55,7 @@ class Progress:
             self._start(stream, interval, interval - passed % interval)
 
     def unwant(self, watcher: Watcher) -> None:
-        """The watcher has ended."""
+        """Stop the notices for a watcher that has ended."""
         stream = watcher.stream
         if watcher in stream.progress:
             del stream.progress[watcher]
@@ -85,7 +86,7 @@ class Progress:
             self.seconds.append(self._loop.time() - begun)
 
     def answer(self, stream: WatchStream) -> None:
-        """A notice for all watchers of the stream, if all of them are live. Events have just been flushed."""
+        """Send a notice for the whole stream if all its watchers are live. The caller has just flushed."""
         watchers = [watcher for watcher in stream.watchers.values() if watcher.place != COMPACTED]
         if not watchers or stream.call in self._sender.full:
             return
@@ -95,7 +96,5 @@ class Progress:
 
 
 def _has_all(watcher: Watcher, revision: int) -> bool:
-    """Whether a notice of `revision`, the present one, is true of a watcher, and not before its own first
-    revision.
-    """
+    """Return whether the watcher has all events up to the current `revision`, and has started by then."""
     return watcher.place == LIVE and watcher.start_revision <= revision

@@ -1,6 +1,4 @@
-"""What the watch hub needs from its neighbours, as protocols: the store beside it, the wire and the loop
-below it.
-"""
+"""The protocols through which the watch hub uses the store, the wire and the loop."""
 
 from __future__ import annotations
 
@@ -18,8 +16,9 @@ class Events(Protocol):
         """Every change of the revisions before this one has been read."""
 
     def read(self, current: int, limit: int) -> list[Change]:
-        """Up to `limit` changes of revisions up to `current`; the last revision may be cut. Empty: none for
-        now.
+        """Return up to `limit` changes of revisions up to `current`.
+
+        The last revision may be incomplete. The list is empty if nothing can be read yet.
         """
 
 
@@ -35,7 +34,7 @@ class History(Protocol):
         """The KeyValue a changed key had before; None when it had none, or when that is compacted."""
 
     def has_previous(self, changes: Iterable[Change]) -> bool:
-        """Whether these can be told without waiting for the disk. If not, they can be soon."""
+        """Return whether the previous records are in memory. If they are not, start paging them in."""
 
 
 class Wire(Protocol):
@@ -64,4 +63,4 @@ class Chance(Protocol):
 
 
 Header = Callable[[int], bytes]
-"""Field 1 of a response for a revision, ready to be sent; worth caching by whoever hands it in."""
+"""Returns the encoded response header (field 1) for a revision. The provider should cache it."""

@@ -1,17 +1,15 @@
-"""From batches of events to messages on streams, without ever holding much for a stream that does not read.
+"""Turns event batches into stream messages, with bounded memory for clients that do not read.
 
-The wire says after each message how many bytes a stream has not taken yet. Past the backlog bound a stream
-is *full* until the wire reports it writable; what a watcher on a full stream would get is not kept
-anywhere: the watcher is *stalled* at the revision it has not been sent and catches up from the backend
-later. So a slow stream costs its backlog bound and one message, however many watchers it has and however
-long it sleeps.
+After each message, the wire reports the stream's backlog in bytes. A stream above the backlog limit is *full*
+until the wire reports it writable. Events for a full stream are not buffered. The watcher is *stalled* at its
+first unsent revision, and later catches up from the backend. A slow stream therefore costs its backlog limit
+plus one message, however many watchers it has and however long it sleeps.
 
 Rules that hold here:
 
-* Everything for one stream leaves in the order it was decided: control messages wait in a list that is sent
-  before any events.
-* A message to many streams is handed to the wire once (`send_fanout`); messages to single streams gather
-  and go in one call.
+* The messages of a stream keep their order. Control messages wait in a list that is sent before any events.
+* A message for many streams goes to the wire once (`send_fanout`). Messages for single streams are collected
+  and passed in one call.
 """
 
 from __future__ import annotations
@@ -25,7 +23,8 @@ from pyetcd.proto.splice import field_varint
 
 GATHER_MESSAGES = 256  # messages to single streams in one call of the wire
 GATHER_BYTES = 1 << 20
-OVERRUN_FACTOR = 16  # a client that asks and asks but never reads is cut off at so many backlogs
+# A client that never reads its responses is cut off at this multiple of the backlog limit.
+OVERRUN_FACTOR = 16
 TIMES_KEPT = 1000
 
 _FRAGMENT = b"\x38\x01"  # WatchResponse.fragment = true
@@ -34,7 +33,7 @@ Stall = Callable[[Watcher, int], None]
 
 
 class Sent(NamedTuple):
-    """What left together, and what that took. `events` counts those of every message; 0: no events."""
+    """The duration and size of one send. `events` sums over all messages, and is 0 for control messages."""
 
     seconds: float
     messages: int
@@ -42,8 +41,10 @@ class Sent(NamedTuple):
 
 
 class Sender:
-    """The one who talks to the wire. `message_bytes_max` is where fragments are cut, `backlog_bytes_max`
-    the wire's own bound.
+    """Passes watch responses to the wire.
+
+    `message_bytes_max` is the size at which responses are fragmented. `backlog_bytes_max` is the wire's
+    backlog limit.
     """
 
     def __init__(
@@ -54,11 +55,11 @@ class Sender:
         message_bytes_max: int,
         clock: Callable[[], float],
     ) -> None:
-        self.full: set[int] = set()  # calls of streams that do not take more
+        self.full: set[int] = set()  # the calls of full streams
         self.flushes = 0
         self.events_sent = 0
         self.messages_sent = 0
-        self.times: list[Sent] = []  # for the metrics, which take them away; bounded
+        self.times: list[Sent] = []  # up to TIMES_KEPT; the metrics drain it
         self._clock = clock
         self.on_overrun: Callable[[int], object] = lambda call: None
         self._wire = wire
@@ -95,12 +96,13 @@ class Sender:
             self.times.append(Sent(self._clock() - begun, messages, events))
 
     def send(self, audience: Audience, stall: Stall, revision: int = 0, before: int = 0) -> None:
-        """Send what an audience's groups have gathered.
+        """Send the buffered events of an audience.
 
-        `revision` is the one in the header of each group's last message, the last event's if 0. With
-        `before`, events of that revision and later are held back: it is not complete yet. `stall(watcher,
-        revision)` is called for each watcher that is not sent the events from `revision` on, since its
-        stream is full; it must leave the audience.
+        `revision` goes into the header of each group's last message. If it is 0, the last event's revision is
+        used. `before` names an incomplete revision: a batch that reaches it is held back.
+
+        `stall(watcher, revision)` is called for each watcher on a full stream, with its first unsent
+        revision. It must remove the watcher from the audience.
         """
         self.flush_controls()
         self.flushes += 1
@@ -168,8 +170,9 @@ def _stall_full(cohort: Cohort, full: set[int], revision: int, stall: Stall) -> 
 
 
 def fragments(start: bytes, events: Sequence[bytes], message_bytes_max: int) -> list[list[bytes]]:
-    """Split a response: as many events in each part as leave it below the bound, at least one; all parts
-    but the last are marked. The bound and the marks are as in etcd's sendFragments
+    """Split a response into fragments below the size limit, each with at least one event.
+
+    All but the last are marked as fragments, as in etcd's sendFragments
     (server/etcdserver/api/v3rpc/watch.go).
     """
     if len(events) < 2:

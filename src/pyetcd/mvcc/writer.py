@@ -1,9 +1,9 @@
-"""One write transaction at a time: puts and deletions under one main revision.
+"""Writes the puts and deletions of one transaction at a time, under one main revision.
 
 Rules that hold here:
 
 * The caller has checked everything; nothing here fails half-way. Records are read before the index changes.
-* The revision is visible when `end` has run, and only then are watchers told.
+* The revision becomes visible in `end`, and only then are watchers notified.
 * Sub revisions count the changes of the transaction; `bound` is the state between two of its operations.
 """
 
@@ -22,11 +22,11 @@ from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bucket_key
 from pyetcd.mvcc.seams import Backend, LeaseBook
 from pyetcd.proto.splice import AscendingVarint
 
-AT_ONCE_KEYS = 384  # deletions done on the spot: about 2 ms
+AT_ONCE_KEYS = 384  # up to this many keys are deleted in one step of about 2 ms
 
 
 class Writer:
-    """The only one who changes a store's keys."""
+    """The only object that changes a store's keys."""
 
     def __init__(
         self,
@@ -56,13 +56,13 @@ class Writer:
         self._leases = leases
 
     def go_on_from(self, before: Writer) -> None:
-        """Tell the same listeners, and count on."""
+        """Take over the callbacks and counters of the previous writer."""
         self.on_change, self.on_bulk = before.on_change, before.on_bulk
         self.puts, self.deletes, self.put_bytes = before.puts, before.deletes, before.put_bytes
 
     @property
     def bound(self) -> int:
-        """What a read sees now: all that is finished, and the operations of the transaction under way."""
+        """The bound for a read now. It includes the operations of the current transaction so far."""
         return ((self.revision + 1) << SHIFT | self._sub << 1) - 1
 
     @property
@@ -101,7 +101,7 @@ class Writer:
             self._changes.append(Change(main, False, key, record, old))
 
     def delete(self, key: bytes) -> int:
-        """Delete one key if it exists; how many were deleted."""
+        """Delete one key if it exists, and return the number of deleted keys."""
         self.deletes += 1
         if self._deletions.pending:
             self._deletions.settle_key(key)
@@ -111,7 +111,7 @@ class Writer:
         return 1
 
     def delete_range(self, start: bytes, end: bytes | None) -> int:
-        """Delete the keys of [start, end); how many there were. Many are settled later."""
+        """Delete the keys of [start, end) and return their number. A large deletion is settled later."""
         self.deletes += 1
         keys = self._index.keys
         count = keys.count(start, end)
@@ -124,9 +124,7 @@ class Writer:
         return count
 
     def delete_keys(self, keys: Collection[bytes]) -> int:
-        """Delete those of `keys` that exist, in key order, as the revocation of a lease does; how many there
-        were.
-        """
+        """Delete the existing `keys` in key order, for a lease revocation, and return their number."""
         self.deletes += len(keys)
         live = self._index.keys
         found = sorted(key for key in set(keys) if key in live)
@@ -139,8 +137,9 @@ class Writer:
         return len(found)
 
     def delete_many(self, keys: KeyList) -> Job[int]:
-        """The same for very many keys. Nothing is changed before the last slice, and nothing may be written
-        meanwhile.
+        """Like `delete_keys`, in slices, for very many keys.
+
+        Nothing changes before the last slice. Nothing else may be written while the job runs.
         """
         self.deletes += len(keys)
         live = self._index.keys

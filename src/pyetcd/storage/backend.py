@@ -1,23 +1,23 @@
-"""The database as the rooms above see it: writes gather in a buffer that reads look into, and are committed
-in batches.
+"""The backend buffers writes to the database and commits them in batches.
 
-A commit begins by itself 100 ms after the first write, after 10,000 writes or 16 MiB of them. It freezes
-the buffer, after `before_commit` has added what belongs to it (consistent index and term, which so lie in
-the same transaction as the entries they cover), builds pages on the loop in slices of about 1 ms, lets the
-executor write and sync them, meta page last, and makes them the state that is read. Meanwhile a second
-buffer takes the writes. A reader sees, from top to bottom: the active buffer, the frozen one, the committed
-state.
+A commit starts 100 ms after the first write, or after 10,000 writes or 16 MiB. It takes these steps:
+
+* `before_commit` adds the consistent index and term, so they share a transaction with the entries they cover.
+* The buffer is frozen, and a second buffer takes new writes. Reads see both (see `overlay`).
+* The loop builds the pages in slices of about 1 ms.
+* The executor writes and syncs them, the meta page last.
+* The new pages become the state that reads see.
 
 Rules that hold here:
 
-* Everything is called from the loop. The executor only runs `Database.write` and `Database.make_durable`.
-* No commit freezes between `hold()` and `release()`, so what is written in between is in one transaction.
-* The buffer is bounded by back-pressure: when `full`, whoever takes new work waits for `drained()`. While a
-  commit is held back the bound is sixteen times as large: what must lie in one transaction (a deletion of
-  200,000 keys) must fit, and nobody else is to be refused for it.
-* When a commit fails (disk full, I/O error, a damaged page), nothing is retried: `failure` is set,
-  `on_failure` called, and every commit asked for raises `BackendFailed`. The file holds the last good
-  state; reads stay right.
+* Every method is called on the loop. The executor runs only `Database.write` and `Database.make_durable`.
+* No commit starts between `pause_commits` and `resume_commits`, so the writes in between share a transaction.
+* Back-pressure bounds the buffer: while it is `full`, callers await `drained()` before they take new work.
+  The bound is sixteen times larger while commits are paused. A large transaction, such as a deletion of
+  200,000 keys, must fit without causing other requests to be refused.
+* A failed commit (full disk, I/O error, damaged page) is not retried. The backend sets `failure` and calls
+  `on_failure`, and every further commit raises `BackendFailed`. The file keeps the last good state, and reads
+  stay correct.
 
 Measured (2.6 GHz virtual core): `append` 0.35 us and 0.9 us more to build its page, `get_many` 2 us a key
 at random, `scan` 0.45 us a row.
@@ -46,22 +46,24 @@ COMMIT_INTERVAL_SECONDS = 0.1
 COMMIT_WRITES = 10_000
 COMMIT_BYTES = 16 << 20
 FULL_BYTES = 4 * COMMIT_BYTES
-PAUSED_FULL_BYTES = 16 * FULL_BYTES  # the bound while a commit is held back, see `hold`
+PAUSED_FULL_BYTES = 16 * FULL_BYTES  # the bound while commits are paused
 SLICE_SECONDS = 0.001  # of building pages, between turns of the loop
-ROWS_PORTION = 2048  # of `Rows`, made in one step of about 2 ms
+ROWS_PORTION = 2048  # rows of a `Rows` built in one step of about 2 ms
 WRITE_BEHIND_BYTES = 4 << 20  # built pages go to the executor at this size, which bounds a commit's memory
 
 Pinned = Pin
 
 
 class BackendFailed(Exception):
-    """A commit failed; the backend takes no more. The reason is the cause of this error."""
+    """A commit failed, and the backend accepts no further commits. `__cause__` holds the reason."""
 
 
 class CommitTimes(NamedTuple):
-    """What one commit took, in seconds, by etcd's phases: `rebalance` is building pages of buckets with
-    deletions, `spill` building all others, `write` waiting for the executor, `total` from freezing to
-    durable."""
+    """The duration of one commit in seconds, by etcd's phases.
+
+    `rebalance` builds the pages of buckets with deletions, and `spill` builds all others. `write` waits for
+    the executor. `total` runs from the freeze until the commit is durable.
+    """
 
     rebalance: float
     spill: float
@@ -71,8 +73,11 @@ class CommitTimes(NamedTuple):
 
 
 class Backend:
-    """Buffered writes over one bolt file. `failure` is what ended it, or None; `commits` counts commits
-    since opening; `on_commit` and `on_failure` are for metrics and for the member."""
+    """Buffered writes over one bolt file.
+
+    `failure` is the error that stopped the backend, or None. `commits` counts the commits since opening.
+    `on_commit` serves the metrics, and `on_failure` serves the member.
+    """
 
     def __init__(
         self,
@@ -85,8 +90,8 @@ class Backend:
         self.before_commit: Callable[[], None] = lambda: None
         self.on_commit: Callable[[CommitTimes], None] = lambda times: None
         self.on_failure: Callable[[BaseException], None] = lambda error: None
-        self.on_committed: Callable[[WriteBuffer], None] | None = None  # told what is durable now
-        self.exchanging = asyncio.Lock()  # held by who puts another database in the place of this one
+        self.on_committed: Callable[[WriteBuffer], None] | None = None  # receives each durable buffer
+        self.exchanging = asyncio.Lock()  # held while the database file is being replaced
         self.paging: Paging | None = None  # while pages are missing from memory: ask it before reading
         self.failure: BaseException | None = None
         self.full = False
@@ -98,10 +103,10 @@ class Backend:
         self._full_writes = max(4 * writes_max, 4)
         self._active = WriteBuffer()
         self._frozen: WriteBuffer | None = None
-        self._rows: list[Rows] = []  # of both
+        self._rows: list[Rows] = []  # the bulk appends of both buffers
         self._writes = 0
         self._bytes = 0
-        self._check_at = 1  # writes at which the limits are looked at next
+        self._check_at = 1  # the write count at which the limits are checked next
         bucket = database.state.buckets.get(KEY_BUCKET)
         self._last_key = (database.pages.last_key(bucket) if bucket else None) or b""
         self._generation = 1  # of the active buffer
@@ -128,8 +133,11 @@ class Backend:
         sync: bool = True,
         rest: Callable[[], object] | None = None,
     ) -> Backend:
-        """Open or create the database at `path`. Errors as `Database.open`, and `rest`. `executor` None: the
-        loop's own."""
+        """Open or create the database at `path`.
+
+        See `Database.open` for `rest` and the errors. An `executor` of None selects the loop's default
+        executor.
+        """
         database = Database.open(files, path, checksums=checksums, sync=sync, rest=rest)
         return cls(database, executor, interval_seconds=interval_seconds, writes_max=writes_max)
 
@@ -137,7 +145,7 @@ class Backend:
 
     @property
     def database(self) -> Database:
-        """What is committed to, until another takes its place."""
+        """The current database. `replace` and `exchange` change it."""
         return self._database
 
     @property
@@ -146,12 +154,12 @@ class Backend:
 
     @property
     def size_bytes(self) -> int:
-        """As etcd's dbSize: pages ever used, committed."""
+        """The size of all pages up to the committed high-water mark (etcd's dbSize)."""
         return self._database.size_bytes
 
     @property
     def size_in_use_bytes(self) -> int:
-        """As etcd's dbSizeInUse: without free pages."""
+        """The size without free pages (etcd's dbSizeInUse)."""
         return self._database.size_in_use_bytes
 
     @property
@@ -162,8 +170,7 @@ class Backend:
     # Writes
 
     def append(self, key: bytes, value: bytes) -> None:
-        """Put into the bucket `key` behind all its keys. A key that is not greater is put where it
-        belongs."""
+        """Append to the bucket `key`. A key that is not greater than all others falls back to `put`."""
         if key <= self._last_key:
             self.put(KEY_BUCKET, key, value)
             return
@@ -175,16 +182,15 @@ class Backend:
             self._check_limits()
 
     def append_rows(self, rows: Rows) -> None:
-        """Put many at once into the bucket `key`, behind all its keys."""
+        """Append many rows to the bucket `key`. They must sort after all its keys."""
         assert rows.first_key > self._last_key, "rows are appended"
         self._last_key = rows.last_key
         self._active.rows.append(rows)
         self._rows.append(rows)
-        self._count(0)  # they take no memory that they have not had before
+        self._count(0)  # the rows take no additional memory
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
-        """Put a key; the bucket is made when missing. ValueError when key or value are beyond bbolt's
-        limits."""
+        """Put a key, creating the bucket if needed. Raise ValueError beyond bbolt's size limits."""
         if not 0 < len(key) <= MAX_KEY_SIZE or len(value) > MAX_VALUE_SIZE:
             raise ValueError(f"a key has 1 to {MAX_KEY_SIZE} bytes and a value up to {MAX_VALUE_SIZE}")
         if bucket == KEY_BUCKET:
@@ -198,15 +204,14 @@ class Backend:
         self._count(len(key) + len(value))
 
     def delete(self, bucket: bytes, key: bytes) -> None:
-        """Delete a key; none there is no error."""
+        """Delete a key if it exists."""
         if bucket == KEY_BUCKET:
             self._active.drop_from_tail(key)
         self._active.change(bucket, key, None)
         self._count(len(key))
 
     def create_bucket(self, name: bytes) -> None:
-        """Make an empty bucket, if there is none of this name. It counts: `Hash` covers the names of all
-        buckets."""
+        """Create a bucket unless it exists. Even an empty one matters: `Hash` covers all bucket names."""
         if name in self._database.state.buckets:
             return
         if name not in self._active.changes:
@@ -220,8 +225,7 @@ class Backend:
             self._check_limits()
 
     def _check_limits(self) -> None:
-        """The first write of a generation sets the clock; enough of them start a commit; more make it
-        full."""
+        """Start the timer on a buffer's first write. At the limits, start a commit or set `full`."""
         if self._writes >= self._commit_writes or self._bytes >= COMMIT_BYTES:
             self._want_commit()
             self._check_at = self._writes + self._commit_writes
@@ -247,7 +251,7 @@ class Backend:
         return read_many(self._database, layers, self._rows, bucket, keys)
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0) -> list[Row]:
-        """Keys and values in [start, end), in order; `end` None: no upper bound; `limit` 0: all."""
+        """Return the rows in [start, end), in order. An `end` of None or a `limit` of 0 is unbounded."""
         buffers = [self._active] if self._frozen is None else [self._frozen, self._active]
         rows, at = scan_some(self._database, buffers, bucket, start, end, limit)
         while at is not None and len(rows) < limit:
@@ -256,8 +260,7 @@ class Backend:
         return rows[:limit] if limit else rows
 
     def pin(self) -> Pinned:
-        """A read transaction on the last committed state: `await commit()` first for what was put just
-        now."""
+        """Open a read transaction on the committed state. Await `commit()` first to see recent writes."""
         return self._database.pin()
 
     # Commits
@@ -290,7 +293,7 @@ class Backend:
         return self._holds > 0
 
     async def commit(self) -> None:
-        """Returns when everything put so far is on disk. BackendFailed when it cannot be."""
+        """Wait until all writes so far are on disk. Raises BackendFailed."""
         self._raise_failure()
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiters.append((self._generation, waiter))
@@ -298,18 +301,20 @@ class Backend:
         await waiter
 
     async def drained(self) -> None:
-        """Returns when the buffer is no longer full. While a commit is held back this returns at once:
-        waiting would keep the holder from ever releasing."""
+        """Wait until the buffer is no longer full.
+
+        This returns immediately while commits are paused, because a waiting caller could never resume them.
+        """
         while self.full and self.failure is None and self._holds == 0:
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(waiter)
             await waiter
 
     async def close(self) -> None:
-        """Commit what is left, then close the file. After a failure only the file is closed.
+        """Commit the remaining writes and close the file. After a failure, only close the file.
 
-        What is buffered while a commit is held back is dropped: it belongs into one transaction with what
-        is not there yet. The log has it.
+        If commits are paused, the buffered writes are dropped, because their transaction is incomplete. The
+        log still has them.
         """
         self._closing = True
         try:
@@ -327,7 +332,7 @@ class Backend:
             self._database.close()
 
     async def quiesce(self) -> None:
-        """Hold commits back, for `replace` and `exchange`; returns when none is under way. BackendFailed."""
+        """Pause commits and wait for a running one, before `replace` or `exchange`. Raises BackendFailed."""
         self._raise_failure()
         self.pause_commits()
         if self._frozen is not None:
@@ -336,8 +341,10 @@ class Backend:
             await waiter
 
     def replace(self, fresh: Backend) -> None:
-        """Go on with the database of `fresh`, which was opened for this and is not used otherwise. What is
-        buffered here belongs to the old one and is dropped; so are all holds."""
+        """Take over the database of `fresh`, a backend opened only for this purpose.
+
+        The buffered writes belong to the old database and are dropped. All pauses end.
+        """
         assert self._holds, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
@@ -356,8 +363,10 @@ class Backend:
         self._wake(None)
 
     def exchange(self, copy: Database) -> None:
-        """Go on with a database that holds the same as what is committed. What is buffered stays; so do pins,
-        which are of the old one."""
+        """Switch to a copy of the committed state.
+
+        The buffered writes stay. Open pins keep reading the old database.
+        """
         assert self._holds, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
@@ -365,7 +374,7 @@ class Backend:
         self.commits += 1  # sizes have changed
 
     def discard(self) -> None:
-        """Close the file as it is, dropping what is buffered: for a start that is refused."""
+        """Close the file and drop the buffered writes. A refused start uses this."""
         assert self._task is None, "a commit is under way"
         if self._timer is not None:
             self._timer.cancel()
@@ -430,7 +439,7 @@ class Backend:
                 await asyncio.sleep(0)
 
     async def _have_pages(self, paging: Paging, frozen: WriteBuffer) -> None:
-        """Have in memory what a commit is going to rewrite."""
+        """Page in everything that the commit will rewrite."""
         for name, changes in frozen.changes.items():
             await paging.have(name, changes.keys())
         appended = frozen.tail_between(b"", None, 1)
@@ -454,8 +463,10 @@ class Backend:
         return generation
 
     async def _build(self, commit: Commit, frozen: WriteBuffer) -> tuple[float, float, float]:
-        """Build all pages of a commit, in slices. Returns the seconds spent on buckets with deletions, on
-        others, and on writing in between."""
+        """Build all pages of a commit in slices.
+
+        Return the seconds spent on buckets with deletions, on other buckets, and on intermediate writes.
+        """
         loop = asyncio.get_running_loop()
         spent = [0.0, 0.0]
         written = 0.0
@@ -476,7 +487,7 @@ class Backend:
         return spent[True], spent[False], written
 
     def commit_now(self) -> None:
-        """Commit on the spot, blocking: for tools and start-up, where no loop runs."""
+        """Commit synchronously, for tools and start-up code that run without a loop."""
         self._raise_failure()
         assert self._task is None, "a commit is under way"
         generation = self._freeze()
@@ -501,13 +512,13 @@ class Backend:
         self._database.close()
 
     def fail(self, error: BaseException) -> None:
-        """It takes no more."""
+        """Mark the backend as failed, so that it accepts no further commits."""
         self.failure = error
         self._wake(error)
         self.on_failure(error)
 
     def _wake(self, error: BaseException | None) -> None:
-        """Tell those whose writes are durable, or everybody that they never will be."""
+        """Wake the waiters whose writes are durable, or fail all waiters with `error`."""
         waiting, self._waiters = self._waiters, []
         for generation, waiter in waiting:
             if waiter.done():
@@ -529,12 +540,13 @@ class Backend:
 def _work(
     commit: Commit, frozen: WriteBuffer
 ) -> Generator[tuple[bool, Generator[None, None, None]], None, None]:
-    """What a commit has to do, bucket by bucket: whether there are deletions, and the steps."""
+    """Yield a commit's work bucket by bucket, as pairs of (has deletions, steps)."""
     for name in sorted(frozen.changes):
         changes = frozen.changes[name]
         fill = APPEND_FILL if name == KEY_BUCKET else SPLIT_FILL
         yield None in changes.values.values(), commit.apply(name, changes.keys(), changes.values, fill)
-    # No key is in both, and nearly always these come behind those: merging would hold the loop for long.
+    # Appends are applied separately, because merging them with the changes would stall the loop. No key is in
+    # both, and the appended keys nearly always sort last.
     for keys, values in _appended(frozen):
         if keys:
             yield False, commit.apply(KEY_BUCKET, keys, values, APPEND_FILL)

@@ -1,24 +1,23 @@
-"""`db.sum`, the sidecar beside the database: one CRC-32C a page, so that a page whose bytes changed on disk
-is refused.
+"""Keeps a CRC-32C per database page in the sidecar file `db.sum`, to detect pages damaged on disk.
 
-Layout, little endian. Two **slots** at offsets 0 and 512, written in turn, say which state of the database
-the sums are of: magic (8), page size (4), reserved (4), transaction id (8), high water mark (8), seal (8),
-CRC-32C of all that (4). From offset 4096 on come the **sums** in the order of pages, 4 bytes each, 127 of
-them a sector, closed by the CRC-32C of these, begun with the sector's number. Sums of pages not in use mean
-nothing.
+The layout is little-endian. Two **slots**, at offsets 0 and 512, are written alternately and identify the
+database state that the sums belong to. A slot holds magic (8), page size (4), reserved (4), transaction ID
+(8), high-water mark (8), seal (8) and a CRC-32C of these (4).
 
-Why a crash never makes a good database be refused, and neither a stale nor a damaged file accuses a good
-page:
+The **sums** start at offset 4096, in page order, 4 bytes each. A sector holds 127 sums and ends with their
+CRC-32C, seeded with the sector's number. The sums of unused pages are meaningless.
 
-* A commit writes the sums of its new pages and its slot, syncs them, and only then writes the meta page. So
-  when a meta page is durable, its sums are. The other slot, of the state before, is not touched.
-* The pages a commit writes are not reachable from the state before it, so that state's sums stay as they
-  are, whether or not the commit comes to its end. Sums are written in whole sectors, which disks do not
-  tear; neighbours are rewritten with the bytes they had.
-* The meta page carries the slot's seal behind its own checksum. Go's bbolt zeroes that place. So sums count
-  only for the very meta page they were written for: after Go has written, or a file was copied or restored,
-  they are gathered anew, and tied by our next commit, which then writes all of them.
-* A sidecar that is damaged itself counts as none: that is logged, and it is written anew as well.
+Neither a crash nor a stale or damaged sidecar can make a good page fail its check:
+
+* A commit writes and syncs its sums and its slot before it writes the meta page. A durable meta page
+  therefore has durable sums. The previous state's slot is not touched.
+* A commit writes only pages that the previous state cannot reach, so that state's sums stay valid even if the
+  commit is interrupted. Sums are written in whole sectors, which disks do not tear. Neighbouring sums are
+  rewritten unchanged.
+* The meta page carries the slot's seal after its own checksum, where Go's bbolt writes zeros. So sums apply
+  only to the meta page that they were written for. After Go has written, or the file was copied or restored,
+  the sums are recomputed. The next commit writes and seals all of them.
+* A damaged sidecar is logged, ignored and rewritten.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ _log = logs.get("storage")
 
 
 class SumWrites(NamedTuple):
-    """What has to be in the file, and synced, before the meta page with this seal is written."""
+    """The writes that must be synced before the meta page with this seal is written."""
 
     sectors: list[tuple[int, bytes]]  # offset, bytes
     slot: tuple[int, bytes]
@@ -61,7 +60,7 @@ class SumFile:
         self._files = files
         self._fd: int | None = None
         self._dirty: set[int] = set()
-        self._sectors = 0  # how many there are in the file
+        self._sectors = 0  # the number of sum sectors in the file
 
     def load(self, meta: Meta) -> array[int] | None:
         """The sums written for exactly this meta page; None when there are none."""
@@ -97,8 +96,7 @@ class SumFile:
         return sums
 
     def start(self, sums: array[int], known: bool) -> None:
-        """Begin with the sums found at opening; `known` when they came from the file and need not be
-        written."""
+        """Adopt the sums found at opening. `known` means that the file already holds them."""
         self.sums = sums
         self._sectors = _sectors_of(len(sums)) if known else 0
         self._extend(len(sums))
@@ -116,12 +114,12 @@ class SumFile:
             self._dirty.update(range(page_id // _PER_SECTOR, (end - 1) // _PER_SECTOR + 1))
 
     def _extend(self, count: int) -> None:
-        """By at least a page of sums at a time."""
+        """Grow `sums` in whole sectors to cover `count` pages."""
         missing = _sectors_of(count) * _PER_SECTOR - len(self.sums)
         self.sums.frombytes(bytes(4 * max(missing, 0)))
 
     def commit(self, meta: Meta) -> SumWrites:
-        """Take what has changed since the last commit. `meta` is the one to be sealed."""
+        """Return the writes for all sums changed since the last commit. `meta` is the page to seal."""
         count = _sectors_of(meta.high_water)
         self._extend(meta.high_water)
         self._dirty.update(range(self._sectors, count))  # every sector up to the high water mark is there

@@ -1,16 +1,17 @@
-"""Defragmentation: the database copied into a new file without its free pages, which then takes its place.
+"""Defragments the database by copying it, without its free pages, into a new file that replaces it.
 
-Of a database in use (`Defragmentation`) it stops neither reads nor writes. Everything is copied in key order
-from a pinned state, in slices of the loop. Now and then, and at the end, what has been committed since is
-taken over: the pin moves on to the latest state, what changed before the place that copying has reached is
-put right from there, and what lies behind will be copied from there anyway. So neither the record of changes
-nor what the pin keeps from reuse grows with the size of the database. When all is copied and little has
-changed since, commits are held back for the last step; writes go on gathering in the buffer meanwhile.
+`Defragmentation` works on a database in use and blocks neither reads nor writes. It copies a pinned state in
+key order, in slices on the loop. Periodically, and at the end, it moves the pin to the latest state and
+recopies the keys that changed before its current position. Later keys will be copied from the new state
+anyway. So neither the list of changes nor the pinned space grows with the database.
 
-The copy is durable before it takes the old file's name, and renaming is atomic: a crash leaves the one or
-the other, whole. What it leaves of a copy is called `db.tmp.…`, which a start removes. The file with the
-pages' checksums follows its database; between the two renames neither fits the other, which means that the
-next start gathers checksums anew.
+When everything is copied and few changes remain, commits are paused for the last step. Writes continue to
+collect in the buffer.
+
+The copy is durable before the atomic rename, so a crash leaves either the old or the new file intact. An
+unfinished copy is named `db.tmp.…`, and the next start removes it. The checksum file is renamed after the
+database. After a crash between the two renames they do not match, and the next start recomputes the
+checksums.
 """
 
 from __future__ import annotations
@@ -32,30 +33,31 @@ from pyetcd.storage.write_buffer import KEY_BUCKET, WriteBuffer
 
 PREFIX = "db.tmp."  # of unfinished copies
 SLICE_SECONDS = 0.0005  # of copying, between turns of the loop
-BUSY_SECONDS = 0.0002  # that others take of a turn, from which on copying pauses
+BUSY_SECONDS = 0.0002  # copying pauses when other work takes more than this of a turn
 PAUSE_SECONDS = 0.002
-WRITE_BYTES = 1 << 20  # built and not written yet
-COMMIT_BYTES = 16 << 20  # after so much the pin moves on
-CHANGES_MAX = 100_000  # changes, since the pin, at which it moves on sooner
+WRITE_BYTES = 1 << 20  # built pages are written at this size
+COMMIT_BYTES = 16 << 20  # the pin moves after this much was copied
+CHANGES_MAX = 100_000  # the pin moves sooner after this many changes
 LAST_STEP_CHANGES = 2_000  # few enough for the last step, some tens of milliseconds
-ROUNDS_MAX = 20  # beyond what the size asks for: where more is written than can be caught up with, the last
-# step is longer
-BATCH_ITEMS = 500  # and bytes that are read and merged in one step, half a millisecond
+# Rounds beyond those that the size needs. If copying has not caught up by then, the last step takes longer.
+ROUNDS_MAX = 20
+BATCH_ITEMS = 500  # with BATCH_BYTES, the most to read and merge in one step of 0.5 ms
 BATCH_BYTES = 256 << 10
 
 _log = logs.get("storage")
 
 Batch = dict[bytes, bytes | None]
-Sizes = tuple[int, int]  # of the file, and without its free pages
+Sizes = tuple[int, int]  # the total size, and the size without free pages
 Place = tuple[bytes, bytes]
-"""A bucket, and a key in it. What comes before has been copied."""
+"""The copy position: a bucket and a key. Everything before it has been copied."""
 
 _END: Place = (b"\xff" * 64, b"")  # etcd's buckets have names of letters
 
 
 class Changed:
-    """What was committed since a pin: the keys of each commit by bucket, in order, and from which key on
-    revisions were appended.
+    """The changes committed since a pin.
+
+    `keys` holds each commit's sorted keys, by bucket. `tail_from` is the first appended revision key.
     """
 
     def __init__(self) -> None:
@@ -79,11 +81,11 @@ class _Replaced(Exception):
 
 
 class Defragmentation:
-    """Those of one backend, one after another. Every method from the loop."""
+    """Runs the defragmentations of one backend, one at a time. Call every method on the loop."""
 
     def __init__(self, files: Files, backend: Backend, executor: Executor | None, sync: bool = True) -> None:
         """`sync` False leaves out every fsync, as the backend does."""
-        self.seconds: list[float] = []  # what each took; the metrics take them away
+        self.seconds: list[float] = []  # the duration of each run; the metrics drain it
         self.under_way = False
         self._files = files
         self._backend = backend
@@ -93,8 +95,11 @@ class Defragmentation:
         self._count = 0
 
     async def run(self) -> None:
-        """Returns when the database has been exchanged for its copy. OSError, DatabaseError, BackendFailed:
-        it goes on as it was, unless the backend itself has failed."""
+        """Defragment, and return when the copy has replaced the database.
+
+        Raises OSError, DatabaseError or BackendFailed. The old database then stays in use, unless the backend
+        itself has failed.
+        """
         async with self._turn:
             self.under_way = True
             try:
@@ -135,7 +140,7 @@ class Defragmentation:
 
 
 class _Copy:
-    """One attempt."""
+    """One attempt to copy and replace the database."""
 
     def __init__(
         self, files: Files, backend: Backend, executor: Executor | None, path: str, sync: bool
@@ -151,8 +156,8 @@ class _Copy:
         self._place: Place = (b"", b"")
         self._copy: Database | None = None
         self._took_the_place = False
-        # The old file, held open when nothing else of it is: closing frees its pages, a third of a second for
-        # a gigabyte, which is a thread's time and not the loop's.
+        # The last descriptor of the old file. Closing it frees the file's pages, which takes a third of a
+        # second per gigabyte, so a thread closes it.
         self.replaced: int | None = None
         backend.on_committed = self._committed
 
@@ -160,7 +165,7 @@ class _Copy:
         self._changed.note(buffer)
 
     async def make(self) -> None:
-        """Copy, and exchange. _Replaced, or whatever keeps it from being made."""
+        """Copy the database and switch to the copy. Raise _Replaced if the source was replaced meanwhile."""
         opened = partial(Database.open, self._files, self._path, sync=False)
         copy = self._copy = await in_thread(self._executor, opened)
         for _ in range(ROUNDS_MAX + 2 * self._pin.size // COMMIT_BYTES):
@@ -180,7 +185,7 @@ class _Copy:
                 self._backend.resume_commits()
 
     def close(self) -> None:
-        """However it has ended: leave nothing behind."""
+        """Release the pin, and remove the copy unless it has replaced the database."""
         self._backend.on_committed = None
         self._pin.close()
         if self._took_the_place:
@@ -195,7 +200,7 @@ class _Copy:
             raise _Replaced
 
     async def _advance(self, copy: Database) -> None:
-        """Move the pin to the latest state, put right what is copied, copy some more; make that durable."""
+        """Move the pin to the latest state, update the copied part, copy some more, and commit."""
         self._check()
         changed, self._changed = self._changed, Changed()
         pin = self._backend.pin()
@@ -209,7 +214,7 @@ class _Copy:
         copy.install(commit)
 
     def _catch_up(self, commit: Commit, pin: Pinned, changed: Changed) -> Generator[None, None, None]:
-        """What has changed before the place reached."""
+        """Recopy the keys that changed before the copy position."""
         reached, place = self._place
         for name in sorted(changed.keys):
             if name > reached:
@@ -228,7 +233,7 @@ class _Copy:
                 yield from commit.apply(KEY_BUCKET, list(batch), batch, APPEND_FILL)
 
     def _go_on(self, commit: Commit, pin: Pinned) -> Generator[None, None, None]:
-        """Copy from the place reached on, for the length of one commit."""
+        """Copy one commit's worth of data from the copy position on."""
         copied = 0
         for name in pin.buckets():
             reached, key = self._place
@@ -248,7 +253,7 @@ class _Copy:
         self._place = _END
 
     def _fetched(self) -> Generator[None, None, None]:
-        """Wait for what is copied next."""
+        """Wait until the next batch is paged in."""
         name, key = self._place
         while (paging := self._backend.paging) is not None and not paging.has_after(name, key, BATCH_ITEMS):
             yield
@@ -271,7 +276,7 @@ class _Copy:
             begun = loop.time()
 
     async def _exchange(self, copy: Database) -> None:
-        """The copy is whole and durable. From its renaming on there is no way back."""
+        """Switch to the complete, durable copy. The first rename is the point of no return."""
         path = self._source.path
 
         def rename() -> None:
@@ -296,9 +301,11 @@ class _Copy:
 def defragment_now(
     files: Files, backend: Backend, reached: Callable[[int], object] = lambda copied: None
 ) -> None:
-    """The same for a database that nobody uses, blocking; the backend is to be opened anew after it.
-    DatabaseError or OSError: the database is as it was. `reached`: told how many bytes are copied, and the
-    size at the end."""
+    """Defragment an unused database synchronously. Reopen the backend afterwards.
+
+    On DatabaseError or OSError the database is unchanged. `reached` receives the number of bytes copied so
+    far, and finally the database's size.
+    """
     path = backend.path
     took = logs.stopwatch()
     before = backend.size_bytes, backend.size_in_use_bytes
@@ -321,7 +328,7 @@ def defragment_now(
 
 
 def _copy_now(files: Files, pin: Pinned, path: str, reached: Callable[[int], object]) -> Sizes:
-    """A new database with all that is pinned, in one commit, durable when this returns."""
+    """Write the pinned state to a new database in one durable commit."""
     target = Database.open(files, path, checksums=False, grow_bytes=0)
     copied = 0
     try:
@@ -342,8 +349,10 @@ def _copy_now(files: Files, pin: Pinned, path: str, reached: Callable[[int], obj
 
 
 def batches(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[Batch]:
-    """What a bucket holds from `start` on, in order, so much at a time that few pages at the right edge are
-    written twice. None is empty."""
+    """Yield a bucket's rows from `start` on, in order, in non-empty batches.
+
+    The batches are large enough that few pages at the tree's right edge are written twice.
+    """
     batch: Batch = {}
     size = 0
     for keys, values in pin.leaves(bucket, start):
@@ -358,7 +367,7 @@ def batches(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[Batch]:
 
 
 def _told(sizes: Sizes) -> dict[str, object]:
-    """As they are logged."""
+    """Return the sizes as log fields."""
     size, in_use = sizes
     return {
         "current-db-size-bytes": size,

@@ -1,14 +1,16 @@
-"""The seam to the disk: the only code that asks the operating system for files.
+"""The file system interface. No other storage code calls the operating system for files.
 
-Everything in `storage` takes a `Files` and calls nothing else, so that tests can count, cut, reorder and fail
-what would reach the disk, and a simulator can run the code that runs in production. Rules that hold here:
+Everything in `storage` goes through a `Files`. Tests can therefore count, cut, reorder and fail disk
+operations, and the simulator can run the production code.
+
+Rules that hold here:
 
 * Open files are plain descriptors (`int`), because the native `Appender` writes to the same ones.
-* Writes and reads are whole: a short write is continued, a short read means the end of the file was reached.
-* Errors are `OSError` as Python raises them, nothing is translated or swallowed.
-* Nothing is durable before `fdatasync`/`fsync` of the file; a new, renamed or removed name not before
+* A short write is continued. A short read means that the file has ended.
+* Errors are Python's own `OSError`. None is translated or swallowed.
+* Data is durable only after `fdatasync` or `fsync`. A new, renamed or removed name is durable only after
   `fsync_dir`.
-* New files are readable by their owner only (0600, directories 0700), as etcd makes them.
+* As in etcd, only the owner can read new files (0600) and directories (0700).
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ Data = bytes | bytearray | memoryview
 
 
 class Files(Protocol):
-    """What a room may do with files. `OsFiles` is the real one."""
+    """The available file operations. `OsFiles` is the real implementation."""
 
     def open(
         self,
@@ -51,7 +53,7 @@ class Files(Protocol):
     def close(self, fd: int) -> None: ...
 
     def pread(self, fd: int, length: int, offset: int) -> bytes:
-        """`length` bytes from `offset`; fewer only at the end of the file."""
+        """Read `length` bytes at `offset`. The result is shorter only at the end of the file."""
 
     def pwrite(self, fd: int, data: Data, offset: int) -> None: ...
 
@@ -61,35 +63,42 @@ class Files(Protocol):
     def size(self, fd: int) -> int: ...
 
     def truncate(self, fd: int, length: int) -> None:
-        """Set the length; what is added reads as zeros and takes no space yet."""
+        """Set the file's length. Added bytes read as zeros and take no space yet."""
 
     def preallocate(self, fd: int, length: int) -> None:
-        """Reserve space for the first `length` bytes and make the file at least that long. A full disk fails
-        here (OSError ENOSPC); a file system that cannot reserve only gets the length."""
+        """Reserve space for the first `length` bytes, and make the file at least that long.
+
+        A full disk raises ENOSPC here. On a file system that cannot reserve space, only the length is set.
+        """
 
     def fdatasync(self, fd: int) -> None: ...
 
     def fsync(self, fd: int) -> None: ...
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
-        """Have the system begin to write this part to the disk, without waiting for it. A hint."""
+        """Advise the system to start writing this range to disk. The call does not wait."""
 
     def mmap(self, fd: int, length: int) -> Map:
-        """Map the first `length` bytes, shared, for reading. ValueError when the file is shorter: a page
-        beyond the end would kill the process with SIGBUS."""
+        """Map the first `length` bytes, shared and read-only.
+
+        Raise ValueError if the file is shorter, because a page beyond its end would kill the process with
+        SIGBUS.
+        """
 
     def lock(self, fd: int) -> bool:
-        """Take the WAL's kind of exclusive lock (an open file description lock) without waiting. False: it
-        is taken. Closing the descriptor gives it back."""
+        """Try to take the WAL's exclusive lock (an open file description lock) without waiting.
+
+        Return False if it is taken. Closing the descriptor releases it.
+        """
 
     def flock(self, fd: int, *, shared: bool = False) -> bool:
-        """Take the database's kind of lock (flock, as bbolt does) without waiting; False: taken."""
+        """Try to take the database's lock (flock, as in bbolt) without waiting. Return False if taken."""
 
     def funlock(self, fd: int) -> None:
-        """Give the flock back at once: a mapping of the file would keep it past the closing of `fd`."""
+        """Release the flock now. A mapping of the file would keep it even after `fd` is closed."""
 
     def read(self, path: str) -> bytes:
-        """A whole, small file."""
+        """Read a small file completely."""
 
     def exists(self, path: str) -> bool: ...
 
@@ -104,7 +113,7 @@ class Files(Protocol):
         """Names in a directory, sorted."""
 
     def mkdir(self, path: str, *, parents: bool = False) -> None:
-        """Make a directory; with `parents` also those above it, and none of them need be new."""
+        """Create a directory. With `parents`, also create its ancestors and accept existing ones."""
 
     def rename(self, old: str, new: str) -> None:
         """Rename; an existing file of the new name is replaced in one step."""
@@ -119,14 +128,14 @@ class Files(Protocol):
 
 
 def named(error: OSError, path: str) -> OSError:
-    """The error of a call by descriptor, with the name of the file for whoever reads its text."""
+    """Add the file's name to an error from a descriptor call, so that its message shows the name."""
     if error.filename is None:
         error.filename = path
     return error
 
 
 class OsFiles:
-    """`Files` of the operating system. Where it has no open file description locks, the WAL's is an flock."""
+    """The operating system's `Files`. Without open file description locks, the WAL uses flock."""
 
     def open(
         self,
@@ -189,7 +198,7 @@ class OsFiles:
         try:
             fallocate(fd, length)
         except OSError as error:
-            # NFS before 4.2, ZFS and ext3 cannot.
+            # NFS before 4.2, ZFS and ext3 cannot reserve space.
             if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS):
                 raise
             if self.size(fd) < length:
@@ -202,7 +211,7 @@ class OsFiles:
         os.fsync(fd)
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
-        # Linux begins to write what is not to stay in memory.
+        # On Linux, DONTNEED starts the write-back of dirty pages.
         os.posix_fadvise(fd, offset, length, os.POSIX_FADV_DONTNEED)
 
     def mmap(self, fd: int, length: int) -> Map:
@@ -217,7 +226,7 @@ class OsFiles:
         except (BlockingIOError, PermissionError):
             return False
         except OSError as error:
-            # Kernels that stand in for Linux, such as gVisor, do not know this kind.
+            # Kernels that emulate Linux, such as gVisor, lack this kind of lock.
             if error.errno != errno.EINVAL:
                 raise
             return self.flock(fd)

@@ -1,9 +1,11 @@
-"""Looking at a database file page by page, for tools: damage is reported and passed over, never raised.
+"""Inspects a database file page by page for tools, and continues past damage.
 
-The engine (`bolt`) refuses a database at the first thing that is wrong, as it must. Who wants to know what is
-still good asks here: both meta pages, any page by its number, and a walk over everything the newer meta page
-reaches that goes on behind a damaged page. The file is opened for reading under a shared lock, which a member
-that runs does not give; it is read with `pread`, so a file that shrinks meanwhile kills nobody.
+The engine (`bolt`) must refuse a database at its first fault. This module shows which parts are still good.
+It reads both meta pages and any page by number. Its walk visits everything that the newer meta page reaches,
+and reports damaged pages instead of raising.
+
+The file is opened read-only under a shared lock, so opening fails while a member runs. Reads use `pread`, so
+a file that shrinks meanwhile cannot kill the process.
 """
 
 from __future__ import annotations
@@ -22,12 +24,12 @@ from pyetcd.storage.checksums import SumFile
 from pyetcd.storage.files import Files
 
 KINDS: Final = {page.BRANCH: "branch", page.LEAF: "leaf", page.META: "meta", page.FREELIST: "freelist"}
-COUNT_IN_FIRST: Final = 0xFFFF  # a freelist of so many pages or more says how many in its first place
+COUNT_IN_FIRST: Final = 0xFFFF  # a freelist at least this long stores its length in its first slot
 NUMBER_BYTES: Final = 8
 
 
 class BadPage(Exception):
-    """A page that cannot be what it should be."""
+    """A page is invalid, or not of the expected kind."""
 
     def __init__(self, page_id: int, reason: str) -> None:
         super().__init__(f"page {page_id}: {reason}")
@@ -51,7 +53,7 @@ class PageView:
 
     @property
     def used_bytes(self) -> int:
-        """Header, elements, keys and values."""
+        """The size of the header, elements, keys and values."""
         if self.kind == page.LEAF:
             sizes = page.leaf_elements(self.count).unpack_from(self.data, page.HEADER_SIZE)
             content: int = sum(sizes[2::4]) + sum(sizes[3::4])
@@ -64,7 +66,7 @@ class PageView:
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """A page met on a walk: `bucket` are the names on the way to it, `depth` counts from its root, 1."""
+    """A page visited by a walk. `bucket` is the path of bucket names. `depth` is 1 at the bucket's root."""
 
     view: PageView
     bucket: tuple[bytes, ...]
@@ -76,7 +78,7 @@ class Visit:
 
 @dataclass(slots=True)
 class Walked:
-    """What a walk found. `kinds` has one byte a page: 0 where nothing refers to it, else its kind."""
+    """The result of a walk. `kinds` has one byte per page: its kind, or 0 if it is unreachable."""
 
     kinds: bytearray
     roots: dict[tuple[bytes, ...], int]  # 0: the bucket lies inline
@@ -89,7 +91,7 @@ class Walked:
 
 
 class Inspection:
-    """One open file. `close` it."""
+    """A database file that is open for inspection. The caller must close it."""
 
     def __init__(self, files: Files, path: str, fd: int) -> None:
         self.path = path
@@ -106,7 +108,7 @@ class Inspection:
 
     @classmethod
     def open(cls, files: Files, path: str) -> Inspection:
-        """NotADatabase, DatabaseLocked, OSError."""
+        """Open a file read-only. Raises NotADatabase, DatabaseLocked or OSError."""
         fd = files.open(path)
         try:
             if not files.flock(fd, shared=True):
@@ -121,11 +123,11 @@ class Inspection:
         self._files.close(self._fd)
 
     def raw(self, page_id: int) -> bytes:
-        """The bytes of one page without what overflows; fewer at the end of the file."""
+        """Read one page without its overflow pages. The result is shorter at the end of the file."""
         return self._files.pread(self._fd, self.page_size, page_id * self.page_size)
 
     def page(self, page_id: int) -> PageView:
-        """BadPage where there is none, or it claims what cannot be."""
+        """Read a page with its overflow. Raise BadPage if it is missing or its header is invalid."""
         if not 0 <= page_id < self.meta.high_water:
             raise BadPage(page_id, f"lies outside of the {self.meta.high_water} pages of the database")
         data = self.raw(page_id)
@@ -144,15 +146,17 @@ class Inspection:
         return PageView(page_id, kind, count, overflow, data)
 
     def freelist(self, page_id: int) -> list[int]:
-        """The pages that a freelist page calls free. BadPage where it is none."""
+        """Return the pages listed on a freelist page. Raise BadPage if it is not one."""
         view = self.page(page_id)
         if view.kind != page.FREELIST:
             raise BadPage(page_id, f"a freelist should be here, not a page of type {view.kind:#x}")
         return freelist_of(view)
 
     def rows(self, root: int) -> Iterator[tuple[bytes, bytes, int]]:
-        """Keys, values and flags of one tree, in order, from a database that a walk has found to be sound (in
-        others it may have no end)."""
+        """Yield the keys, values and flags of one tree, in order.
+
+        Use this only after a walk has found no damage. In a damaged database it may never end.
+        """
         pending = [root]
         while pending:
             view = self.page(pending.pop())
@@ -167,8 +171,7 @@ class Inspection:
         on_page: Callable[[Visit], None],
         start: int | None = None,
     ) -> Walked:
-        """Visit everything the meta page reaches, or all that the page `start` does. What lies below a page
-        that is bad is not seen."""
+        """Visit every page reachable from the meta page, or from `start`. Skip subtrees of bad pages."""
         return _Walk(self, on_problem, on_page).run(start)
 
 
@@ -195,7 +198,7 @@ class _Walk:
         return Walked(self._kinds, self._roots, frozenset(free), meta.freelist != NO_FREELIST)
 
     def _tree(self, bucket: tuple[bytes, ...], root: int) -> list[tuple[tuple[bytes, ...], int]]:
-        """One tree; returns the buckets in it, with their roots."""
+        """Visit one tree, and return its nested buckets with their roots."""
         nested: list[tuple[tuple[bytes, ...], int]] = []
         pending: list[tuple[int, int, bytes, bytes | None]] = [(root, 1, b"", None)]
         while pending:
@@ -245,7 +248,7 @@ class _Walk:
         self._on_page(Visit(view, name, 1, keys, values, flags))
 
     def _take(self, page_id: int) -> PageView:
-        """A branch or leaf page met for the first time."""
+        """Read and verify a branch or leaf page that must not have been visited before."""
         if page_id < 2:
             raise BadPage(page_id, "a meta page is referred to as if it held keys")
         view = self._from.page(page_id)
@@ -282,8 +285,10 @@ class _Walk:
 
 
 def _both_metas(files: Files, fd: int, file_size: int) -> tuple[Meta | str, Meta | str]:
-    """The meta pages, or why each is none. Where the second lies is known only from the first, or by
-    trying."""
+    """Return each meta page, or the reason why it is invalid.
+
+    The offset of the second depends on the page size. If the first is invalid, every size is tried.
+    """
     first = metas.decode(files.pread(fd, metas.SIZE, 0))
     if not isinstance(first, str):
         second = metas.decode(files.pread(fd, metas.SIZE, first.page_size))
@@ -298,7 +303,7 @@ def _both_metas(files: Files, fd: int, file_size: int) -> tuple[Meta | str, Meta
 
 
 def leaf_of(view: PageView) -> tuple[list[bytes], list[bytes], Sequence[int]]:
-    """Keys, values and flags of a leaf. BadPage where they cannot lie on it."""
+    """Decode the keys, values and flags of a leaf. Raise BadPage if they do not fit."""
     if page.HEADER_SIZE + page.ELEMENT_SIZE * view.count > len(view.data):
         raise BadPage(view.id, f"{view.count} elements do not fit on it")
     keys, values, flags = page.decode_leaf(view.data, view.count)
@@ -310,7 +315,7 @@ def leaf_of(view: PageView) -> tuple[list[bytes], list[bytes], Sequence[int]]:
 
 
 def branch_of(view: PageView) -> tuple[list[bytes], Sequence[int]]:
-    """Separators and children of a branch. BadPage where they cannot lie on it."""
+    """Decode the separators and children of a branch. Raise BadPage if they do not fit."""
     if page.HEADER_SIZE + page.ELEMENT_SIZE * view.count > len(view.data):
         raise BadPage(view.id, f"{view.count} elements do not fit on it")
     if not view.count:
@@ -323,7 +328,7 @@ def branch_of(view: PageView) -> tuple[list[bytes], Sequence[int]]:
 
 
 def freelist_of(view: PageView) -> list[int]:
-    """The numbers on a freelist. BadPage where they cannot lie on it."""
+    """Decode the page numbers of a freelist. Raise BadPage if they do not fit."""
     at, count = page.HEADER_SIZE, view.count
     if count == COUNT_IN_FIRST:
         count = int.from_bytes(view.data[at : at + NUMBER_BYTES], "little")
@@ -335,7 +340,7 @@ def freelist_of(view: PageView) -> list[int]:
 
 
 def inline_page(parent: int, value: bytes) -> PageView:
-    """The page that a bucket's value holds behind its header. BadPage, of the parent, where it is none."""
+    """Return the inline page after a bucket's header. Raise BadPage for the parent if it is invalid."""
     content = value[page.bucket_header.size :]
     if len(content) < page.HEADER_SIZE:
         raise BadPage(parent, "the page of an inline bucket is cut short")
@@ -346,7 +351,7 @@ def inline_page(parent: int, value: bytes) -> PageView:
 
 
 def check_order(page_id: int, keys: Sequence[bytes], low: bytes, high: bytes | None) -> None:
-    """BadPage unless the keys ascend within the range that the branch above gives."""
+    """Raise BadPage unless the keys ascend within the range that the parent branch allows."""
     if not keys:
         return
     if keys[0] < low or (high is not None and keys[-1] >= high):

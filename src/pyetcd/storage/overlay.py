@@ -117,7 +117,7 @@ def _in_rows(appended: list[Rows], key: bytes) -> bytes | None:
 
 
 def _overlay(rows: list[Row], changed: dict[bytes, bytes | None]) -> list[Row]:
-    """Rows with changes put over them."""
+    """Apply the changes to the rows, and return the result in key order."""
     merged: dict[bytes, bytes] = {key: value for key, value in rows if key not in changed}
     merged.update((key, value) for key, value in changed.items() if value is not None)
     return sorted(merged.items())

@@ -1,7 +1,9 @@
-"""A database copied into a new file without a free page: bucket by bucket in key order, full pages one after
-the other, buckets within buckets and their sequences as well, which etcd has not and bbolt's files may have.
+"""Copies a database into a new file that has no free pages.
 
-Memory is a page for each level of each tree on the way down, however large the database is.
+Buckets are written in key order onto consecutive, full pages. Nested buckets and sequences are preserved:
+etcd does not use them, but other bbolt files may.
+
+The copy needs one page of memory per level of each open tree, however large the database is.
 """
 
 from __future__ import annotations
@@ -22,17 +24,19 @@ WRITE_BYTES: Final = 1 << 20
 NESTED_MAX: Final = 100  # buckets within buckets
 
 Encoded: TypeAlias = Callable[[int, int], bytes]
-"""A page's bytes by its number and its overflow."""
+"""Encodes a page, given its number and its overflow count."""
 
 
 class TooDeep(Exception):
-    """Buckets are nested deeper than anybody means them to be."""
+    """Buckets are nested more than `NESTED_MAX` deep."""
 
 
 def pack(files: Files, source: Inspection, path: str, *, sync: bool) -> int:
-    """Returns the size of the new file in bytes; it is durable unless `sync` is off. `path` must be new or
-    empty. BadPage, TooDeep, OSError: there is no such file."""
-    source.walk(_raised, lambda visit: None)  # so that nothing is met twice, and all keys ascend
+    """Write the packed copy to `path`, which must be new or empty, and return its size in bytes.
+
+    The file is durable unless `sync` is off. BadPage, TooDeep and OSError leave no copy behind.
+    """
+    source.walk(_raised, lambda visit: None)  # verifies that no page is shared and all keys ascend
     fd = files.open(path, create=True)
     try:
         packing = _Packing(files, fd, source)
@@ -52,7 +56,7 @@ def _raised(problem: BadPage) -> None:
 
 
 class _Packing:
-    """Pages are written in the order of their numbers."""
+    """Writes the pages of the copy in the order of their numbers."""
 
     def __init__(self, files: Files, fd: int, source: Inspection) -> None:
         self._files = files
@@ -76,7 +80,7 @@ class _Packing:
         return self._next * PAGE_SIZE
 
     def _tree(self, root: int, depth: int) -> _Tree:
-        """All that is below a root of the source, written but for the last page of each level."""
+        """Copy one source tree. The last page of each level stays unwritten."""
         if depth > NESTED_MAX:
             raise TooDeep(f"buckets are nested deeper than {NESTED_MAX}")
         tree = _Tree(self)
@@ -89,7 +93,7 @@ class _Packing:
         return tree
 
     def write(self, encoded: Encoded) -> int:
-        """A page, whose bytes its number and how many more it takes are part of. Returns the number."""
+        """Allocate, encode and write a page, and return its number."""
         number = self._next
         overflow = -(-len(encoded(number, 0)) // PAGE_SIZE) - 1
         data = encoded(number, overflow).ljust((overflow + 1) * PAGE_SIZE, b"\0")
@@ -122,7 +126,7 @@ class _Level:
         self.size += page.ELEMENT_SIZE + len(key)
 
     def split(self) -> _Level:
-        """All but the last, which stays: so no branch is left with a single child."""
+        """Split off all children but the last, so that no branch ends up with a single child."""
         full = _Level()
         full.keys, full.values = self.keys[:-1], self.values[:-1]
         key, child = self.keys[-1], self.values[-1]
@@ -132,7 +136,7 @@ class _Level:
 
 
 class _Tree:
-    """One bucket's, from its first key to its last."""
+    """Builds one bucket's tree from keys in ascending order."""
 
     def __init__(self, packing: _Packing) -> None:
         self._packing = packing
@@ -152,7 +156,7 @@ class _Tree:
         self._size += size
 
     def bucket(self, sequence: int) -> bytes:
-        """The value that stands for it in the tree above; a quarter of a page at most lies inline."""
+        """Return the bucket's value for its parent. A bucket of up to a quarter page is stored inline."""
         if not self._branches and not any(self._flags) and self._size <= PAGE_SIZE // 4:
             return page.bucket_header.pack(0, sequence) + self._encode_leaf(0, 0)
         return page.bucket_header.pack(self.written(), sequence)

@@ -1,13 +1,14 @@
-"""The database where it does not fit into memory: no page of it holds up the loop.
+"""Pages the database in on a thread, so that the loop never waits for a page fault.
 
-The database is mapped, so a page that is not in memory is read from the disk at the moment it is touched, and
-whoever touches it waits; the loop would, and with it the whole member. As a rule all pages are in memory, and
-then this costs nothing but a look at the map, 32 MiB at a time and all of it about once a second. Only while
-some are missing is `Backend.paging` set. Then those who are about to read ask it first (`has`, `has_after`),
-and come back later if they are told to: a thread reads the pages meanwhile.
+The database is memory-mapped. Touching a page that is not in memory blocks until the disk has read it, and on
+the loop that would stall the whole member.
 
-Who comes back later is a job that yields (see `member.jobs`). `awaited` tells its runner for what, so that it
-leaves the job alone until then.
+Usually every page is in memory. The only cost is then a residency check, which covers 32 MiB at a time and
+the whole map about once a second. `Backend.paging` is set only while pages are missing. Readers then call
+`has` or `has_after` first. If the result is false, a thread reads the pages and the reader retries later.
+
+A reader that retries is a job that yields (see `member.jobs`). `awaited` gives the job runner the pending
+read, so that the job sleeps until the read is done.
 """
 
 from __future__ import annotations
@@ -28,16 +29,17 @@ LOOK_SECONDS_MIN: Final = 0.005
 
 
 class Paging:
-    """Sets `backend.paging`, from `start` to `stop`: to itself while pages are missing, else to None."""
+    """Between `start` and `stop`, sets `backend.paging` to itself while pages are missing, else to None."""
 
     def __init__(self, backend: Backend, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
         self._backend = backend
         self._loop = loop
         self._executor = executor
-        # Pages asked for since the last round, even if they are gone again: else somebody might never get on.
+        # The pages requested since the last round. They count as read even if they were evicted again,
+        # because a reader might otherwise never make progress.
         self._read: dict[tuple[Pages, int], Future[None]] = {}
         self._awaited: Future[None] | None = None
-        self._next = 0  # page to be looked at
+        self._next = 0  # the next page to check
         self._some_missing = False  # in this round
         self._timer: asyncio.TimerHandle | None = None
 
@@ -51,7 +53,7 @@ class Paging:
             self._timer = None
 
     def has(self, bucket: bytes, keys: Sequence[bytes]) -> bool:
-        """Whether `keys` can be looked up without waiting. If not, what is missing is being read."""
+        """Return whether `keys` can be looked up without waiting. If not, start reading their pages."""
         return self.of(self._backend.database).has(bucket, keys)
 
     def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool:
@@ -59,34 +61,34 @@ class Paging:
         return self.of(self._backend.database).has_after(bucket, start, rows)
 
     def of(self, source: Database | Pin) -> PagingOf:
-        """For who reads another database, or a state that is pinned."""
+        """Return the paging checks for another database or a pinned state."""
         return PagingOf(source, self._are_read)
 
     async def have(self, bucket: bytes, keys: Sequence[bytes]) -> None:
-        """Returns when `keys` can be looked up without waiting. OSError when the disk does not give them."""
+        """Wait until the pages of `keys` are in memory. Raise OSError if the read fails."""
         while not self.has(bucket, keys):
             await self.rest()
 
     async def rest(self) -> None:
-        """After an answer "no": returns when it is worth asking again; at once if there was none."""
+        """Wait for the read that the last failed check is waiting for, if any."""
         reading = self.awaited()
         if reading is not None:
             await asyncio.wrap_future(reading, loop=self._loop)
 
     def awaited(self) -> Future[None] | None:
-        """What the last answer "no" since this was called told to wait for."""
+        """Return and clear the read that the last failed check is waiting for."""
         awaited, self._awaited = self._awaited, None
         return awaited
 
     def _are_read(self, view: Pages, pages: Sequence[int]) -> bool:
-        """Whether absent pages have been read before. OSError when the disk does not give them."""
+        """Return whether absent pages were already read, and read new ones. Raises a read's OSError."""
         if not pages:
             return True
         fresh = [page for page in pages if (view, page) not in self._read]
         if fresh:
             self._awaited = self._executor.submit(view.map.fetch, fresh, view.page_size)
             self._read.update(dict.fromkeys([(view, page) for page in fresh], self._awaited))
-            return False  # however quick that was: there may be more below
+            return False  # even if the read is already done, pages below these may be missing
         for page in pages:
             reading = self._read[view, page]
             if not reading.done():
@@ -96,7 +98,7 @@ class Paging:
         return True
 
     def _look(self) -> None:
-        """At the next part of the map."""
+        """Check whether the next part of the map is in memory."""
         database = self._backend.database
         pages, count = database.pages, database.state.meta.high_water
         if not pages.map.has(self._next, LOOK_PAGES, pages.page_size, database.free.marks):
@@ -113,7 +115,7 @@ class Paging:
 
 
 class PagingOf:
-    """Tells of one state of one database what can be read without waiting, as `Paging` does."""
+    """The checks of `Paging` for one state of one database."""
 
     def __init__(self, source: Database | Pin, are_read: Callable[[Pages, Sequence[int]], bool]) -> None:
         self._source = source
@@ -125,5 +127,5 @@ class PagingOf:
 
     def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool:
         pages, found = self._source.pages, self._source.state.buckets.get(bucket)
-        # There are many rows on a leaf, as a rule. What is read too early is needed next.
+        # Asking for one leaf per row usually reads too far, but the scan needs those leaves next.
         return found is None or self._are_read(pages, absent_after(pages, found, start, rows))

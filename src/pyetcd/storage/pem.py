@@ -1,4 +1,4 @@
-"""PEM files as people save them, for rooms that read keys by a library of Python's."""
+"""Normalizes PEM files as editors save them, for code that parses keys with a Python library."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from pyetcd import _native
 
 
 def plain_pem(file: bytes) -> bytes:
-    """The same in UTF-8, without a byte order mark and blanks around lines."""
+    """Return the file as UTF-8, without a byte order mark or whitespace around its lines."""
     return _native.plain_pem(file)

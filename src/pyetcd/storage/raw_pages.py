@@ -1,7 +1,9 @@
-"""Pages of a database file as bbolt's tools see them: found by what the first meta page says, valid or not,
-and without a lock; nothing else is believed. What makes sense of whole databases is `inspection`.
+"""Reads and writes single database pages in the way that bbolt's tools do.
 
-The words of errors are those of bbolt's tools, which people search for.
+Pages are located with the first meta page, whether or not it is valid. Nothing else in the file is trusted,
+and no lock is taken. `inspection` interprets whole databases.
+
+Error messages match those of bbolt's tools, because users search for them.
 """
 
 from __future__ import annotations
@@ -14,8 +16,8 @@ from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
 from pyetcd.storage.files import Files
 
-FIRST_BYTES: Final = 4096  # that must be there before a file is looked at
-META_BYTES: Final = 1024  # read and written of a meta page: more than it holds, no more than a page
+FIRST_BYTES: Final = 4096  # a shorter file is refused
+META_BYTES: Final = 1024  # the part of a meta page that is read and written; it covers all fields
 SMALLEST_PAGE: Final = page.HEADER_SIZE + 64
 LARGEST_OFFSET: Final = (1 << 63) - 1
 _MASK: Final = (1 << 64) - 1
@@ -24,12 +26,12 @@ _META_END: Final = page.HEADER_SIZE + _META.size
 
 
 class Unreadable(Exception):
-    """There is no such page, or it cannot be what it says."""
+    """A page is missing, or its header is invalid."""
 
 
 @dataclass(slots=True)
 class RawMeta:
-    """Any meta page's fields. Sizes in bytes, the rest page numbers."""
+    """The unvalidated fields of a meta page. Sizes are in bytes, and locations are page numbers."""
 
     magic: int
     version: int
@@ -44,12 +46,14 @@ class RawMeta:
 
     @classmethod
     def of(cls, data: bytes | bytearray) -> RawMeta:
-        """From the beginning of a meta page."""
+        """Decode the start of a meta page."""
         return cls(*_META.unpack_from(data, page.HEADER_SIZE))
 
     def put(self, data: bytearray) -> None:
-        """Write it into the beginning of a meta page, with a checksum that fits. A seal, which ties the page
-        to the checksums of other pages, holds no more and is taken away."""
+        """Write the fields and a matching checksum into the start of a meta page.
+
+        The seal, which ties the page to the page checksums, becomes invalid and is removed.
+        """
         fields = (self.magic, self.version, self.page_size, self.flags, self.root, self.sequence)
         _META.pack_into(data, page.HEADER_SIZE, *fields, self.freelist, self.high_water, self.txid, 0)
         self.checksum = self.sum_of(data)
@@ -62,7 +66,7 @@ class RawMeta:
         return metas.fnv64a(bytes(data[page.HEADER_SIZE : _META_END - 8]))
 
     def problem(self, data: bytes | bytearray) -> str:
-        """Why the page it was read from is not valid; empty: it is."""
+        """Return why the page in `data` is invalid, or an empty string if it is valid."""
         if self.magic != metas.MAGIC:
             return "invalid database"
         if self.version != metas.VERSION:
@@ -71,14 +75,17 @@ class RawMeta:
 
 
 def unseal(data: bytearray) -> None:
-    """Forget the checksums of pages that a meta page of ours is tied to; pages of Go's stay as they are."""
+    """Remove the seal that ties a meta page to the page checksums. Pages written by Go are unchanged."""
     found = metas.decode(bytes(data[: metas.SIZE]))
     if not isinstance(found, str) and found.seal is not None:
         data[_META_END : metas.SIZE] = bytes(metas.SIZE - _META_END)
 
 
 class RawPages:
-    """One open file. `close` it. OSError where the system refuses, Unreadable where the file does."""
+    """An open database file. The caller must close it.
+
+    Methods raise OSError for a system failure, and Unreadable for invalid content.
+    """
 
     def __init__(self, files: Files, path: str, *, write: bool = False) -> None:
         self.path = path
@@ -101,11 +108,11 @@ class RawPages:
         return found.page_size, found.high_water
 
     def raw(self, page_id: int, page_size: int) -> bytearray:
-        """The bytes of one page without what overflows."""
+        """Read one page without its overflow pages."""
         return self._read(page_id * page_size & _MASK, page_size)
 
     def page(self, page_id: int) -> bytearray:
-        """A page that calls itself so, overflow included."""
+        """Read a page with its overflow, and check that its header has this ID."""
         try:
             page_size, high_water = self.sizes()
         except Unreadable as error:
@@ -125,7 +132,7 @@ class RawPages:
         return data
 
     def put(self, data: bytes | bytearray) -> None:
-        """Write a page where it says that it belongs."""
+        """Write a page at the position that its header names."""
         page_size, _ = self.sizes()
         page_id, _, _, overflow = page.header.unpack_from(data)
         expected = page_size * (overflow + 1)
@@ -134,7 +141,7 @@ class RawPages:
         self.write(data, page_id * page_size)
 
     def meta(self, number: int, page_size: int) -> bytearray:
-        """The beginning of a meta page, of which nothing is believed."""
+        """Read the start of a meta page without validating it."""
         return self._read(number * page_size, META_BYTES)
 
     def write(self, data: bytes | bytearray, offset: int) -> None:

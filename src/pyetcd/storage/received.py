@@ -1,8 +1,10 @@
-"""A database that comes in from another member: written aside, synced, proved, and only then named.
+"""Stores a database received from another member: writes it, syncs it, verifies it, and then renames it.
 
-Its name, `<index>.snap.db` in the directory of snapshots, is etcd's, and says that it is whole. Until then it
-is `tmp…`, which a start removes. Its first page says how long it is: what is no database, or has no end, is
-refused as soon as that can be seen, and does not fill the disk. Everything here blocks for the disk.
+As in etcd, the final name `<index>.snap.db` in the snapshot directory means that the file is complete. Until
+then the name begins with `tmp`, and the next start removes such files.
+
+The first page gives the database's length. Data that is not a database, or exceeds that length, is refused at
+once and cannot fill the disk. Every call here blocks on the disk.
 """
 
 from __future__ import annotations
@@ -14,27 +16,29 @@ from pyetcd.storage.threads import rest
 
 
 class NotTheSnapshot(Exception):
-    """What was received is not the database it should be."""
+    """The received data is not the expected database."""
 
 
 class ReceivedDatabase:
-    """One database on its way in."""
+    """A database that is being received."""
 
     def __init__(self, files: Files, directory: str, index: int, attempt: int) -> None:
-        """`index`: of the snapshot, which the database must be of. `attempt`: not that of any other one; an
-        earlier attempt at the same snapshot may still be on its way out."""
+        """`index` is the snapshot's index, which the database must match.
+
+        `attempt` must be unique, because an earlier attempt at the same snapshot may still be cleaning up.
+        """
         self.path = f"{directory}/{index:016x}.snap.db"
         self.size = 0
         self._files = files
         self._directory = directory
         self._index = index
-        self._head = b""  # as much as says what it is
-        self._whole = 0  # bytes, once that is known
+        self._head = b""  # the start of the first meta page
+        self._whole = 0  # the expected size in bytes, once known
         self._unfinished = f"{directory}/tmp{index:016x}-{attempt}.snap.db"
         self._fd: int | None = files.open(self._unfinished, create=True, truncate=True)
 
     def write(self, chunk: bytes) -> None:
-        """Append. NotTheSnapshot: it never will be, `drop` it."""
+        """Append a chunk. If this raises NotTheSnapshot, call `drop`."""
         assert self._fd is not None, "the end has been written"
         self._look_at(chunk)
         try:
@@ -56,14 +60,14 @@ class ReceivedDatabase:
             raise NotTheSnapshot(f"more than the {self._whole} bytes that the database has")
 
     def sync(self) -> None:
-        """All of it is on disk."""
+        """Sync and close the file."""
         assert self._fd is not None, "the end has been written"
         self._files.fsync(self._fd)
         self._files.close(self._fd)
         self._fd = None
 
     def keep(self) -> None:
-        """Prove every page of it, and give it its name, durably. NotTheSnapshot: `drop` it."""
+        """Verify every page and durably rename the file. If this raises NotTheSnapshot, call `drop`."""
         assert self._fd is None, "sync first"
         self._prove()
         self._files.rename(self._unfinished, self.path)
@@ -85,7 +89,7 @@ class ReceivedDatabase:
             raise NotTheSnapshot(f"the database is of index {index}, the snapshot of {self._index}")
 
     def drop(self) -> None:
-        """It did not come to its end, or is not what it should be."""
+        """Remove an incomplete or invalid file."""
         if self._fd is not None:
             self._files.close(self._fd)
             self._fd = None

@@ -1,4 +1,4 @@
-"""What an etcd 3.7 database holds: names of buckets and keys, and how values are encoded.
+"""The schema of an etcd 3.7 database: the names of buckets and keys, and the encoding of values.
 
 | bucket | key | value |
 | --- | --- | --- |
@@ -15,8 +15,8 @@
 | `auth` | `authEnabled`, `authRevision` | one byte, 0 or 1; 8 bytes, big-endian |
 | `authUsers`, `authRoles` | name | authpb.User, authpb.Role |
 
-Source: etcd's server/storage/schema. Every bucket is there from the first start on, also an empty one,
-since the hash of a database covers the names of its buckets.
+Source: etcd's server/storage/schema. The first start creates every bucket, even those that stay empty,
+because the database hash covers the bucket names.
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ REMOVED: Final = b"removed"
 # Keys of `meta` that the hash of a database leaves out: they may differ between members that agree.
 NOT_HASHED: Final = frozenset({CONSISTENT_INDEX, TERM, STORAGE_VERSION})
 
-_BEFORE_STORED: Final = (3, 5)  # the last version that did not write its own down
+_BEFORE_STORED: Final = (3, 5)  # the last version that did not store its storage version
 _VERSION: Final = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:[-+].*)?")
 
 
 class Reader(Protocol):
-    """What is read from: a `Backend` or a `Pinned`."""
+    """A `Backend` or a `Pinned`."""
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None: ...
 
@@ -83,7 +83,7 @@ def revision_key(main: int, sub: int = 0, tombstone: bool = False) -> bytes:
 
 
 def parse_revision_key(key: bytes) -> tuple[int, int, bool]:
-    """Main, sub and whether it is a tombstone. ValueError when it is no revision."""
+    """Return (main, sub, is tombstone). Raise ValueError if the key is not a revision."""
     if len(key) not in (17, 18) or key[8:9] != b"_" or (len(key) == 18 and key[17:] != b"t"):
         raise ValueError(f"{key!r} is not a revision")
     return int.from_bytes(key[:8], "big"), int.from_bytes(key[9:17], "big"), len(key) == 18
@@ -104,13 +104,16 @@ def parse_lease_key(key: bytes) -> int:
 
 
 def position(backend: Reader) -> tuple[int, int]:
-    """Consistent index and term: the last entry whose effect the database holds. 0, 0 when it is new."""
+    """Return the consistent index and term: the last entry applied. A new database has 0, 0."""
     return uint64(backend.get(META, CONSISTENT_INDEX)), uint64(backend.get(META, TERM))
 
 
 def storage_version(backend: Reader) -> tuple[int, int] | None:
-    """Major and minor version of the schema. 3.6 and later write it down; a database of 3.5 shows itself by
-    its term; None: older, or new and empty."""
+    """Return the schema's major and minor version.
+
+    etcd 3.6 and later store it. A 3.5 database is recognized by its term. An older or empty database yields
+    None.
+    """
     stored = (backend.get(META, STORAGE_VERSION) or b"").decode("ascii", "replace")
     match = _VERSION.fullmatch(stored)
     if match is not None:

@@ -1,12 +1,12 @@
-"""`.snap` files: raft snapshots as etcd 3.7 still writes them, one file each, in `member/snap` beside the
-database.
+"""Reads and writes the `.snap` files that etcd 3.7 still keeps in `member/snap`, one per raft snapshot.
 
-A file is named `<term>-<index>.snap` (16 hexadecimal digits each) and holds a `snappb.Snapshot`: a checksum
-and an encoded `raftpb.Snapshot`, whose data is the membership as v2 store text. A start needs none of them
-(it goes by the log's snapshot markers), but older members and tools read them. A file appears whole or not
-at all; one that cannot be read is renamed to `.broken` and passed over.
+A file is named `<term>-<index>.snap`, with 16 hexadecimal digits each. It holds a `snappb.Snapshot`: a
+checksum and an encoded `raftpb.Snapshot`, whose data is the membership as v2 store text.
 
-All calls block for the disk, so a server makes them through its executor.
+A start uses the log's snapshot markers instead, but older members and tools read these files. A file is
+written atomically. An unreadable one is renamed to `.broken` and skipped.
+
+All calls block on the disk, so a server runs them in its executor.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _log = logs.get("storage")
 
 _NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.snap")
 _DATABASE = re.compile(r"([0-9a-f]{16})\.snap\.db")
-_UNFINISHED = "tmp-"  # etcd, too, removes what begins with `tmp` when it starts
+_UNFINISHED = "tmp-"  # etcd also removes `tmp*` files when it starts
 
 
 class SnapError(Exception):
@@ -43,7 +43,7 @@ class Snapshot:
 
 
 class Saved(NamedTuple):
-    """A snapshot file that was written, and what that took."""
+    """The path of a written snapshot file, and the durations of the write."""
 
     path: str
     encode_seconds: float
@@ -52,7 +52,7 @@ class Saved(NamedTuple):
 
 
 def encode(snapshot: Snapshot) -> bytes:
-    """A snappb.Snapshot with all it holds, as the file has it."""
+    """Encode the content of a `.snap` file (snappb.Snapshot)."""
     metadata = b"\x0a%b%b\x10%b\x18%b" % (
         varint(len(snapshot.conf_state)),
         snapshot.conf_state,
@@ -64,7 +64,7 @@ def encode(snapshot: Snapshot) -> bytes:
 
 
 def decode(content: bytes) -> Snapshot:
-    """SnapError if the content is not that of a `.snap` file."""
+    """Decode the content of a `.snap` file. Raises SnapError."""
     if not content:
         raise SnapError("snap: empty snapshot")
     try:
@@ -137,8 +137,9 @@ class Snapshots:
         return [name for name in reversed(self._files.listdir(self._directory)) if _NAME.fullmatch(name)]
 
     def load(self, wanted: Collection[tuple[int, int]] | None = None) -> Snapshot | None:
-        """The newest snapshot that can be read and is `wanted` (index, term): None for any. None if there
-        is none.
+        """Return the newest readable snapshot, or None.
+
+        If `wanted` is given, the snapshot's (index, term) must be in it.
         """
         for name in self.names():
             path = f"{self._directory}/{name}"
@@ -178,7 +179,7 @@ class Snapshots:
         return self._purge(self.names()[keep:])
 
     def purge_databases(self, keep: int) -> list[str]:
-        """The same for received databases."""
+        """Like `purge`, for received databases."""
         names = [name for name in self._files.listdir(self._directory) if _DATABASE.fullmatch(name)]
         return self._purge(names[::-1][keep:])
 

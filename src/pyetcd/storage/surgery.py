@@ -1,8 +1,7 @@
-"""Operations on single pages of a database that is not what it should be, as bbolt's `surgery` does them.
-Each changes the file it is given; `Unreadable` where it cannot.
+"""Repairs single pages of a damaged database, like bbolt's `surgery` commands.
 
-The checksums of pages that a member of ours keeps beside its database belong to other bytes afterwards, so no
-meta page is left that is tied to them.
+Each operation modifies the file in place, or raises `Unreadable`. The page checksums in `db.sum` are stale
+afterwards, so `unseal_all` removes the seals that tie the meta pages to them.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ TO_THE_END: Final = -1
 
 
 def unseal_all(pages: RawPages) -> None:
-    """Let go of the checksums of a member of ours, where the meta pages can be found."""
+    """Remove the seals from both meta pages, if the pages can be found."""
     try:
         page_size, _ = pages.sizes()
         for number in (0, 1):
@@ -49,7 +48,7 @@ def active_meta(pages: RawPages) -> int:
 
 
 def revert_meta(pages: RawPages) -> None:
-    """Put the older meta page in the place of the newer: the last transaction has not been."""
+    """Undo the last transaction by copying the older meta page over the newer one."""
     newer = active_meta(pages)
     copy_page(pages, 1 - newer, newer)
 
@@ -61,8 +60,10 @@ def copy_page(pages: RawPages, source: int, target: int) -> None:
 
 
 def clear_elements(pages: RawPages, page_id: int, start: int, end: int) -> bool:
-    """Take the elements from `start` up to `end` (excluded, TO_THE_END: all that follow) off a page. Whether
-    pages may have been left that nothing refers to."""
+    """Remove the elements [start, end) from a page.
+
+    `end` may be TO_THE_END. Return whether this may have left unreferenced pages.
+    """
     try:
         data = pages.page(page_id)
     except Unreadable as error:
@@ -103,7 +104,7 @@ def _check_range(start: int, end: int, count: int) -> None:
 
 
 def _without(view: PageView, start: int, end: int) -> bytes:
-    """The page with what is left of its elements, not padded."""
+    """Encode the page without the elements [start, end), and without padding."""
     if view.kind == page.LEAF:
         keys, values, flags = leaf_of(view)
         del keys[start:end], values[start:end]
@@ -116,7 +117,7 @@ def _without(view: PageView, start: int, end: int) -> bytes:
 
 
 def abandon_freelist(pages: RawPages) -> None:
-    """Neither meta page has a freelist any more: whoever opens the database finds the free pages again."""
+    """Remove the freelist from both meta pages. The next open recomputes the free pages."""
     for number in (0, 1):
         failed = f"clearFreelist on meta page {number} failed: {{}} {number} failed: {{}}"
         try:
@@ -133,7 +134,7 @@ def abandon_freelist(pages: RawPages) -> None:
 
 
 def rebuild_freelist(files: Files, path: str) -> None:
-    """Store which pages are free, behind all others, in a transaction of its own. DatabaseError, BadPage."""
+    """Append a new freelist to the file in its own transaction. Raises DatabaseError or BadPage."""
     inspected = Inspection.open(files, path)
     try:
         walked = inspected.walk(_raised, lambda visit: None)
@@ -168,8 +169,10 @@ def _raised(problem: BadPage) -> None:
 
 
 def update_meta(pages: RawPages, number: int, fields: dict[str, int]) -> bool:
-    """Set fields (`page_size`, `root`, `freelist`, `high_water`) of a meta page, and whatever else keeps it
-    from being valid. Whether anything has changed."""
+    """Set fields of a meta page, make the page valid, and return whether anything changed.
+
+    The fields are `page_size`, `root`, `freelist` and `high_water`.
+    """
     page_size = 0
     if number == 1:
         try:

@@ -1,4 +1,4 @@
-"""Work for the disk in threads beside the loop."""
+"""Helpers for running disk work in threads."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ REST_SECONDS: Final = 0.0001
 
 
 async def in_thread(executor: Executor | None, work: Callable[[], Result]) -> Result:
-    """Files are not closed while a thread is busy with them, though the task be cancelled."""
+    """Run `work` in the executor.
+
+    A cancelled task still waits for the thread, so that it cannot close files that are in use.
+    """
     future = asyncio.get_running_loop().run_in_executor(executor, work)
     try:
         return await asyncio.shield(future)
@@ -26,7 +29,9 @@ async def in_thread(executor: Executor | None, work: Callable[[], Result]) -> Re
 
 
 def rest() -> None:
-    """Let the loop run. Compiled code keeps the interpreter's lock until it asks for something that waits, so
-    what computes for long in a thread does this about every millisecond.
+    """Release the GIL briefly, so that the loop can run.
+
+    Compiled code holds the GIL until it blocks. A long computation in a thread should therefore call this
+    about every millisecond.
     """
     time.sleep(REST_SECONDS)

@@ -1,9 +1,9 @@
-"""What was written and is not committed yet: the layer of a backend that reads look into first.
+"""Holds the uncommitted writes of a backend. Reads look here first.
 
-Two shapes, because two kinds of writes come. Nearly all are revisions appended to the bucket `key`, each
-greater than every key before: they go to `tail`, a dict that is sorted because it is filled in order; very
-many at once come as `Rows`. Everything else is a put or a delete somewhere: it goes to `Changes`, one for
-each bucket, where None stands for a deletion.
+Nearly all writes append a revision to the bucket `key`, after every existing key. They go into `tail`, a dict
+that is sorted because it is filled in order. A bulk append arrives as `Rows`.
+
+All other puts and deletes go into one `Changes` per bucket, where None means a deletion.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Row = tuple[bytes, bytes]
 
 
 class Rows(Protocol):
-    """Many keys and values that are appended at once. They never change; each is made when it is needed."""
+    """Many immutable rows that are appended at once. Each row is built on demand."""
 
     def __len__(self) -> int: ...
     @property
@@ -27,14 +27,14 @@ class Rows(Protocol):
     def last_key(self) -> bytes: ...
     def get(self, key: bytes) -> bytes | None: ...
     def between(self, start: bytes, end: bytes | None, limit: int) -> list[Row]:
-        """Those in [start, end), in order, at most `limit` (0: all)."""
+        """Return the rows in [start, end), in order, at most `limit` (0 means all)."""
 
     def drop(self) -> Generator[None, None, None]:
-        """They are stored: free in slices what they were made of."""
+        """Free the source data in slices, after the rows were committed."""
 
 
 class Changes:
-    """Puts and deletes of one bucket. Keys are put in order when somebody asks for it."""
+    """The puts and deletes of one bucket. The keys are sorted on demand."""
 
     __slots__ = ("_keys", "_sorted", "values")
 
@@ -87,7 +87,7 @@ class WriteBuffer:
         changes.set(key, value)
 
     def drop_from_tail(self, key: bytes) -> None:
-        """Forget an appended key, if it is one."""
+        """Remove a key from the tail, if it is there."""
         if self.tail.pop(key, None) is not None:
             self._tail_keys = []
 
@@ -96,7 +96,7 @@ class WriteBuffer:
         keys = self._tail_keys
         if len(keys) != len(self.tail):
             if keys and len(keys) < len(self.tail):
-                # Appended since: take over only those, from the end backwards.
+                # Collect only the keys appended since the last call, working backwards.
                 fresh = []
                 for key in reversed(self.tail):
                     if key == keys[-1]:
@@ -108,7 +108,7 @@ class WriteBuffer:
         return keys
 
     def tail_between(self, start: bytes, end: bytes | None, limit: int) -> list[Row]:
-        """What was appended in [start, end), at most `limit` (0: all)."""
+        """Return the appended rows in [start, end), at most `limit` (0 means all)."""
         tail = self.tail
         keys = self.tail_keys()
         first = bisect_left(keys, start)

@@ -1,18 +1,20 @@
-"""bbolt's file format (version 2) as one small engine: what Go's bbolt writes we read, what we write it
-opens and checks.
+"""A small engine for bbolt's file format (version 2). It and Go's bbolt can open each other's files.
 
-A database is a file of equal pages. Pages 0 and 1 are **meta pages**, written in turn; the valid one with
-the higher transaction id says where the tree begins. **Branch** and **leaf** pages make one B+tree of
-buckets, whose leaves hold for each bucket the root page of its own B+tree, or, for a small bucket, its
-whole content inline. Nothing that a durable meta page can reach is ever overwritten: a commit writes new
-pages beside the old ones (copy on write), syncs them, then writes and syncs the other meta page. So a crash
-at any point leaves the state before or after it.
+A database is a file of equal-sized pages. Pages 0 and 1 are **meta pages**, written alternately. The valid
+one with the higher transaction ID points to the root. **Branch** and **leaf** pages form a B+tree of buckets.
+For each bucket, its leaves hold either the root page of the bucket's own B+tree or a small bucket's whole
+content.
 
-* `page` and `meta` turn bytes into values and back; `free_pages` knows which pages may be written.
-* `tree` reads; `rewrite` builds the pages of a changed tree; `walk` visits and proves every page at opening.
-* `database` opens, pins, and commits; `pyetcd.storage.backend` puts a write buffer and the clock above it.
+A commit never overwrites a page that the current meta page can reach. It writes new pages (copy on write) and
+syncs them, then writes and syncs the other meta page. A crash therefore leaves the state before or after the
+commit.
 
-Writers live on one thread. Only writing and syncing of finished pages may happen elsewhere.
+* `page` and `meta` encode and decode pages. `free_pages` tracks the pages that may be written.
+* `tree` reads, and `rewrite` builds the pages of a changed tree.
+* `walk` verifies every page at opening. `absence` finds the pages that are not in memory.
+* `database` opens, pins and commits. `pyetcd.storage.backend` adds a write buffer and a commit timer.
+
+All changes happen on one thread. Other threads may only write and sync finished pages.
 """
 
 from pyetcd.storage.bolt.database import Commit, Database, Pin

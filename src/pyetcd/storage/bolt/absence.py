@@ -1,7 +1,7 @@
-"""Which pages a look-up or a scan would wait for, because they are not in memory.
+"""Finds the pages that a lookup or scan needs and that are not in memory.
 
-A tree is gone down only as far as its pages are there, so what is found is one batch: those to be read next.
-When they are in memory, ask again; below them there may be more. Nothing here touches a page that is absent.
+The search never touches an absent page, so it descends only as far as pages are present. The result is the
+next batch to read. Ask again after reading it, because more pages may be missing below.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pyetcd.storage.bolt.tree import Bucket, Pages
 
 
 def absent(pages: Pages, bucket: Bucket, keys: Iterable[bytes]) -> list[int]:
-    """Pages that a look-up of `keys` needs."""
+    """Return the next absent pages that a lookup of `keys` needs."""
     level = {bucket.root: list(keys)}
     if bucket.inline is not None or not level[bucket.root]:
         return []
@@ -34,7 +34,7 @@ def absent(pages: Pages, bucket: Bucket, keys: Iterable[bytes]) -> list[int]:
 
 
 def absent_after(pages: Pages, bucket: Bucket, start: bytes, leaves: int) -> list[int]:
-    """Pages that a scan needs for as many leaves, from the one on that would hold `start`."""
+    """Return the next absent pages that a scan of `leaves` leaves needs, starting at `start`."""
     at: bytes | None = start
     while at is not None and leaves > 0:
         missing = absent(pages, bucket, (at,))
@@ -50,7 +50,7 @@ def absent_after(pages: Pages, bucket: Bucket, start: bytes, leaves: int) -> lis
 
 
 def _siblings(pages: Pages, root: int, key: bytes) -> tuple[Sequence[int], bytes | None]:
-    """The leaves from that of `key` on which have one parent, and the first key behind them."""
+    """Return the leaf of `key` with its right siblings, and the first key after them."""
     found: Sequence[int] = (root,)
     behind: bytes | None = None
     page_id = root
@@ -64,10 +64,10 @@ def _siblings(pages: Pages, root: int, key: bytes) -> tuple[Sequence[int], bytes
 
 
 def _absent_tails(pages: Pages, heads: Iterable[int]) -> list[int]:
-    """Of nodes larger than a page, whose first pages are there."""
+    """Return the absent overflow pages of nodes whose first page is in memory."""
     tails: list[int] = []
     size = pages.page_size
-    end = len(pages.map) // size  # a damaged page may say anything; who reads it will find that out
+    end = len(pages.map) // size  # a damaged header may claim any overflow; the reader reports that
     for page_id in heads:
         if page_id < end:
             overflow = header.unpack(pages.map[page_id * size : page_id * size + HEADER_SIZE])[3]

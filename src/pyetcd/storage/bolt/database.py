@@ -1,14 +1,17 @@
-"""One database file: open it, read states of it, commit new ones.
+"""Opens a database file, reads its states and commits new ones.
 
-A **state** is what one meta page reaches; `Database.state` is the latest durable one. A `Pin` keeps a state
-readable while others follow it: the pages only it needs are not written again until it is closed, so a pin
-held long makes the file grow by what is rewritten meanwhile (`pinned_pages` counts them).
+A **state** is everything that one meta page reaches. `Database.state` is the latest durable state. A `Pin`
+keeps a state readable during later commits. Its pages are not reused until it is closed, so a long-lived pin
+makes the file grow (`pinned_pages` counts those pages).
 
-A `Commit` builds the next state. It is made of three parts, so that the loop is never blocked: `apply` and
-`finish` build pages in small steps on the loop; `Database.write` and `Database.make_durable` only call the
-operating system and may run in a thread; `Database.install` makes the result the current state, on the loop
-again. There is one at a time. When one of them fails the file still holds the old state, and the database
-takes no further commit.
+A `Commit` builds the next state in three phases, so that the loop never blocks:
+
+* `apply` and `finish` build pages on the loop, in small steps.
+* `Database.write` and `Database.make_durable` only call the operating system, and may run in a thread.
+* `Database.install` makes the result the current state, on the loop again.
+
+Only one commit runs at a time. If a phase fails, the file still holds the old state, and no further commit
+may follow.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ from pyetcd.storage.files import Files, named
 from pyetcd.storage.threads import rest
 
 PAGE_SIZE = 4096
-GROW_BYTES = 16 << 20  # the file grows by so much beyond what is needed, as bbolt's AllocSize
+GROW_BYTES = 16 << 20  # the file grows by this much more than needed (bbolt's AllocSize)
 _PORTION = 4096  # changes merged in one step, about 1 ms; one request may bring 200,000 deletes
 _FIRST_PAGES = 4  # of a new database: two meta pages, an empty freelist, an empty root
 
@@ -39,7 +42,7 @@ NewPages = list[tuple[int, bytes]]
 
 
 class State(NamedTuple):
-    """What one meta page reaches. `above` are the pages (first, how many) of the tree of buckets."""
+    """Everything that one meta page reaches. `above` lists the bucket tree's page runs as (first, count)."""
 
     meta: Meta
     buckets: dict[bytes, Bucket]
@@ -66,7 +69,7 @@ class Database:
     ) -> None:
         self.path = path
         self.read_only = read_only
-        self.sync = sync  # whether what is made durable is synced; it may be turned on before the last commit
+        self.sync = sync  # whether commits sync; it may be turned on before the last commit
         self._files = files
         self._fd = fd
         self._sums = sums
@@ -99,12 +102,15 @@ class Database:
         grow_bytes: int | None = None,
         rest: Callable[[], object] | None = None,
     ) -> Database:
-        """Open, or create when missing and not `read_only`. Every page in use is read and proved.
+        """Open the file, or create it unless `read_only`, and verify every page in use.
 
-        DatabaseLocked, NotADatabase, DatabaseCorrupt; OSError where the system refuses. A writer locks out
-        all others, readers only writers. `checksums` keeps `<path>.sum`; `sync` False leaves out every
-        fsync (unsafe). The file grows by `grow_bytes` beyond what is needed. `rest` is called now and then by
-        who opens it in a thread."""
+        Raises DatabaseLocked, NotADatabase, DatabaseCorrupt or OSError. A writer locks out all others, and a
+        reader locks out writers.
+
+        `checksums` maintains `<path>.sum`. Turning `sync` off skips every fsync, which is unsafe. The file
+        grows by `grow_bytes` more than needed. When opening in a thread, pass `rest`: it is called
+        periodically to let other threads run.
+        """
         fd = files.open(path, write=not read_only, create=not read_only)
         try:
             if not files.flock(fd, shared=read_only):
@@ -138,7 +144,7 @@ class Database:
         return Pin(self)
 
     def unpin(self, txid: int) -> None:
-        """A pin of this transaction is closed."""
+        """Record that a pin of this transaction was closed."""
         self.free.remove_reader(txid)
         self._count_size()
 
@@ -157,8 +163,10 @@ class Database:
         self.install(commit)
 
     def write(self, pages: NewPages, write_back: bool = False) -> None:
-        """Write new pages, given in order, without syncing; `write_back`: the disk may begin at once. Any
-        thread."""
+        """Write sorted new pages without syncing. Any thread may call this.
+
+        `write_back` asks the system to start writing them to disk immediately.
+        """
         try:
             self._write(pages)
             if write_back:
@@ -186,7 +194,7 @@ class Database:
         self._files.pwritev(self._fd, group, start)
 
     def read_written(self, page_id: int) -> bytes:
-        """A page of the commit under way that was taken and written."""
+        """Read back a page that the current commit has already written."""
         size = self.state.meta.page_size
         _, _, _, overflow = page.header.unpack(self._files.pread(self._fd, page.HEADER_SIZE, page_id * size))
         data = self._files.pread(self._fd, (overflow + 1) * size, page_id * size)
@@ -195,8 +203,11 @@ class Database:
         return data
 
     def make_durable(self, commit: Commit) -> None:
-        """Write what is left of a finished commit, sync, then write and sync its meta page. Any thread.
-        OSError: nothing of it counts; the file still holds the state before."""
+        """Write and sync the remaining pages of a finished commit, then its meta page.
+
+        Any thread may call this. After an OSError the commit does not count, and the file still holds the
+        previous state.
+        """
         pages = commit.take()
         if pages:
             self.write(pages)
@@ -214,10 +225,10 @@ class Database:
             raise named(error, self.path) from None
 
     def install(self, commit: Commit) -> None:
-        """The commit is durable: make it the current state."""
+        """Make a durable commit the current state."""
         if len(self.pages.map) < self._file_size:
-            # What was touched before stays mapped: a new map of a large file would take a page fault of 1 to
-            # 10 us for every page again.
+            # Growing keeps the touched pages mapped. A new map would cost another page fault of 1 to 10 us
+            # for every page.
             self.pages.map.grow(self._file_size)
         self.state = commit.state
         self.free.committed(commit.state.meta.txid)
@@ -229,13 +240,13 @@ class Database:
             self._file_size = needed + self._grow_bytes
 
     def renamed(self, path: str) -> None:
-        """The file has another name now, and so has that of its checksums."""
+        """Record that the file and its checksum file were renamed."""
         self.path = self.pages.path = path
         if self._sums is not None:
             self._sums.path = path + ".sum"
 
     def close(self) -> None:
-        """Give the lock back. What is pinned can still be read."""
+        """Close the file and release its lock. Open pins stay readable."""
         self._files.funlock(self._fd)
         self._files.close(self._fd)
         if self._sums is not None:
@@ -311,8 +322,10 @@ class Commit:
         values: Mapping[bytes, bytes | None],
         fill: float = SPLIT_FILL,
     ) -> Steps:
-        """Put and delete (value None) in one bucket, which is made when missing. `keys`: those to change,
-        ascending and distinct. `fill`: how full split pages are left."""
+        """Apply puts and deletes (value None) to a bucket, creating it if needed.
+
+        `keys` must be ascending and distinct. `fill` is the fraction to which split pages are filled.
+        """
         self._buckets.setdefault(name, EMPTY_BUCKET)
         for first in range(0, len(keys), _PORTION):
             portion = keys[first : first + _PORTION]
@@ -370,9 +383,11 @@ class Commit:
 
 
 class Pin:
-    """A state that stays readable until `close`. `read` gives the bytes of the file that holds just this
-    state, as bbolt's Tx.WriteTo does; it may be called from any thread, by one at a time. What it gives has
-    been compared to the checksums."""
+    """A state that stays readable until `close`.
+
+    `read` returns a file image of exactly this state, like bbolt's Tx.WriteTo, verified against the
+    checksums. Any thread may call it, but only one at a time.
+    """
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -383,7 +398,7 @@ class Pin:
         first = replace(self.state.meta, seal=None)
         second = replace(first, txid=max(first.txid - 1, 0))
         self._metas = metas.encode(first, 0) + metas.encode(second, 1)
-        self._used: bytearray | None = None  # one byte a page, where that had to be found out
+        self._used: bytearray | None = None  # one byte per page, computed on demand
 
     @property
     def txid(self) -> int:
@@ -395,8 +410,10 @@ class Pin:
         return self.state.size_bytes
 
     def read(self, offset: int, length: int) -> bytes:
-        """`length` bytes of the file image, from a page's beginning; fewer at its end. DatabaseCorrupt where
-        a page in use is not what was written."""
+        """Read up to `length` bytes of the file image from a page-aligned `offset`.
+
+        Raise DatabaseCorrupt if a page in use fails its checksum.
+        """
         assert not self._closed, "a closed pin cannot be read"
         assert offset % self.pages.page_size == 0, "pages are proved whole"
         end = min(offset + length, self.size)
@@ -408,8 +425,10 @@ class Pin:
         return head + data
 
     def _prove(self, begin: int, data: bytes) -> None:
-        """Pages that are not in use may hold anything, and their checksums say nothing: which ones these are
-        is found out when the first page differs, by a walk that proves all that are in use."""
+        """Verify the checksums of the pages in `data`.
+
+        Unused pages may hold anything. At the first mismatch, a walk finds and verifies the pages in use.
+        """
         pages = self.pages
         size = pages.page_size
         sums = pages.sums
@@ -426,7 +445,7 @@ class Pin:
                 raise pages.corrupt(page_id, CHANGED)
 
     def buckets(self) -> list[bytes]:
-        """Names, in order."""
+        """Return the bucket names in order."""
         return sorted(self.state.buckets)
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
@@ -442,13 +461,12 @@ class Pin:
         return [] if found is None else self.pages.scan(found, start, end, limit)
 
     def leaves(self, bucket: bytes, start: bytes = b"") -> Iterator[tuple[Sequence[bytes], Sequence[bytes]]]:
-        """Keys and values of a bucket, leaf by leaf from the one on that would hold `start`; for long walks
-        in slices."""
+        """Yield a bucket's keys and values leaf by leaf, starting at the leaf of `start`."""
         found = self.state.buckets.get(bucket)
         return iter(()) if found is None else self.pages.leaves(found, start)
 
     def close(self) -> None:
-        """Let the pages go; twice does no harm."""
+        """Release the pinned pages. A second call does nothing."""
         if not self._closed:
             self._closed = True
             self._database.unpin(self.txid)
@@ -466,8 +484,8 @@ def _choose_meta(files: Files, fd: int, path: str, file_size: int) -> Meta:
     first = metas.decode(files.pread(fd, metas.SIZE, 0))
     found: list[Meta] = [] if isinstance(first, str) else [first]
     if isinstance(first, str):
-        # Where the second one lies depends on the page size, which then nobody has told: try them all, as
-        # bbolt does.
+        # The offset of the second meta page depends on the page size, which is unknown here. Try every size,
+        # as bbolt does.
         sizes = [1 << n for n in range(10, 25) if 1 << n < file_size]
     else:
         sizes = [first.page_size]
@@ -494,7 +512,7 @@ def _first_pages() -> list[bytes]:
 
 
 def _create(files: Files, fd: int, path: str, sync: bool) -> None:
-    """Meta pages last, so that a crash in between leaves a file that `_is_unborn` recognises."""
+    """Create an empty database. The meta pages come last, so `_is_unborn` recognises a crash."""
     pages = _first_pages()
     files.truncate(fd, _FIRST_PAGES * PAGE_SIZE)
     files.pwritev(fd, pages[2:], 2 * PAGE_SIZE)
@@ -506,7 +524,7 @@ def _create(files: Files, fd: int, path: str, sync: bool) -> None:
         files.fsync(fd)
 
 
-_SECTOR = 512  # file systems cut no finer; the first bytes of a good database are zeros too
+_SECTOR = 512  # a crash truncates at sector boundaries, and a good database also begins with zeros
 
 
 def _is_unborn(files: Files, fd: int) -> bool:

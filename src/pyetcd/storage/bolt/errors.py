@@ -1,4 +1,4 @@
-"""Why a database file cannot be used. Every message names the file, and where it can, page and offset."""
+"""The errors of a database file. Every message names the file and, if possible, page and offset."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class DatabaseLocked(DatabaseError):
 
 
 class DatabaseCorrupt(DatabaseError):
-    """What a page says cannot be true, or its bytes are not those that were written."""
+    """A page is structurally invalid or fails its checksum."""
 
     def __init__(self, path: str, page: int, page_size: int, reason: str) -> None:
         super().__init__(path, f"{path}: page {page} at offset {page * page_size}: {reason}")

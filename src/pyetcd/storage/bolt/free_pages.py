@@ -1,13 +1,11 @@
-"""Which pages may be written: free ones, those about to be free, and those a reader still pins.
+"""Tracks which pages are free, about to be free, or still pinned by a reader.
 
-One byte a page (2 MB for a database of 8 GiB), so that a run of n free pages is found by `bytearray.find`,
-freeing is one slice assignment, and nothing needs coalescing. The bookkeeping per page of a dict or set
-cost 100 to 250 bytes.
+The map has one byte per page (2 MB for a database of 8 GiB). `bytearray.find` locates a run of free pages,
+freeing is one slice assignment, and nothing needs coalescing. A dict or set costs 100 to 250 bytes per page.
 
-When a page freed by transaction N may be used again: after N is durable, and when no open reader is of a
-transaction that could reach the page. A reader of transaction R reaches pages born in R or before. So a
-page born after the newest reader waits only for N, even while an old reader stays open; others wait for the
-readers older than N.
+A page freed by transaction N can be reused once N is durable and no open reader can reach the page. A reader
+of transaction R reaches only pages allocated in R or earlier. So a page allocated after the newest reader
+waits only for N, even while an old reader stays open. Other pages also wait for all readers older than N.
 """
 
 from __future__ import annotations
@@ -19,14 +17,17 @@ _RUNS = [b"\x01" * n for n in range(65)]  # needles for short runs, the usual on
 
 
 class FreePages:
-    """`used` has one byte a page, non-zero where the opened state uses the page; `marks` is 1 where one is
-    free."""
+    """The page allocator.
+
+    `used` has one byte per page, non-zero if the opened state uses the page. `marks` has a 1 for each free
+    page.
+    """
 
     def __init__(self, used: bytes | bytearray) -> None:
         self.marks = bytearray(used.translate(bytes([_FREE]) + bytes(255)))
         self.count = self.marks.count(_FREE)
         self._hint = 0  # no free page lies below
-        self._no_run = 0  # if not 0: no run of so many pages is free
+        self._no_run = 0  # if not 0, no free run has this length
         self._pending: list[tuple[int, list[tuple[int, int]]]] = []  # freed by txid: runs; waits for readers
         self._freed: list[tuple[int, int]] = []  # runs freed by the transaction that is being built
         self._born: dict[int, int] = {}  # page: txid, for pages allocated while a reader is open
@@ -37,7 +38,7 @@ class FreePages:
 
     @property
     def pending_count(self) -> int:
-        """Pages that nobody needs but some reader may still look at."""
+        """The number of freed pages that a reader may still access."""
         return sum(length for _, runs in self._pending for _, length in runs)
 
     @property
@@ -45,7 +46,7 @@ class FreePages:
         return self._readers.total()
 
     def allocate(self, pages: int, txid: int) -> int:
-        """The first page of a run of `pages` free ones; 0 when there is none and the file must grow."""
+        """Allocate a run of `pages` free pages. Return its first page, or 0 if the file must grow."""
         if self.count < pages or (self._no_run and pages >= self._no_run):
             return 0
         needle = _RUNS[pages] if pages < len(_RUNS) else b"\x01" * pages
@@ -62,7 +63,7 @@ class FreePages:
         return start
 
     def grow(self, pages: int, txid: int) -> int:
-        """The first of `pages` pages that are new at the end."""
+        """Add `pages` pages at the end, and return the first one."""
         start = len(self.marks)
         self.marks.extend(bytes(pages))
         if self._readers:
@@ -70,11 +71,11 @@ class FreePages:
         return start
 
     def free(self, start: int, pages: int) -> None:
-        """The transaction being built no longer needs this run."""
+        """Record that the current transaction no longer needs this run."""
         self._freed.append((start, pages))
 
     def committed(self, txid: int) -> None:
-        """The transaction that freed since the last call is durable."""
+        """Release the pages freed by a transaction that is now durable, as far as readers allow."""
         freed, self._freed = self._freed, []
         if not self._readers:
             self._born.clear()

@@ -1,11 +1,11 @@
-"""The two meta pages: where the tree begins, how many pages there are, and which transaction wrote it.
+"""Encodes and decodes the two meta pages, which name the root page, the page count and the transaction.
 
-After the page header: magic, version, page size, flags (4 bytes each), root page and sequence of the root
-bucket, freelist page, high water mark, transaction id and an FNV-64a checksum of all that (8 bytes each).
+The page header is followed by magic, version, page size and flags (4 bytes each). Then come the root bucket's
+page and sequence, the freelist page, the high-water mark, the transaction ID and an FNV-64a checksum of all
+these fields (8 bytes each).
 
-bbolt zeroes the rest of the page whenever it writes one. We use that: behind the checksum we leave a
-**seal**, so that at opening we know whether this very meta page is ours or Go's, and which state of the
-checksum file belongs to it.
+bbolt zeroes the rest of the page on every write. pyetcd stores a **seal** there, after the checksum. At
+opening, the seal shows that pyetcd wrote this meta page, and which state of the checksum file belongs to it.
 """
 
 from __future__ import annotations
@@ -18,9 +18,7 @@ from pyetcd.storage.bolt import page
 
 MAGIC = 0xED0CDAED
 VERSION = 2
-NO_FREELIST = (
-    0xFFFF_FFFF_FFFF_FFFF  # the freelist is not stored (etcd's way); it is found again by walking the tree
-)
+NO_FREELIST = 0xFFFF_FFFF_FFFF_FFFF  # no stored freelist, as in etcd: a walk of the tree finds the free pages
 MIN_PAGE_SIZE = 1024
 MAX_PAGE_SIZE = 1 << 24  # bbolt looks for a second meta page up to here
 
@@ -36,7 +34,7 @@ SIZE = _SEAL_END  # bytes of the page that mean something
 
 @dataclass(frozen=True, slots=True)
 class Meta:
-    """`seal` ties the page to the checksum file; None: written by Go's bbolt, or by us without checksums."""
+    """A meta page. `seal` ties it to the checksum file, and is None if Go wrote it or checksums are off."""
 
     page_size: int
     root: int
@@ -78,7 +76,7 @@ def encode(meta: Meta, page_id: int | None = None) -> bytes:
 
 
 def decode(data: bytes) -> Meta | str:
-    """The meta page in `data` (at least `SIZE` bytes are wanted), or why it is none."""
+    """Decode the first `SIZE` bytes of a meta page, or return the reason why it is invalid."""
     if len(data) < _SEAL_AT:
         return "the file is too short"
     magic, version, page_size, flags, root, sequence, freelist, high_water, txid = _fields.unpack_from(

@@ -1,4 +1,4 @@
-"""Branch and leaf pages: from bytes to lists and back.
+"""Encodes and decodes branch and leaf pages.
 
 Layout, little endian. Header, 16 bytes: page id (8), flags (2), count (2), overflow (4, how many pages
 follow that belong to this one). Then `count` elements of 16 bytes, then keys and values. A leaf element is
@@ -76,7 +76,7 @@ def decode_branch(page: bytes, count: int) -> tuple[list[bytes], Sequence[int]]:
 def encode_leaf(
     page_id: int, keys: Sequence[bytes], values: Sequence[bytes], flags: Sequence[int] | None, overflow: int
 ) -> bytes:
-    """A leaf page, not yet padded to whole pages. `flags` None: all 0."""
+    """Encode a leaf page without padding. If `flags` is None, all flags are 0."""
     count = len(keys)
     key_sizes = list(map(len, keys))
     value_sizes = list(map(len, values))

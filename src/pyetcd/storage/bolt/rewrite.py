@@ -1,15 +1,16 @@
-"""The pages of a changed tree: one sorted batch of changes applied to a B+tree, copy on write.
+"""Applies a sorted batch of changes to a B+tree, copy on write.
 
-`rewrite_tree` goes down only where something changes, merges the changes into the leaves it meets, and
-comes back up with **drafts**, nodes that are not written yet. On the way up every branch *settles* its
-drafts: a draft that lost keys and is under a quarter full is merged with a neighbour, one that is too big
-is split, and each gets its pages. What may stand in a file follows bbolt: a branch has at least two
-children, a node larger than a page takes consecutive pages, and pages are filled to a given part when a
-node is split, so that later inserts find room.
+`rewrite_tree` descends only into subtrees that change, and merges the changes into their leaves. It returns
+**drafts**, which are nodes that are not written yet. On the way up, every branch *settles* its drafts. A
+draft that lost keys and is under a quarter full merges with a neighbour. An oversized draft is split. Then
+each draft gets its pages.
+
+The result follows bbolt's rules. A branch has at least two children. A node larger than a page takes
+consecutive pages. A split fills pages only to a given fraction, to leave room for later inserts.
 
 Every step is a generator that yields after each leaf read or written (10 to 30 us), so the caller can pause
-anywhere. Measured: 0.9 us an item when appending 300-byte records at the right edge, 25 us for a change in
-a leaf of its own.
+anywhere. Appending 300-byte records at the right edge costs 0.9 us each. A change in a leaf of its own costs
+25 us.
 """
 
 from __future__ import annotations
@@ -31,15 +32,15 @@ APPEND_FILL = 0.9  # of nodes that only grow at their end, as etcd sets it for t
 
 
 class Sink(Protocol):
-    """Where new pages go and old ones are given up; a transaction."""
+    """The transaction that allocates, writes and frees pages for a rewrite."""
 
     pages: Pages
 
     def branch(self, page_id: int) -> tuple[list[bytes], Sequence[int]] | None:
-        """`Pages.branch` of a page, be it old or written by this transaction."""
+        """Like `Pages.branch`, but also for pages that this transaction wrote."""
 
     def read(self, page_id: int) -> tuple[int, int, bytes, int]:
-        """`Pages.read` of a page, be it old or written by this transaction."""
+        """Like `Pages.read`, but also for pages that this transaction wrote."""
 
     def allocate(self, pages: int) -> int: ...
     def write(self, page_id: int, data: bytes) -> None: ...
@@ -47,7 +48,7 @@ class Sink(Protocol):
 
 
 class LeafDraft:
-    """Keys, values and flags of a leaf to be."""
+    """The keys, values and flags of an unwritten leaf."""
 
     __slots__ = ("flags", "keys", "shrunk", "values")
 
@@ -63,7 +64,7 @@ class LeafDraft:
 
 
 class BranchDraft:
-    """Separators and children of a branch to be. A child is a page, or a draft that is not settled yet."""
+    """The separators and children of an unwritten branch. A child is a page or an unsettled draft."""
 
     __slots__ = ("children", "keys", "shrunk")
 
@@ -82,13 +83,16 @@ Draft = LeafDraft | BranchDraft
 def rewrite_tree(
     sink: Sink, root: int, keys: Sequence[bytes], values: Sequence[bytes | None], fill: float
 ) -> Generator[None, None, Draft | int]:
-    """Apply changes to the tree at `root`: `keys` ascending and distinct, value None: delete; thousands at
-    most, since one leaf may take them all in one step. Returns the draft of the new root, whose children
-    are settled, or the page that is the new root already. The pages of the old nodes it replaces are
-    freed."""
+    """Apply changes to the tree at `root`, and free the pages of the replaced nodes.
+
+    `keys` must be ascending and distinct, and a value of None deletes. Pass at most a few thousand, because
+    one leaf may take them all in a single step.
+
+    Return the draft of the new root, whose children are settled, or the root's page if it is already written.
+    """
     draft = yield from _rewrite(sink, root, keys, values, 0, len(keys), fill, MAX_DEPTH)
     while isinstance(draft, BranchDraft) and len(draft.children) == 1:
-        child = draft.children[0]  # a root with a single child is no root
+        child = draft.children[0]  # a root with a single child is replaced by that child
         if isinstance(child, int):
             return child
         draft = child
@@ -151,7 +155,7 @@ def _extend_leaf(
     changed: Sequence[bytes],
     changes: Sequence[bytes | None],
 ) -> LeafDraft:
-    """All changes lie behind the last key: the right edge, where almost all of etcd's writes go."""
+    """Merge changes that all follow the last key. Almost all of etcd's writes go to this right edge."""
     new_keys = list(keys)
     new_values = list(values)
     present = [value for value in changes if value is not None]
@@ -201,7 +205,7 @@ def _rewrite(
 
 
 def _load(sink: Sink, page_id: int) -> Draft:
-    """An old node as a draft; its pages are given up."""
+    """Load an existing node as a draft, and free its pages."""
     kind, count, data, overflow = sink.read(page_id)
     sink.free(page_id, overflow + 1)
     if kind == page.LEAF:
@@ -232,8 +236,10 @@ def _settle(sink: Sink, node: BranchDraft, fill: float) -> Steps:
 
 
 def _merge_small(sink: Sink, node: BranchDraft, fill: float) -> Generator[None, None, bool]:
-    """Drop empty drafts and merge small ones with a neighbour. False: the only child is a draft that needs
-    one."""
+    """Drop empty drafts, and merge small ones with a neighbour.
+
+    Return False if the only child is a small draft, which has no neighbour.
+    """
     at = 0
     while at < len(node.children):
         child = node.children[at]
@@ -280,8 +286,7 @@ def _is_empty(draft: Draft) -> bool:
 
 
 def _too_small(draft: Draft, page_size: int) -> bool:
-    """Whether the draft should not stand alone: it lost keys and fills less than a quarter of a page, or is
-    a branch of one child."""
+    """Return whether a draft is empty, has shrunk below a quarter page, or is a branch with one child."""
     if not draft.keys:
         return True
     if isinstance(draft, BranchDraft) and len(draft.children) < 2:

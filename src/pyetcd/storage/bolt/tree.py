@@ -1,15 +1,16 @@
-"""Reading one B+tree through the memory map: point lookups and ordered scans.
+"""Reads a B+tree through the memory map, with point lookups and ordered scans.
 
-Branch pages are kept decoded in a bounded cache, leaf pages are copied from the map each time: it is the
-page cache of the operating system and costs no memory of ours. What is copied is compared to its checksum
-before anything is made of it, so bytes that changed on disk are never served, nor written into a new page
-whose checksum would then be right. That the tree makes sense was proved by `walk` at opening, or we wrote
-it; without checksums only what keeps a damaged page from doing harm is checked: depth is bounded and a page
-must be branch or leaf.
+Decoded branch pages are kept in a bounded cache. Leaf pages are copied from the map on each read, so they
+occupy only the operating system's page cache.
 
-Lookups are native (`find_many`), since ranges of many keys are little else; in Python they are only made once
-more to say what is wrong with a page. Measured on revisions of 256 bytes: 1.4 us a random lookup in
-`get_many` (6.5 us in Python on the same machine), 0.45 us an item in `scan`.
+Each copy is verified against its checksum before use. Bytes that changed on disk are therefore never served,
+and never rewritten under a fresh checksum. The tree's structure was either verified by `walk` at opening or
+written by this process. Without checksums, two checks limit the harm of a damaged page: the depth is bounded,
+and a page must be a branch or a leaf.
+
+Lookups are native (`find_many`), because they dominate large ranges. Python repeats a failed lookup only to
+report the damaged page. With 256-byte records, a random lookup in `get_many` takes 1.4 us (6.5 us in Python
+on the same machine), and `scan` takes 0.45 us per item.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 
 NO_LEAF: Final = "no leaf is found below this page"
-MAX_DEPTH: Final = 64  # a tree of two children a branch and 2**64 pages is not deeper
+MAX_DEPTH: Final = 64  # the depth of a binary tree with 2**64 pages
 BRANCH_CACHE_PAGES: Final = 2048  # decoded, about 8 KB each at 17-byte keys
 
 _KIND_AT: Final = 8  # offset of the low byte of a page's type
@@ -43,7 +44,7 @@ class Leaf:
 
 @dataclass(frozen=True, slots=True)
 class Bucket:
-    """One bucket of one state. `root` 0: all of it is in `inline`."""
+    """One bucket of one state. If `root` is 0, its content is in `inline`."""
 
     root: int
     sequence: int
@@ -54,8 +55,10 @@ EMPTY_BUCKET: Final = Bucket(0, 0, Leaf((), ()))
 
 
 class Pages:
-    """A memory map of the file, with decoded branch pages: separators without the first, and children.
-    `sums` has the CRC-32C of every page in use; None: they are not known."""
+    """A memory map of the file, with a cache of decoded branch pages.
+
+    `sums` holds the CRC-32C of every page in use, or is None if the checksums are unknown.
+    """
 
     __slots__ = ("_branches", "map", "page_size", "path", "sums")
 
@@ -67,11 +70,11 @@ class Pages:
         self._branches: dict[int, tuple[list[bytes], Sequence[int]]] = {}
 
     def forget(self, page_id: int) -> None:
-        """The page is about to be written anew."""
+        """Evict a page that is about to be overwritten from the branch cache."""
         self._branches.pop(page_id, None)
 
     def read(self, page_id: int) -> tuple[int, int, bytes, int]:
-        """Kind, count, bytes and overflow of a branch or leaf page. DatabaseCorrupt when it has changed."""
+        """Return kind, count, bytes and overflow of a branch or leaf page. Raises DatabaseCorrupt."""
         size = self.page_size
         offset = page_id * size
         data = self.map[offset : offset + size]
@@ -92,7 +95,7 @@ class Pages:
         return kind, count, data, overflow
 
     def prove(self, page_id: int, data: bytes) -> None:
-        """DatabaseCorrupt unless `data` is what was written on this page."""
+        """Raise DatabaseCorrupt unless `data` is a whole page that matches its checksum."""
         if len(data) < self.page_size or page_id < 0:
             raise self.corrupt(page_id, "the page lies outside of the file")
         if self.sums is not None and self.sums[page_id] != crc32c(data):
@@ -102,7 +105,7 @@ class Pages:
         return DatabaseCorrupt(self.path, page_id, self.page_size, reason)
 
     def _is_branch(self, page_id: int) -> bool:
-        """Nothing but a glance: `read` will tell whether it is true."""
+        """Peek at the page's type byte. `read` verifies the page later."""
         at = page_id * self.page_size + _KIND_AT
         return self.map[at : at + 1] == _BRANCH_BYTE
 
@@ -119,8 +122,7 @@ class Pages:
         keys, children = page.decode_branch(data, count)
         branches = self._branches
         if len(branches) >= BRANCH_CACHE_PAGES:
-            # The oldest goes; which one hardly matters, since branch pages are few and cheap to decode (10
-            # us).
+            # Evict the oldest. The choice hardly matters: branch pages are few and decode in 10 us.
             del branches[next(iter(branches))]
         branches[page_id] = decoded = (keys[1:], children)
         return decoded
@@ -148,7 +150,7 @@ class Pages:
 
     def _find(self, root: int, keys: Sequence[bytes]) -> list[bytes | None]:
         found = find_many(self.map, self.page_size, root, keys, self.sums)
-        # None: some page is not what it should be. Looking once more, the slow way, tells which.
+        # None means that a page is damaged. The slow lookup reports which one.
         return found if found is not None else [self._look_up(root, key) for key in keys]
 
     def _look_up(self, root: int, key: bytes) -> bytes | None:
@@ -165,7 +167,7 @@ class Pages:
     # Scans
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
-        """Keys and values in [start, end) in order; `end` None: no upper bound; `limit` 0: all."""
+        """Return the rows in [start, end), in order. An `end` of None or a `limit` of 0 is unbounded."""
         found: list[tuple[bytes, bytes]] = []
         for keys, values in self.leaves(bucket, start):
             first = bisect_left(keys, start) if keys and keys[0] < start else 0
@@ -183,7 +185,7 @@ class Pages:
         return found
 
     def leaves(self, bucket: Bucket, start: bytes = b"") -> Iterator[tuple[Sequence[bytes], Sequence[bytes]]]:
-        """Keys and values leaf by leaf, from the leaf on that would hold `start`."""
+        """Yield keys and values leaf by leaf, starting at the leaf of `start`."""
         if bucket.inline is not None:
             yield bucket.inline.keys, bucket.inline.values
             return

@@ -1,11 +1,14 @@
-"""The visit to every page at opening: which pages are used, and whether each is what it should be.
+"""Visits every page when a database opens, to find the pages in use and verify them.
 
-The freelist is not stored (etcd's setting), so the tree has to be walked anyway. On the way every page is
-proved: against its checksum where the checksum file belongs to this state, else by its structure (identity,
-type, bounds of all elements, order of all keys), after which its checksum is noted. What is read later is
-compared to these checksums. A page met twice, a page outside of the file or a cycle ends the walk
-with `DatabaseCorrupt`; it is a loop over a list of pages, so a hostile file cannot exhaust the stack.
-Measured: 1.5 us a page with checksums at hand, 8 us without; more where a page has many items.
+As in etcd, the freelist is not stored, so the tree must be walked anyway. If the checksum file belongs to
+this state, each page is verified against its checksum. Otherwise the walk checks the page's structure (ID,
+type, element bounds and key order) and records its checksum. Later reads are verified against these
+checksums.
+
+A page that is reached twice, a page outside the file or a cycle raises `DatabaseCorrupt`. The walk is
+iterative, so a hostile file cannot exhaust the stack.
+
+A page costs 1.5 us with known checksums and 8 us without, or more if it has many items.
 """
 
 from __future__ import annotations
@@ -21,14 +24,18 @@ from pyetcd.storage.bolt.tree import Bucket, Leaf
 
 REST_PAGES = 16  # visited between two rests, a millisecond at most
 
-# A page to visit, with the first key it may hold and the one from which on it must not (None: no bound).
+# A page to visit, with the range [low, high) that its keys must lie in. None means no upper bound.
 _Visit = tuple[int, bytes, bytes | None]
 
 
 class Walk:
-    """`used` has one byte a page, 1 where it is in use; `sums` one CRC-32C a page. With `known` sums every
-    page is compared to them, without they are gathered. `rest`: let other threads run; no page is then waited
-    for with the interpreter's lock held."""
+    """One walk over a database. `used` has one byte per page, 1 if it is in use.
+
+    Pages are verified against the `known` checksums, if any. Otherwise `sums` collects one CRC-32C per page.
+
+    `rest` is called periodically to let other threads run. With it, the walk never waits for a page while
+    holding the GIL.
+    """
 
     def __init__(
         self,
@@ -51,8 +58,11 @@ class Walk:
         return DatabaseCorrupt(self._path, page_id, self._size, reason)
 
     def run(self, meta: Meta) -> tuple[dict[bytes, Bucket], list[tuple[int, int]]]:
-        """Visit everything the meta page reaches. Returns the buckets, and the pages (first, how many) of
-        the tree of buckets and of the stored freelist, which are given up at the next commit."""
+        """Visit everything that the meta page reaches.
+
+        Return the buckets, and the page runs (first, count) of the bucket tree and the stored freelist. The
+        next commit frees those runs.
+        """
         buckets: dict[bytes, Bucket] = {}
         above: list[tuple[int, int]] = []
         for key, value, flag in self._tree(meta.root, above):
@@ -89,8 +99,11 @@ class Walk:
         return Bucket(0, sequence, Leaf(keys, values))
 
     def _tree(self, root: int, pages: list[tuple[int, int]] | None = None) -> list[tuple[bytes, bytes, int]]:
-        """Visit one tree. Returns its flagged items (nested buckets), or for the tree of buckets all items;
-        its pages are added to `pages` where given."""
+        """Visit one tree, and return its flagged items (nested buckets).
+
+        For the tree of buckets, pass `pages`. The tree's page runs are added to it, and all items are
+        returned.
+        """
         items: list[tuple[bytes, bytes, int]] = []
         visits: list[_Visit] = [(root, b"", None)]
         known = self._known
@@ -113,7 +126,7 @@ class Walk:
         return items
 
     def _fetch(self, pages: Sequence[int]) -> int:
-        """Have them in memory. Returns how many they are."""
+        """Page in `pages`, and return their number."""
         missing = self._map.absent(pages, self._size)
         if missing:
             self._map.fetch(missing, self._size)
@@ -128,7 +141,7 @@ class Walk:
         return [item for item in zip(keys, values, flags, strict=True) if everything or item[2]]
 
     def _take(self, page_id: int) -> tuple[int, int, int, bytes]:
-        """Kind, count, overflow and bytes of a branch or leaf page, visited for the first time and proved."""
+        """Verify an unvisited branch or leaf page, and return its kind, count, overflow and bytes."""
         size = self._size
         used = self.used
         if not 2 <= page_id < len(used):
@@ -161,7 +174,7 @@ class Walk:
         return kind, count, overflow, data
 
     def _prove(self, page_id: int, data: bytes) -> None:
-        """Before anything on the page is believed; without known checksums it is noted only."""
+        """Verify a page's checksum before trusting its content, or record the checksum if none is known."""
         found = crc32c(data)
         if self._known is None:
             self.sums[page_id] = found

@@ -1,7 +1,11 @@
-"""The write-ahead log, in etcd's own file format: every entry is here, on disk, before anybody is told of it.
+"""The write-ahead log, in etcd's file format. A member acknowledges an entry only once it is durable here.
 
-`frames` the bytes, `segments` the files, `scan` reading one of them, `tail` a torn end or damage, `replay`
-from files back to state, `log` the log itself.
+* `frames` encodes and decodes the bytes.
+* `segments` names and locks the files.
+* `scan` reads one segment.
+* `tail` distinguishes a torn end from damage.
+* `replay` rebuilds the state from the files.
+* `log` creates, opens and appends to the log.
 """
 
 from pyetcd.storage.wal.errors import WalCorrupt, WalError, WalLocked, WalMissing

@@ -1,6 +1,4 @@
-"""What can be wrong with a write-ahead log. Every message names the file, and the offset where there is
-one.
-"""
+"""The errors of a write-ahead log. Every message names the file and, if possible, the offset."""
 
 from __future__ import annotations
 

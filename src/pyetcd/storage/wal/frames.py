@@ -1,12 +1,12 @@
-"""The bytes of a write-ahead log, written: frames, records and the rolling checksum.
+"""Encodes and decodes the frames and records of a write-ahead log, with their rolling checksum.
 
-A segment is a row of frames. A frame is a little-endian 64-bit word, a `walpb.Record`, and zeros up to the
-next multiple of 8. The word's lower 56 bits are the record's length; its top byte is 0x80 plus the number
-of zeros, or 0 where there are none. So a word never straddles a disk sector, and a word that is not zero
-was written whole.
+A segment is a sequence of frames. A frame is a little-endian 64-bit word, a `walpb.Record`, and zero padding
+to a multiple of 8 bytes. The word's lower 56 bits are the record's length. Its top byte is 0x80 plus the
+padding length, or 0 without padding. A word never straddles a disk sector, so a non-zero word was written
+whole.
 
-A record carries the CRC-32C of all `data` of the segments so far, its own included, beginning anew from the
-value in each segment's leading CRC record. Layout after etcd's server/storage/wal (encoder.go).
+Each record carries the CRC-32C of all `data` so far, including its own. A segment continues from the value in
+its leading CRC record. The layout follows etcd's server/storage/wal/encoder.go.
 """
 
 from __future__ import annotations
@@ -32,19 +32,19 @@ LENGTH_MASK: Final = (1 << 56) - 1
 _PADDED: Final = 0x80
 
 read_word: Final = struct.Struct("<Q").unpack_from
-# Word, the first three bytes of a record, a CRC of five bytes and the tag behind it, two bytes of a length.
+# Unpacks the word, a record's first three bytes, a five-byte CRC with the next tag, and two length bytes.
 read_frame: Final = struct.Struct("<Q3s6sBB").unpack_from
 _write_word: Final = struct.Struct("<Q").pack
 
 _LAST: Final = [bytes((i, 0x1A)) for i in range(16)]  # a CRC's last four bits, then the tag of `data`
 _DATA: Final = b"\x1a"
 _PADDING: Final = [bytes(i) for i in range(8)]
-_TOP: Final = [b"\0"] + [bytes((_PADDED | i,)) for i in range(1, 8)]  # of a word, by the padding it tells of
+_TOP: Final = [b"\0"] + [bytes((_PADDED | i,)) for i in range(1, 8)]  # a word's top byte, by padding
 _ENTRY_HEAD: Final = b"\x08\x02\x10"
 
 
 class EntryLike(Protocol):
-    """What the log wants of a raft entry."""
+    """The fields of a raft entry that the log stores."""
 
     @property
     def term(self) -> int: ...
@@ -57,7 +57,7 @@ class EntryLike(Protocol):
 
 
 class HardStateLike(Protocol):
-    """What the log wants of raft's hard state."""
+    """The fields of raft's hard state that the log stores."""
 
     @property
     def term(self) -> int: ...
@@ -68,9 +68,7 @@ class HardStateLike(Protocol):
 
 
 class HardState(NamedTuple):
-    """raftpb.HardState: current term, whom we voted for in it, and how far the log is known to be
-    committed.
-    """
+    """raftpb.HardState: the current term, the vote in that term, and the commit index."""
 
     term: int = 0
     vote: int = 0
@@ -79,8 +77,10 @@ class HardState(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """A snapshot record: the state machine was saved at this index; `conf_state` is an encoded
-    raftpb.ConfState (empty where an old etcd, or the creation of the log, wrote none).
+    """A snapshot record, which says that the state machine was saved at this index.
+
+    `conf_state` is an encoded raftpb.ConfState. It is empty in a log's first marker and in those of an old
+    etcd.
     """
 
     index: int = 0
@@ -100,7 +100,7 @@ def marker_bytes(marker: Marker) -> bytes:
 
 
 class Encoder:
-    """Makes frames, and keeps the checksum that runs through them. `secret`: what marks carry, or nothing."""
+    """Encodes frames and maintains their rolling checksum. Marks carry `secret`, which may be empty."""
 
     __slots__ = ("crc", "secret")
 
@@ -109,25 +109,25 @@ class Encoder:
         self.secret = secret
 
     def record(self, kind: int, data: bytes) -> bytes:
-        """One frame."""
+        """Encode one record as a frame."""
         self.crc = crc32c(data, self.crc)
         return _framed(b"\x08%b\x10%b\x1a%b%b" % (SMALL[kind], varint(self.crc), varint(len(data)), data))
 
     def mark(self) -> bytes:
-        """A CRC record, with the secret: its data do not count for the checksum."""
+        """Encode a mark: a CRC record that carries the secret. The secret does not enter the checksum."""
         secret = b"\x1a%b%b" % (SMALL[len(self.secret)], self.secret) if self.secret else b""
         record = b"\x08%b\x10%b%b" % (SMALL[CRC], varint(self.crc), secret)
         return _framed(record)
 
     def head(self, metadata: bytes, state: HardStateLike | None) -> bytes:
-        """What every segment begins with: checksum so far, whose log it is, and the latest hard state."""
+        """Encode the head of a segment: the checksum so far, the metadata and the latest hard state."""
         frames = self.mark() + self.record(METADATA, metadata)
         return frames if state is None else frames + self.record(STATE, state_bytes(state))
 
     def entries(self, entries: Iterable[EntryLike], parts: list[bytes]) -> int:
         """Append the frames of `entries` to `parts` and return their length in bytes.
 
-        Measured at 160-byte entries: 0.6 us each, compiled; through protobuf objects it was 3.7.
+        A 160-byte entry takes 0.6 us when compiled, against 3.7 us through protobuf objects.
         """
         crc = self.crc
         add = parts.append
@@ -181,7 +181,7 @@ def _word(length: int, padding: int) -> int:
 
 
 def frame_size(word: int) -> tuple[int, int] | None:
-    """Record length and padding of a frame, or None where no encoder makes such a word."""
+    """Return a frame's record length and padding, or None if the word is invalid."""
     length = word & LENGTH_MASK
     top = word >> 56
     padding = -length & 7
@@ -200,7 +200,7 @@ class Record(NamedTuple):
 
 
 def decode_record(buffer: bytes, at: int, end: int) -> Record | None:
-    """Read the record that fills `buffer[at:end]`, or None where it is none."""
+    """Decode the record that fills `buffer[at:end]`. Return None if it is malformed."""
     kind = crc = 0
     start = stop = at
     try:
@@ -224,8 +224,9 @@ def decode_record(buffer: bytes, at: int, end: int) -> Record | None:
 
 
 def fields(data: bytes) -> dict[int, int | bytes]:
-    """The fields of a small message, varints and bytes only; the last of a number wins. ValueError if
-    malformed.
+    """Decode a small message that has only varint and bytes fields.
+
+    The last occurrence of a field wins. Raise ValueError if the message is malformed.
     """
     found: dict[int, int | bytes] = {}
     at = 0
@@ -259,7 +260,7 @@ def blob(found: dict[int, int | bytes], key: int) -> bytes:
 
 
 def read_state(data: bytes) -> HardState:
-    """ValueError unless it can only be a hard state: checksums do not cover a record's kind."""
+    """Decode a hard state, or raise ValueError. This is strict: no checksum covers a record's kind."""
     found = fields(data)
     if found.keys() != {1, 2, 3} or found[1] == 0:
         raise ValueError("not a hard state")
@@ -267,7 +268,7 @@ def read_state(data: bytes) -> HardState:
 
 
 def read_marker(data: bytes) -> Marker:
-    """ValueError unless it can be a snapshot marker."""
+    """Decode a snapshot marker, or raise ValueError."""
     found = fields(data)
     if not found.keys() >= {1, 2}:
         raise ValueError("not a snapshot marker")

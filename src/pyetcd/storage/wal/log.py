@@ -1,19 +1,19 @@
-"""The write-ahead log: appended by one member, read back when it starts.
+"""Creates, opens and appends to a member's write-ahead log.
 
-Appending never waits. `save` makes the frames and queues them on the native `Appender`, whose thread writes
-and syncs them in order; what a sequence number stands for is durable once `completed()` has reached it. A
-failed write or sync is final: `completed()` raises its OSError from then on, and nothing queued after it
-happens.
+Appending never waits. `save` encodes the frames, queues them on the native `Appender` and returns a sequence
+number. The appender's thread writes and syncs in order. A synced write is durable once `completed()` reaches
+its number. A failed write or sync is final: `completed()` raises its OSError from then on, and later writes
+are dropped.
 
-A full segment is followed by the next one without a pause. The next file lies ready, reserved, as
-`ready-0.tmp`; the cut queues its head and everything later to that file, and only once the head is on disk
-is it given its name (in the executor, since renaming syncs the directory). Until the name is durable,
-`completed()` does not move past the cut: a crash in between loses only what nobody was told.
+A *cut* switches from a full segment to the next without a pause. The next file is preallocated as
+`ready-*.tmp`. The cut queues the segment's head and all later writes to that file. Once the head is on disk,
+the executor renames the file and syncs the directory. `completed()` does not pass the cut until the name is
+durable, so a crash in between loses only unacknowledged writes.
 
-Space that is reserved and was never written costs a commit of the file system's own journal with each sync.
-So some zeros are written behind the end, where zeros are read already, and what follows takes their place.
+Syncing preallocated space that was never written also commits the file system's journal. To avoid that cost,
+the log writes zeros ahead of its end, and later records overwrite them.
 
-A write that begins when all before it is on disk says so by a mark, from which a later start can tell a torn
+A write starts with a *mark* if all earlier writes are on disk. Marks let the next start distinguish a torn
 end from damage (see `tail`).
 """
 
@@ -43,7 +43,7 @@ from pyetcd.storage.wal.replay import Log, Replay, read_log
 from pyetcd.storage.wal.scan import E, EntryFactory
 from pyetcd.storage.wal.segments import Segment
 
-_ZEROS = bytes(512 << 10)  # at a time; half as much time in each sync of what takes their place, on ext4
+_ZEROS = bytes(512 << 10)  # written ahead at a time; on ext4 this halves the time of later syncs
 _NEVER = 1 << 63  # a sequence number that is not reached
 
 _log = logs.get("storage")
@@ -71,7 +71,7 @@ class LogEntry:
 
 @dataclass(slots=True)
 class _Cut:
-    """A change to the next segment that is under way."""
+    """A switch to the next segment that is in progress."""
 
     old: Segment
     old_end: int
@@ -82,7 +82,7 @@ class _Cut:
 
 
 class Wal:
-    """A log open for appending. Every method from one thread; make one with `create` or `open`."""
+    """A log that is open for appending. Get one from `create` or `open`, and use it from one thread."""
 
     def __init__(
         self,
@@ -113,14 +113,14 @@ class Wal:
         self._state: HardStateLike | None = None
         self._held: HardStateLike | None = None
         self._sequence = 0
-        self._done = 0  # what the appender had completed when it was last asked
-        self._synced_by = 0  # the sequence number with which all that was appended is on disk
+        self._done = 0  # the last result of the appender's `completed`
+        self._synced_by = 0  # everything appended is on disk once this sequence number completes
         self._cut: _Cut | None = None
         self._tmp_count = 0
         self._next: Future[tuple[str, int]] | None = None
         self.bytes_written = 0
 
-    # Making one
+    # Creating and opening
 
     @classmethod
     def create(
@@ -136,13 +136,14 @@ class Wal:
         fsync: bool = True,
         secret: bytes = b"",
     ) -> Wal:
-        """A new log, durable when this returns. FileExistsError where there is one already.
+        """Create a log durably. Raise FileExistsError if there is one already.
 
-        `metadata` is recorded in every segment. `executor` makes files ready and gives them their names;
-        without one that happens in place. `on_named` (an attribute, too) is called, from the executor's
-        thread, when `completed()` may have moved without the appender having news. `fsync=False` is etcd's
-        --unsafe-no-fsync. `secret`: `SECRET_BYTES` that nobody can guess, for marks that tell damage from a
-        torn end; without them there are none.
+        * `metadata` is recorded in every segment.
+        * `executor` preallocates and renames segment files. Without one, that work runs inline.
+        * `on_named` (also an attribute) is called on the executor's thread when `completed()` may have
+          advanced without an appender event.
+        * `fsync=False` is etcd's --unsafe-no-fsync.
+        * `secret` is `SECRET_BYTES` unguessable bytes for the marks. Without it, the log has no marks.
         """
         if seg.exists(files, directory):
             raise FileExistsError(f"wal: {directory} holds a log already")
@@ -193,14 +194,15 @@ class Wal:
         fsync: bool = True,
         secret: bytes = b"",
     ) -> tuple[Wal, Replay[E]]:
-        """Read a log and go on with it, from `marker` or, if None, from the newest valid snapshot marker in
-        it.
+        """Read a log from `marker` (None means the newest valid marker), and open it for appending.
 
-        `entry` makes the entries: `entry(term, index, type, data, size)`. `durable` is an index that must
-        be in the log, because the database contains it; give it only where nothing is applied before it is
-        in this log, as in a cluster of one. WalMissing, WalLocked, WalCorrupt, or what `accept` raises when
-        it is shown what was read; then nothing was changed on disk.
-        `secret` is for a log whose last segment has none.
+        * `entry(term, index, type, data, size)` constructs each entry.
+        * `durable` is an index that the log must contain because the database has applied it. Pass it only if
+          entries are never applied before they are in this log, as in a single-member cluster.
+        * `accept` sees the result before any repair, and may raise to refuse it.
+        * `secret` is used if the last segment has none.
+
+        Raises WalMissing, WalLocked, WalCorrupt or the error of `accept`, with nothing changed on disk.
         """
         segments = seg.list_segments(files, directory)
         try:
@@ -231,7 +233,8 @@ class Wal:
         segment = self._segments[-1]
         if self._fsync:
             try:
-                # A process that was killed may have left what it wrote in memory only; from now on it counts.
+                # A killed process may have left its writes only in the page cache, and this one relies on
+                # them.
                 self._files.fdatasync(segment.fd)
             except OSError as error:
                 raise named(error, segment.path) from None
@@ -243,12 +246,13 @@ class Wal:
     # Appending
 
     def save(self, hard_state: HardStateLike | None, entries: Sequence[EntryLike], sync: bool) -> int:
-        """Append entries and, behind them, the hard state; with `sync`, to be durable.
+        """Append entries and then the hard state. With `sync`, make them durable.
 
-        Returns the sequence number to wait for with `completed()`. An empty hard state (all zeros) counts
-        as None. One that comes alone and need not be durable (only its commit index has moved) is held back:
-        it goes out behind the next entries, which under load follow at once, and a write and a wake-up of its
-        own would cost as much as theirs. `write_held` is to be called when none have followed for a while.
+        Return the sequence number to wait for with `completed()`. An all-zero hard state counts as None.
+
+        A hard state without entries or `sync` (only its commit index moved) is held back and written after
+        the next entries. Under load those follow at once, and a separate write and wake-up would cost as much
+        as theirs. Call `write_held` if no entries have followed for a while.
         """
         if hard_state is not None and not (hard_state.term or hard_state.vote or hard_state.commit):
             hard_state = None
@@ -262,15 +266,17 @@ class Wal:
     def save_now(
         self, hard_state: HardStateLike, entries: Sequence[EntryLike], marker: Marker | None = None
     ) -> None:
-        """The same before anything is queued, and durable when this returns: for what a start appends. The
-        entries follow the last one, or the marker that goes before them."""
+        """Append durably and synchronously at start-up, before anything is queued.
+
+        The entries follow the log's last entry, or `marker` if one is given.
+        """
         assert self._sequence == 0, "the appender may be behind"
         assert self._held is None, "and it would come too late"
         segment, parts = self._segments[-1], list[bytes]()
         if marker is not None:
             assert marker.conf_state, "a start reads the configuration from the marker"
             parts.append(self._encoder.record(SNAPSHOT, marker_bytes(marker)))
-            # It counts from here on, so that entries behind it leave no gap where the write is cut short.
+            # Commit the marker first, so that a torn write cannot leave the entries behind a gap.
             reached = HardState(hard_state.term, hard_state.vote, marker.index)
             parts.append(self._encoder.record(STATE, state_bytes(reached)))
             self._last_index = marker.index
@@ -311,24 +317,25 @@ class Wal:
         return self._append(parts, size, sync)
 
     def _marks(self) -> list[bytes]:
-        """What the next write begins with: a mark, if all before it is known to be on disk."""
+        """Return the start of the next write: a mark if all earlier writes are known to be on disk."""
         if self._fsync and self._encoder.secret and self._done >= self._synced_by:
             return [self._encoder.mark()]
         return []
 
     def save_snapshot(self, index: int, term: int, conf_state: bytes) -> int:
-        """Append a marker: the state machine is on disk up to `index`. `conf_state` is an encoded
-        raftpb.ConfState.
+        """Append a marker that the state machine is on disk up to `index`.
+
+        `conf_state` is an encoded raftpb.ConfState.
         """
         assert index == 0 or conf_state, "a start reads the configuration from the marker"
-        self.write_held()  # a marker counts only if the log says before that its index is committed
+        self.write_held()  # a marker is valid only if the log shows its index as committed
         parts = self._marks()
         parts.append(self._encoder.record(SNAPSHOT, marker_bytes(Marker(index, term, conf_state))))
         self._last_index = max(self._last_index, index)
         return self._append(parts, sum(map(len, parts)), True)
 
     def completed(self) -> int:
-        """The sequence number up to which everything is on disk. OSError, for good, once something failed."""
+        """Return the last completed sequence number. After a failure, every call raises OSError."""
         try:
             done = self._done = self._appender.completed()
         except OSError as error:
@@ -350,7 +357,7 @@ class Wal:
     def _append(self, parts: list[bytes], size: int, sync: bool) -> int:
         offset = self._offset
         end = self._offset = offset + size
-        self._synced_by = _NEVER  # also where the append fails
+        self._synced_by = _NEVER  # stays so if the append fails
         self.bytes_written += size
         if end > self._zeros_end and size <= len(_ZEROS) // 4:
             self._zeros_end = max(end, min(end + len(_ZEROS), self._segment_bytes))
@@ -386,10 +393,10 @@ class Wal:
         self.bytes_written += len(head)
 
     def _name(self, cut: _Cut) -> None:
-        """Runs in the executor, its head and all before it being on disk: the segment gets its name."""
+        """Give the new segment its name. This runs in the executor, once its head is on disk."""
         files = self._files
         try:
-            files.truncate(cut.old.fd, cut.old_end)  # gives back what was reserved and not used
+            files.truncate(cut.old.fd, cut.old_end)  # frees the unused preallocated space
             files.fsync(cut.old.fd)
         except OSError as error:
             raise named(error, cut.old.path) from None
@@ -404,8 +411,9 @@ class Wal:
         self._next = self._run(lambda: (path, seg.make_segment_file(self._files, path, size)))
 
     def _next_is_ready(self) -> bool:
-        """Whether a cut can be made now; until the file is ready the segment just grows. OSError: the disk
-        is full.
+        """Return whether the next file is ready for a cut.
+
+        Until it is, the current segment keeps growing. Raise OSError if the disk is full.
         """
         if self._next is None or not self._next.done():
             return False
@@ -428,11 +436,12 @@ class Wal:
         if self.on_named is not None:
             self.on_named()
 
-    # Letting go
+    # Releasing and closing
 
     def release(self, index: int) -> None:
-        """A snapshot of `index` is on disk: give the locks of segments back that only hold entries before
-        it, but always keep the one that may hold `index` itself. `purge` may then remove them.
+        """Unlock the segments that a durable snapshot at `index` makes obsolete, for `purge`.
+
+        The segment that may hold `index` itself stays locked.
         """
         held = self._segments
         last = len(held) - 1
@@ -444,11 +453,12 @@ class Wal:
         self._segments = held[max(first_kept, 0) :]
 
     def purge(self, keep: int) -> list[str]:
-        """Remove the oldest segments until `keep` (1 or more) are left or one is met that is still locked.
-        Returns their paths.
+        """Remove the oldest segments and return their paths.
 
-        May run in the executor: `release` only takes away from what is held, and a cut adds a segment before
-        it gets its name. One that is held cannot be locked again in any case.
+        Stop when `keep` (1 or more) remain, or at the first locked segment.
+
+        This may run in the executor. `release` only shrinks the list of held segments, and a cut adds its
+        segment to that list before naming the file. A held segment could not be locked again anyway.
         """
         segments = seg.list_segments(self._files, self._directory)
         held = {segment.path for segment in self._segments}
@@ -468,7 +478,7 @@ class Wal:
         return gone
 
     def close(self) -> None:
-        """Close the files and give all locks back. The appender must have finished, or failed, before."""
+        """Close the files and release all locks. The appender must have finished or failed."""
         cut, self._cut = self._cut, None
         try:
             if cut is not None and cut.named is not None:
@@ -482,12 +492,12 @@ class Wal:
                 seg.close(self._files, segment)
 
     def _write_last(self) -> None:
-        """A mark behind all that was appended, and what is held back. Nobody waits for that."""
+        """Write a final mark and any held hard state, without syncing."""
         held, self._held = self._held, None
         try:
             self._done = self._appender.completed()
         except OSError:
-            return  # the log has failed; nothing follows what failed
+            return  # the log has failed, and nothing may follow a failed write
         if self._done < self._sequence:
             return
         parts = self._marks() if self._sequence else []

@@ -1,11 +1,11 @@
-"""What a log says at start: from its files back to the state of the member that wrote them.
+"""Rebuilds a member's raft state from its log files at start-up.
 
-Only what is needed is read: segments from the newest backwards, until a snapshot marker is found that the
-log itself calls committed and every entry behind it is at hand. A torn end of the last segment is cut (its
-file is kept as `.broken`), anything else that is wrong is WalCorrupt, and then nothing was changed.
+Segments are read from the newest backwards. Reading stops once it has a snapshot marker that the log shows as
+committed, and every entry after that marker. A torn end of the last segment is cut off, and a copy of the
+file is kept as `.broken`. Any other fault raises WalCorrupt with nothing changed.
 
-Entries: a later entry of the same index replaces the earlier one and all behind it (a new leader overwrote
-them), a gap is damage. Entries beyond the hard state's commit are uncommitted; they are returned as well.
+A later entry with the same index replaces the earlier one and all after it, because a new leader overwrote
+them. A gap is damage. Uncommitted entries, beyond the hard state's commit index, are returned too.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _COPY_BYTES = 1 << 20
 
 
 class _Span(NamedTuple):
-    """Where entries from index `first` on lie in one file. A later span hides an earlier one."""
+    """The offsets in one file of the entries from index `first` on. A later span hides an earlier one."""
 
     first: int
     path: str
@@ -40,8 +40,9 @@ class _Span(NamedTuple):
 
 @dataclass(slots=True)
 class Replay(Generic[E]):
-    """The log as read. `entries` are those behind `marker`, their indexes without a gap from `marker.index
-    + 1` on; `hard_state` is None where none was ever saved.
+    """The content of a log.
+
+    `entries` are consecutive from `marker.index + 1`. `hard_state` is None if none was ever saved.
     """
 
     metadata: bytes
@@ -70,20 +71,22 @@ class Replay(Generic[E]):
 
 @dataclass(slots=True)
 class Log(Generic[E]):
-    """A log as read from its files, and where it goes on."""
+    """The content of a log, and the position at which appending continues."""
 
     replay: Replay[E]
     segments: list[Segment]  # those read, oldest first
     end: int  # offset in the last one
     crc: int
-    secret: bytes  # what its marks carry; empty where it has none
+    secret: bytes  # the secret of its marks, or empty
     last_index: int
 
 
 @contextmanager
 def _collector_at_rest() -> Iterator[None]:
-    """No garbage collection meanwhile: entries are made by the hundred thousand and none is garbage. Looking
-    through them again and again took as long as reading the log.
+    """Suspend the garbage collector.
+
+    Replay creates hundreds of thousands of entries, and none is garbage. Scanning them repeatedly takes as
+    long as reading the log.
     """
     was_on = gc.isenabled()
     gc.disable()
@@ -107,9 +110,9 @@ def read_log(
 ) -> Log[E]:
     """Read the log from `marker` on (None: the newest valid one). See `Wal.open` for `durable` and `accept`.
 
-    `descriptor` opens a segment (and locks it where the log is to be written). With `repair` a torn end is
-    cut, else only left out. Segments older than those read do not matter, not even whether all are there: a
-    purge cut short may have removed any of them.
+    `descriptor` opens a segment, and locks it if the log will be written. With `repair` a torn end is cut
+    off. Otherwise it is only ignored. Segments older than those read may even be missing, because an
+    interrupted purge may have removed any of them.
     """
     contents: list[Contents[E]] = []
     chosen: Marker | None = None
@@ -159,7 +162,7 @@ def read_log(
 
 
 def _check_last(files: Files, last: Contents[E], descriptor: Callable[[Segment], int]) -> bool:
-    """Whether the newest segment's end is torn. WalCorrupt where it is damaged."""
+    """Return whether the newest segment's end is torn. Raise WalCorrupt if it is damaged."""
     verdict = judge(files, descriptor(last.segment), last.stop, last.secret)
     if verdict.damage:
         raise WalCorrupt(last.segment.path, last.stop.offset, verdict.damage)
@@ -194,7 +197,7 @@ def _state(contents: list[Contents[E]]) -> HardState | None:
 
 
 def _merge(contents: list[Contents[E]], marker: Marker) -> tuple[list[E], list[_Span]]:
-    """The entries behind the marker as they stand in the end, and where they lie."""
+    """Return the entries after the marker, with all overwrites applied, and their file positions."""
     base = marker.index
     entries: list[E] = []
     spans: list[_Span] = []
@@ -216,7 +219,7 @@ def _merge(contents: list[Contents[E]], marker: Marker) -> tuple[list[E], list[_
 
 
 def _check_commit(replay: Replay[E], last: Contents[E], durable: int) -> None:
-    """What is known to be on disk must be here."""
+    """Raise WalCorrupt if the log lacks an entry that is known to be committed or applied."""
     commit = 0 if replay.hard_state is None else replay.hard_state.commit
     ends = f"the log ends with entry {replay.last_index}"
     if commit > replay.last_index:
@@ -228,9 +231,7 @@ def _check_commit(replay: Replay[E], last: Contents[E], durable: int) -> None:
 
 
 def _cut(files: Files, segment: Segment, fd: int, offset: int) -> None:
-    """Cut a torn end off: keep the file as `.broken`, then let zeros follow `offset`, space reserved as
-    before.
-    """
+    """Copy the segment to `.broken`, then replace everything from `offset` on with preallocated zeros."""
     broken = segment.path + ".broken"
     _log.info("repairing", {"path": segment.path, "offset": offset})
     size = files.size(fd)
@@ -252,7 +253,7 @@ def _cut(files: Files, segment: Segment, fd: int, offset: int) -> None:
 def read_only(
     files: Files, directory: str, marker: Marker | None = None, *, entry: EntryFactory[E]
 ) -> Replay[E]:
-    """Read a log that somebody else may be writing: no locks, nothing repaired, a torn end left out."""
+    """Read a log that another process may be writing. Take no locks, repair nothing, ignore a torn end."""
     segments = list_segments(files, directory)
 
     def descriptor(segment: Segment) -> int:

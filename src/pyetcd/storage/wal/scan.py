@@ -1,12 +1,10 @@
-"""Reading one segment: frames in order, checksums verified, until the zeros at its end or the first thing
-wrong.
+"""Reads the frames of one segment and verifies their checksums, up to the trailing zeros or the first fault.
 
-What is wrong is only described here (`Stop`); whether it is a torn end or damage is for `tail` to judge.
-Memory is bounded: the file passes through a window, and only what the caller keeps (entries, markers)
-stays.
+This module only describes a fault (`Stop`). `tail` decides whether it is a torn end or damage. The file is
+read through a bounded window, and only the results (entries and markers) stay in memory.
 
-Plain code, since a start reads every record since the last snapshot: measured at 300-byte entries, 2.8 us
-each with the entry made. Protobuf objects for record and entry took 3.3 before any framing.
+Frames are decoded by hand, because a start reads every record since the last snapshot. A 300-byte entry takes
+2.8 us, including its construction. Protobuf objects for record and entry take 3.3 us before any framing.
 """
 
 from __future__ import annotations
@@ -46,22 +44,20 @@ from pyetcd.storage.wal.segments import Segment
 WINDOW_BYTES = 4 << 20
 _LAST = [bytes((i, 0x1A)) for i in range(16)]
 _ENTRY_HEAD = b"\x08\x02\x10"
-_FRAME_BYTES_MIN = 24  # what `read_frame` looks at, rounded up to a frame
+_FRAME_BYTES_MIN = 24  # the bytes that `read_frame` reads, rounded up to a frame
 _TOP_BYTE = [0] + [0x80 | 8 - rest for rest in range(1, 8)]  # of a frame's word, by its length modulo 8
 _VARINT = rb"[\x80-\xff]{0,9}[\0-\x7f]"
 _STATE = re.compile(rb"\x08(?!\0)%b\x10%b\x18%b" % (_VARINT, _VARINT, _VARINT), re.DOTALL)
 
 E = TypeVar("E")
-# Makes the caller's entry of (term, index, type, data, size of the encoding or -1 where it is not the
-# canonical one).
+# Constructs the caller's entry from (term, index, type, data, size). `size` is the length of the encoding, or
+# -1 if the encoding is not canonical.
 EntryFactory = Callable[[int, int, int, bytes, int], E]
 
 
 @dataclass(slots=True)
 class Stop:
-    """Where and why reading a segment ended. `damage` is empty at a clean end: zeros, or the end of the
-    file.
-    """
+    """Where and why reading a segment ended. `damage` is empty at a clean end (zeros or end of file)."""
 
     offset: int
     damage: str = ""
@@ -69,8 +65,10 @@ class Stop:
 
 @dataclass(slots=True)
 class Contents(Generic[E]):
-    """All that one segment says. `runs` tell the raft indexes of `entries`: from a position on, one up from
-    an index. `offsets` tell where the frame of each lies.
+    """The content of one segment.
+
+    Each of `runs` is a position in `entries` and its raft index, from which the indexes are consecutive.
+    `offsets` holds the file offset of each entry's frame.
     """
 
     segment: Segment
@@ -95,7 +93,7 @@ class Contents(Generic[E]):
 
 
 def read_segment(files: Files, segment: Segment, fd: int, make: EntryFactory[E]) -> Contents[E]:
-    """Read a segment to its end or to the first thing wrong."""
+    """Read a segment up to its end or its first fault."""
     contents: Contents[E] = Contents(segment)
     reader = _Reader(files, fd, contents, make)
     size = files.size(fd)
@@ -134,9 +132,10 @@ class _Reader(Generic[E]):
         return 0, 0
 
     def take(self, buffer: bytes, base: int, size: int) -> tuple[int, int]:
-        """Read the frames that lie whole in `buffer`, which is at `base` of a file of `size` bytes.
+        """Read the complete frames in `buffer`, which starts at offset `base` of a file of `size` bytes.
 
-        Returns bytes used and how many the next window must have at least; 0 once reading has stopped.
+        Return the bytes consumed and the minimum size of the next window. That size is 0 once reading has
+        stopped.
         """
         at = 0
         limit = len(buffer)
@@ -166,11 +165,10 @@ class _Reader(Generic[E]):
         return self.stop(base + at, "the file ends inside a frame's word" if buffer[at:].strip(b"\0") else "")
 
     def _plain_entries(self, buffer: bytes, at: int, base: int) -> int:
-        """Take entries as long as they follow on each other: same term, next index, some data, none of it
-        large.
+        """Read consecutive ordinary entries: same term, next index, and small non-empty data.
 
-        Returns where the first other record begins. Nothing is decoded here: what should stand there
-        follows from the entry before, the frame's length and the checksum, so it is made and compared.
+        Return the offset of the first other record. This fast path decodes nothing. It builds the expected
+        bytes from the previous entry, the frame's length and the checksum, and compares them.
         """
         term, index, crc = self._term, self._next_index, self._crc
         before = self._term_head
@@ -216,7 +214,7 @@ class _Reader(Generic[E]):
         return at
 
     def _record(self, buffer: bytes, start: int, end: int, offset: int) -> str:
-        """Take any record; what is wrong with it, or nothing. Keeps the checksum."""
+        """Read any record and advance the checksum. Return its fault, or an empty string."""
         record = decode_record(buffer, start, end)
         if record is None:
             return "a record cannot be read"
@@ -242,7 +240,7 @@ class _Reader(Generic[E]):
         return self._take(record.kind, data, offset)
 
     def _take(self, kind: int, data: bytes, offset: int) -> str:
-        """Take a record whose checksum is right; what is wrong with it, or nothing."""
+        """Store a record whose checksum is correct. Return its fault, or an empty string."""
         contents = self._contents
         try:
             if kind == ENTRY:
@@ -264,7 +262,7 @@ class _Reader(Generic[E]):
         return ""
 
     def _take_entry(self, body: bytes, offset: int) -> str:
-        """Take any entry, as any etcd wrote it."""
+        """Decode an entry in the encoding of any etcd version."""
         found = fields(body)
         term, index, kind = number(found, 2), number(found, 3), number(found, 1)
         data = blob(found, 4)
@@ -286,9 +284,7 @@ class _Reader(Generic[E]):
 
 
 def check_chain(contents: list[Contents[E]]) -> None:
-    """The checksum a segment begins with is the one its predecessor ended with, and all belong to one
-    member.
-    """
+    """Raise WalCorrupt unless each segment continues its predecessor's checksum and has its metadata."""
     for before, after in pairwise(contents):
         path = after.segment.path
         if before.last_crc != after.first_crc:

@@ -1,8 +1,8 @@
-"""The files of a write-ahead log: their names, their order, their locks.
+"""Names, lists and locks the files of a write-ahead log.
 
-A segment is named `<sequence>-<index>.wal`, both as 16 hexadecimal digits: sequence numbers rise by one,
-and `index` is that of the first raft entry that may be in it. A directory may also hold `ready-*.tmp`,
-segments made ready before they are needed, and `.broken` copies of segments whose torn end was cut off.
+A segment is named `<sequence>-<index>.wal`, with 16 hexadecimal digits each. Sequence numbers rise by one.
+`index` is the first raft index that the segment may hold. The directory may also hold preallocated segments
+(`ready-*.tmp`), and `.broken` copies of segments whose torn end was cut off.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from pyetcd.storage.wal.errors import WalCorrupt, WalError, WalLocked, WalMissin
 _log = logs.get("storage")
 
 SEGMENT_BYTES = 64 * 1000 * 1000
-# Files made ready under other names than etcd's 0.tmp and 1.tmp: it would take one up without emptying it,
-# and an unfinished cut of ours may have left records in there.
+# These names differ from etcd's 0.tmp and 1.tmp. etcd reuses such a file without emptying it, and an
+# unfinished cut may have left records in it.
 READY_NAMES = ("ready-0.tmp", "ready-1.tmp")
 LEFTOVER_NAMES = (*READY_NAMES, "0.tmp", "1.tmp")
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
@@ -40,7 +40,7 @@ def segment_name(sequence: int, index: int) -> str:
 
 
 def list_segments(files: Files, directory: str) -> list[Segment]:
-    """All segments, oldest first. WalMissing where there is none."""
+    """Return all segments, oldest first. Raise WalMissing if there are none."""
     try:
         names = files.listdir(directory)
     except FileNotFoundError:
@@ -67,8 +67,9 @@ def exists(files: Files, directory: str) -> bool:
 
 
 def check_order(before: Segment, after: Segment) -> None:
-    """Sequence numbers rise by one, or WalCorrupt names the gap. Indexes may fall: a new leader has entries
-    replaced that were not committed.
+    """Raise WalCorrupt unless the sequence numbers are consecutive.
+
+    Indexes may fall, because a new leader can overwrite uncommitted entries.
     """
     if after.sequence != before.sequence + 1:
         why = f"file sequence numbers do not increase continuously: {after.sequence - 1:016x} is missing"
@@ -76,7 +77,7 @@ def check_order(before: Segment, after: Segment) -> None:
 
 
 def open_locked(files: Files, segment: Segment) -> None:
-    """Open a segment for writing and take its lock. WalLocked where another process has it."""
+    """Open a segment for writing and lock it. Raise WalLocked if another process holds the lock."""
     fd = files.open(segment.path, write=True)
     if not files.lock(fd):
         files.close(fd)
@@ -85,9 +86,7 @@ def open_locked(files: Files, segment: Segment) -> None:
 
 
 def make_segment_file(files: Files, path: str, length: int) -> int:
-    """A new file of zeros with its space reserved, locked. OSError, and no file left, where the disk is
-    full.
-    """
+    """Create, lock and preallocate a file. If the disk is full, remove it and raise OSError."""
     fd = files.open(path, create=True, truncate=True)
     try:
         if not files.lock(fd):
@@ -104,14 +103,14 @@ def make_segment_file(files: Files, path: str, length: int) -> int:
 
 
 def close(files: Files, segment: Segment) -> None:
-    """Close a segment, which gives its lock back."""
+    """Close a segment, which releases its lock."""
     if segment.fd >= 0:
         files.close(segment.fd)
         segment.fd = -1
 
 
 def locker(files: Files) -> Callable[[Segment], int]:
-    """Opens a segment for writing, once, and hands out its descriptor."""
+    """Return a function that opens and locks a segment on first use, and returns its descriptor."""
 
     def descriptor(segment: Segment) -> int:
         if segment.fd < 0:
@@ -122,9 +121,7 @@ def locker(files: Files) -> Callable[[Segment], int]:
 
 
 def check_leftovers(files: Files, directory: str) -> None:
-    """WalError unless a directory without a log is missing, or has nothing in it but what a creation that did
-    not finish left there.
-    """
+    """Raise WalError unless the directory is missing, or holds only leftovers of an unfinished creation."""
     if not files.exists(directory):
         return
     if not files.is_dir(directory):
@@ -135,8 +132,9 @@ def check_leftovers(files: Files, directory: str) -> None:
 
 
 def remove_leftovers(files: Files, directory: str) -> None:
-    """Remove what a creation that did not finish left in a directory, and the directory. WalError, with
-    nothing removed, where there is anything else.
+    """Remove a directory with the leftovers of an unfinished creation.
+
+    If it holds anything else, raise WalError and remove nothing.
     """
     check_leftovers(files, directory)
     if not files.exists(directory):

@@ -1,32 +1,32 @@
-"""Judging where a log stops being readable: a torn end, which is cut, or damage, which is refused.
+"""Decides whether the unreadable end of a log is torn, and can be cut off, or damaged, and must be refused.
 
-A torn end is what a crash leaves of writes that were not synced yet, so that nothing in them had been
-acknowledged. There may be several: a member goes on appending what its leader sends while the disk is busy.
-Disks write whole sectors in any order, and what they did not write is still zero, since segments are reserved
-as zeros. So anything may stand behind the first sector that is missing. What no missing sector explains is
-damage:
+A crash tears only writes that were not synced, and so were never acknowledged. There may be several, because
+a member keeps appending its leader's entries while the disk is busy. Disks write whole sectors in any order,
+and an unwritten sector is still zero from preallocation. So anything may follow the first missing sector.
 
-* A segment that is not the last ends early: the next one gets its name once all before is on disk.
-* A word is neither zero nor possible: the first word of a frame is aligned and so never half written.
-* A word is zero, and the rest of its sector is not.
-* A record is there in full, no sector of it zeros, and its checksum is wrong.
-* A **mark** stands behind it.
+These cases are damage, because no unwritten sector explains them:
 
-Marks tell up to where the log had been synced. A write that begins when everything before it is known to be
-on disk begins with a checksum record, such as every segment begins with; etcd compares the checksum wherever
-it meets one, and does no more. So what is missing in front of a mark was on disk once. A mark carries a
-secret of its log, which stands in the segment's head, too: else a value that looks like one, as a copy of a
-log does, would be taken for a mark where the record around it is torn. On an idle member the
-last entry has a mark behind it after a tick, which comes with the commit index; a member that stops in good
-order ends its log with marks.
+* A segment other than the last ends early. The next segment is named only after all earlier data is on disk.
+* A frame's word is neither zero nor valid. Words are aligned, so they are never half written.
+* A word is zero, but the rest of its sector is not.
+* A record is complete and has no zero sector, but its checksum is wrong.
+* A **mark** follows the unreadable part.
 
-Two records look like proof and are none. The commit index in a hard state is how far a quorum has the log: a
-follower writes it together with the entries, and may lose only these. And the marker of a snapshot may come
-from the leader, because entries are missing here. What the database has applied does prove something;
-`replay` compares it.
+Marks show how far the log was synced. A write starts with a mark if all earlier writes are known to be on
+disk, so data missing before a mark was once durable. A mark is a checksum record like the one that starts
+every segment. etcd verifies such a record wherever it appears, and otherwise ignores it.
 
-etcd itself is less strict: it takes any word of zeros for the end of the log and zeroes what follows, and
-cuts the log at a length field that was changed to something large.
+A mark carries the log's secret, which is also in the segment's head. Otherwise a value inside a torn record,
+such as a copy of a log, could be mistaken for a mark. An idle member writes a mark after its last entry
+within a tick, together with the commit index. A clean shutdown also ends the log with a mark.
+
+Two other records do not prove that entries were durable here. A hard state's commit index only says that a
+quorum has them: a follower writes it along with the entries, and may lose just the entries. A snapshot marker
+may have come from the leader because entries were missing. The database's applied index is real evidence, and
+`replay` checks it.
+
+etcd is less strict. It treats any zero word as the end of the log and zeroes the rest. It also cuts the log
+at a length field that was corrupted to a large value.
 """
 
 from __future__ import annotations
@@ -49,21 +49,21 @@ from pyetcd.storage.wal.scan import Stop
 
 SECTOR_BYTES = 512
 _ZEROS = bytes(1 << 16)
-# A record whose end is missing inside a sector, as a cut made by hand leaves it: at least so many zeros
-# tell it from one that merely ends with a few.
+# A manual truncation can cut a record in the middle of a sector. This many trailing zeros distinguish such a
+# record from one that merely ends in a few zeros.
 _MISSING_BYTES_MIN = 8
 _VARINT_BYTES_MAX = 10
 
 
 class Verdict(NamedTuple):
-    """`torn`: cut here. `damage`: refuse, for this reason. Neither: a clean end."""
+    """The state of a log's end: `torn` (cut it off), `damage` (the reason to refuse it), or clean."""
 
     torn: bool = False
     damage: str = ""
 
 
 def judge(files: Files, fd: int, stop: Stop, secret: bytes) -> Verdict:
-    """Judge the end of the last segment, where reading it has stopped. `secret`: what its marks carry."""
+    """Classify the point where reading the last segment stopped. `secret` identifies its marks."""
     written_end = end_of_data(files, fd, stop.offset)
     if stop.offset == 0:
         what = "holds nothing but zeros" if written_end <= 0 else stop.damage or "begins with zeros"
@@ -84,12 +84,12 @@ def judge(files: Files, fd: int, stop: Stop, secret: bytes) -> Verdict:
 
 
 def end_of_data(files: Files, fd: int, start: int) -> int:
-    """The offset behind the last byte from `start` on that is not zero; `start` if there is none."""
+    """Return the offset after the last non-zero byte from `start` on, or `start` if there is none."""
     end = files.size(fd)
     while end > start:
         begin = max(start, end - len(_ZEROS))
         data = files.pread(fd, end - begin, begin)
-        # Compared as a whole: nearly all of a segment is zeros, and looking at each byte takes half a second.
+        # Compare whole blocks first. A segment is mostly zeros, and a bytewise scan takes half a second.
         if data != _ZEROS and (kept := len(data.rstrip(b"\0"))):
             return begin + kept
         end = begin
@@ -97,10 +97,10 @@ def end_of_data(files: Files, fd: int, start: int) -> int:
 
 
 def _why_not_torn(data: bytes, stop: Stop, size: int, written_end: int) -> str:
-    """Why what begins at `stop` cannot be a torn end; empty if it can."""
+    """Return why the data at `stop` cannot be a torn end, or an empty string if it can."""
     offset = stop.offset
     if len(data) < WORD_BYTES:
-        return ""  # the file ends inside the word: cut short from outside, nothing behind it
+        return ""  # the file was truncated inside the word, and nothing follows
     word = read_word(data, 0)[0]
     if word == 0:
         sector_end = SECTOR_BYTES - offset % SECTOR_BYTES
@@ -124,7 +124,7 @@ def _why_not_torn(data: bytes, stop: Stop, size: int, written_end: int) -> str:
 
 
 def _lengths_agree(head: bytes, length: int) -> bool:
-    """Whether what is there of a record can be the head of one of `length` bytes: it says so twice itself."""
+    """Return whether `head` can begin a record of `length` bytes, judging by its inner length field."""
     varint_at = 3
     try:
         if head[0] != 0x08 or not METADATA <= head[1] <= SNAPSHOT or head[2] != 0x10:
@@ -135,16 +135,16 @@ def _lengths_agree(head: bytes, length: int) -> bool:
         varint_at = at + 1
         inside, start = read_varint(head, varint_at)
     except IndexError:
-        return True  # it breaks off before
+        return True  # the head ends before its length field
     except Malformed:
         return len(head) - varint_at < _VARINT_BYTES_MAX  # a tear can cut a varint, but not lengthen it
     return head[at] == 0x1A and start + inside == length
 
 
 def _first_zero_sector(record: bytes, offset: int) -> int | None:
-    """Where in the record, `offset` being its place in the file, a sector begins that is nothing but zeros.
+    """Return the position of the first all-zero sector in a record that starts at file `offset`.
 
-    Padding does not count: it always is.
+    Padding is excluded, because it is always zero.
     """
     at = 0
     while at < len(record):
@@ -156,8 +156,11 @@ def _first_zero_sector(record: bytes, offset: int) -> int | None:
 
 
 def _mark_behind(data: bytes, secret: bytes) -> int | None:
-    """Where behind the tear, with which `data` begins, a mark's secret stands. What was torn may itself be a
-    mark; any other record is longer than what a mark has before its secret."""
+    """Return the position of a mark's secret after the tear at the start of `data`, or None.
+
+    The torn record may itself be a mark, so the search starts past the offset of its secret. Any other record
+    is longer than that offset.
+    """
     if not secret:
         return None
     found = data.find(secret, MARK_BYTES_MAX - SECRET_BYTES + 1)
