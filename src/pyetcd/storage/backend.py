@@ -113,7 +113,7 @@ class Backend:
         self._durable = 0  # the last generation that is on disk
         self._waiters: list[tuple[int, asyncio.Future[None]]] = []
         self._drain_waiters: list[asyncio.Future[None]] = []
-        self._holds = 0
+        self._pauses = 0
         self._wanted = False
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -229,7 +229,7 @@ class Backend:
         if self._writes >= self._commit_writes or self._bytes >= COMMIT_BYTES:
             self._want_commit()
             self._check_at = self._writes + self._commit_writes
-            if self._holds:
+            if self._pauses:
                 self.full = self._bytes >= PAUSED_FULL_BYTES
             else:
                 self.full = self._writes >= self._full_writes or self._bytes >= FULL_BYTES
@@ -267,13 +267,13 @@ class Backend:
 
     def pause_commits(self) -> None:
         """Start no commit until `resume_commits` is called. Pauses nest."""
-        self._holds += 1
+        self._pauses += 1
 
     def resume_commits(self) -> None:
         """End one pause."""
-        self._holds -= 1
-        assert self._holds >= 0, "only paused commits can be resumed"
-        if self._holds == 0 and self._resumed is not None:
+        self._pauses -= 1
+        assert self._pauses >= 0, "only paused commits can be resumed"
+        if self._pauses == 0 and self._resumed is not None:
             self._resumed.set_result(None)
             self._resumed = None
 
@@ -290,7 +290,7 @@ class Backend:
     @property
     def is_held(self) -> bool:
         """Whether commits are paused."""
-        return self._holds > 0
+        return self._pauses > 0
 
     async def commit(self) -> None:
         """Wait until all writes so far are on disk. Raises BackendFailed."""
@@ -305,7 +305,7 @@ class Backend:
 
         This returns immediately while commits are paused, because a waiting caller could never resume them.
         """
-        while self.full and self.failure is None and self._holds == 0:
+        while self.full and self.failure is None and self._pauses == 0:
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(waiter)
             await waiter
@@ -318,7 +318,7 @@ class Backend:
         """
         self._closing = True
         try:
-            if self._holds == 0 and self.failure is None:
+            if self._pauses == 0 and self.failure is None:
                 await self.commit()
             elif self._resumed is not None:
                 self._resumed.set_result(None)
@@ -345,7 +345,7 @@ class Backend:
 
         The buffered writes belong to the old database and are dropped. All pauses end.
         """
-        assert self._holds, "quiesce first"
+        assert self._pauses, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
         self._database = fresh._database
@@ -358,7 +358,7 @@ class Backend:
         self.commits += 1  # sizes have changed
         self._durable = self._generation
         self._generation += 1
-        self._holds = 1
+        self._pauses = 1
         self.resume_commits()
         self._wake(None)
 
@@ -367,7 +367,7 @@ class Backend:
 
         The buffered writes stay. Open pins keep reading the old database.
         """
-        assert self._holds, "quiesce first"
+        assert self._pauses, "quiesce first"
         assert self._frozen is None, "quiesce first"
         self._database.close()
         self._database = copy
@@ -396,7 +396,7 @@ class Backend:
     async def _run(self) -> None:
         try:
             while self._wanted:
-                while self._holds:
+                while self._pauses:
                     if self._closing:
                         return
                     self._resumed = asyncio.get_running_loop().create_future()
