@@ -132,7 +132,7 @@ impl Appender {
         Ok(sequence)
     }
 
-    /// The highest sequence number up to which everything is done. OSError, for good, after a failure.
+    /// The highest sequence number up to which all appends are done. After a failure it always raises OSError.
     fn completed(&self) -> PyResult<u64> {
         if let Some(failure) = &self.shared.lock().failure {
             return Err(failure.raise());
@@ -195,7 +195,7 @@ fn parts_of<'py>(data: &Bound<'py, PyAny>) -> PyResult<Vec<Bound<'py, PyBytes>>>
     data.try_iter()?.map(|item| part(item?)).collect()
 }
 
-/// The thread: take all that is queued, write it, sync it, say so.
+/// The thread's loop: take the queued appends, write and sync them, and wake Python.
 fn run(shared: &Shared) {
     loop {
         let (writes, last, failed) = {
@@ -227,7 +227,7 @@ fn run(shared: &Shared) {
     }
 }
 
-/// What the calls of one batch took, in seconds.
+/// The durations of one batch's system calls, in seconds.
 #[derive(Default)]
 struct Times {
     writes: Vec<f64>,

@@ -1,4 +1,4 @@
-//! CRC-32C for the write-ahead log and for snapshots. The hardware instruction does 10-20 GB/s; Python has none of it.
+//! CRC-32C for the write-ahead log and snapshots. The hardware instruction does 10-20 GB/s; Python does not offer it.
 
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyBufferError;

@@ -1,4 +1,4 @@
-//! Room for a file, reserved before it is written.
+//! Reserves disk space for a file.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -6,8 +6,8 @@ use std::os::fd::RawFd;
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
 
-/// Reserve the first `length` bytes of a file. OSError where the file system cannot: Python's `posix_fallocate` would have
-/// the C library write a byte into each block instead.
+/// Reserve the first `length` bytes of a file. Raises OSError if the file system cannot, whereas Python's
+/// `posix_fallocate` would fall back to writing a byte into each block.
 #[pyfunction]
 pub fn fallocate(py: Python<'_>, fd: RawFd, length: i64) -> PyResult<()> {
     let reserved = py.detach(|| loop {
@@ -21,7 +21,7 @@ pub fn fallocate(py: Python<'_>, fd: RawFd, length: i64) -> PyResult<()> {
         }
     });
     reserved.map_err(|error| {
-        // With its number, by which callers tell a full disk from a file system that cannot.
+        // Keep errno: callers use it to tell a full disk from missing support.
         let text = error.to_string();
         let words = text.split(" (os error").next().unwrap_or_default().to_owned();
         PyOSError::new_err((error.raw_os_error(), words))

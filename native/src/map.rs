@@ -1,10 +1,9 @@
-//! A file in memory, for reading: the database.
+//! A read-only memory map of the database file.
 //!
-//! Python's own `mmap` cannot do what a loop that never waits for a disk asks of it:
-//! * it grows here without a call that changes the file, which waits for whoever is writing to it;
-//! * it tells which pages are in memory, so that the others can be read by another thread;
-//! * that thread reads them without the interpreter's lock, and without the kernel's habit of reading 128 KiB around each
-//!   page that is touched.
+//! The loop must never wait for the disk, so this map offers three things that Python's `mmap` lacks:
+//! * It grows without resizing the file, which would block behind a writer.
+//! * It reports which pages are resident, so another thread can load the rest.
+//! * That thread reads without the GIL, and without the kernel's 128 KiB of read-around for each page fault.
 
 use std::fs::File;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -18,7 +17,7 @@ use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PySlice};
 
-/// The first `length` bytes of a file. Its address may change with `grow`, but never while somebody looks at it.
+/// The first `length` bytes of a file. `grow` may move the map, but never while a buffer is exported.
 #[pyclass(subclass, module = "pyetcd._native")]
 pub struct Map {
     file: File,
@@ -29,7 +28,7 @@ pub struct Map {
 
 #[pymethods]
 impl Map {
-    /// ValueError when the file is shorter: a page behind its end would kill the process.
+    /// Raises ValueError if the file is too short, because touching a page past its end would kill the process.
     #[new]
     fn new(fd: RawFd, length: usize) -> PyResult<Self> {
         // SAFETY: a plain system call; the result is checked before it is owned.
@@ -62,7 +61,7 @@ impl Map {
         Ok(PyBytes::new(py, &self.bytes()[found.start as usize..][..found.slicelength]))
     }
 
-    /// Make it longer; the file is that long already. What was touched before stays mapped.
+    /// Extend the map. The file must already be that long. Pages touched earlier stay mapped.
     fn grow(&mut self, length: usize) -> PyResult<()> {
         if self.exports > 0 {
             return Err(PyBufferError::new_err("somebody looks at the map"));
@@ -76,7 +75,7 @@ impl Map {
         Ok(())
     }
 
-    /// Those of `pages` that are not in memory. Where the system does not tell, they are taken to be there.
+    /// The `pages` that are not resident. If the system cannot tell, they count as resident.
     fn absent(&self, pages: Vec<usize>, page_bytes: usize) -> Vec<usize> {
         pages
             .into_iter()
@@ -84,7 +83,7 @@ impl Map {
             .collect()
     }
 
-    /// Whether all of `count` pages from `first` on are in memory, but for those that `free`, one byte a page, marks.
+    /// Whether `count` pages from `first` on are resident. Pages marked in `free` (one byte each) are ignored.
     fn has(&self, py: Python<'_>, first: usize, count: usize, page_bytes: usize, free: PyBuffer<u8>) -> PyResult<bool> {
         let free = free.as_slice(py).ok_or_else(|| PyBufferError::new_err("a contiguous buffer is needed"))?;
         let last = (first + count).min(free.len()).min(self.length / page_bytes);
@@ -101,19 +100,19 @@ impl Map {
         }))
     }
 
-    /// Bytes from `offset` on, fewer at the end of the file, read while the interpreter goes on. For other threads.
+    /// Read up to `length` bytes without the GIL. Call this from a worker thread.
     fn read<'py>(slf: &Bound<'py, Self>, offset: usize, length: usize) -> PyResult<Bound<'py, PyBytes>> {
         let file = slf.borrow().file.try_clone()?;
         let data = slf.py().detach(|| read_at(&file, offset, length))?;
         Ok(PyBytes::new(slf.py(), &data))
     }
 
-    /// Have `pages` in memory when this returns; the interpreter goes on meanwhile. For other threads.
+    /// Load `pages` into memory without the GIL. Call this from a worker thread.
     fn fetch(slf: &Bound<'_, Self>, pages: Vec<usize>, page_bytes: usize) -> PyResult<()> {
         let file = slf.borrow().file.try_clone()?;
         slf.py().detach(|| {
             for page in &pages {
-                // A hint: all are under way before the first is waited for.
+                // Start all reads before waiting for the first.
                 // SAFETY: a plain system call on an open descriptor.
                 unsafe {
                     libc::posix_fadvise(
@@ -160,7 +159,7 @@ impl Map {
         unsafe { std::slice::from_raw_parts(self.address as *const u8, self.length) }
     }
 
-    /// One byte for each of the system's pages that hold this part, 0 where one is not in memory; empty: nobody knows.
+    /// One byte for each system page of this range, 0 if it is not resident. Empty if the system cannot tell.
     fn residents(&self, offset: usize, length: usize) -> Vec<u8> {
         let unit = system_page_bytes();
         let begin = offset / unit * unit;
@@ -178,7 +177,7 @@ impl Map {
 
 impl Drop for Map {
     fn drop(&mut self) {
-        // SAFETY: views hold a reference, so nobody looks at it any more.
+        // SAFETY: every view holds a reference to the map, so no view is left.
         unsafe { libc::munmap(self.address as *mut _, self.length) };
     }
 }
@@ -199,7 +198,7 @@ fn read_at(file: &File, offset: usize, length: usize) -> std::io::Result<Vec<u8>
 }
 
 fn system_page_bytes() -> usize {
-    // SAFETY: a plain call, which always knows this.
+    // SAFETY: `sysconf` takes no pointers.
     usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096)
 }
 

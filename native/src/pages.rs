@@ -1,12 +1,10 @@
 //! Lookups of many keys in a B+tree of pages, straight from the memory map.
 //!
-//! The layout is that of `storage/bolt/page.py`, which says what it means; here offsets are followed and keys compared.
-//! Rules that hold here:
-//! * Every page is compared to its checksum before anything is made of it, where checksums are given.
-//! * Nothing is read outside of the map, whatever the pages say. On the first thing that is not as it should be the answer
-//!   is None: the caller then looks by itself, and names the page.
-//! * Keys are looked up in ascending order, whatever order they come in: neighbours share the way down, and a page is
-//!   proved once for all keys below it.
+//! `storage/bolt/page.py` documents the layout. Rules that hold here:
+//! * If checksums are given, every page is verified before use.
+//! * No read leaves the map, even if pages are corrupt. Any inconsistency returns None; the caller then repeats the
+//!   lookup in Python to identify the page.
+//! * Keys are looked up in sorted order, so neighbours share their path and each page is verified once.
 
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyBufferError;
@@ -19,8 +17,8 @@ const BRANCH: u16 = 1;
 const LEAF: u16 = 2;
 const DEPTH_MAX: usize = 64;
 
-/// The values of `keys` in the tree of `root`, None for those that are not there. All is None when a page is not what it
-/// should be. `sums`: the CRC-32C of every page, by page; None leaves them unproved.
+/// The values of `keys` in the tree of `root`, with None for missing keys. Returns None if a page is corrupt. `sums`
+/// holds the CRC-32C of every page; None skips verification.
 #[pyfunction]
 pub fn find_many<'py>(
     py: Python<'py>,
@@ -39,11 +37,11 @@ pub fn find_many<'py>(
     PyList::new(py, values.into_iter().map(|value| value.map(|bytes| PyBytes::new(py, bytes)))).map(Some)
 }
 
-/// What a buffer holds, while it stays exported.
+/// The content of a buffer, valid while it stays exported.
 fn bytes_of<'a, T: pyo3::buffer::Element>(py: Python<'a>, buffer: &'a PyBuffer<T>) -> PyResult<&'a [T]> {
     let cells = buffer.as_slice(py).ok_or_else(|| PyBufferError::new_err("a contiguous buffer is needed"))?;
     // SAFETY: `cells` covers the buffer, which stays exported, and the GIL is held, so that no Python code writes to it.
-    // Pages that a commit is writing through the file meanwhile are none that the tree of `root` reaches.
+    // A concurrent commit writes only pages that are unreachable from `root`.
     Ok(unsafe { std::slice::from_raw_parts(cells.as_ptr().cast::<T>(), cells.len()) })
 }
 
@@ -99,7 +97,7 @@ impl<'a> Tree<'a> {
     /// The page below a branch that would hold `key`.
     fn below(&self, above: &Step<'a>, key: &[u8]) -> Option<Step<'a>> {
         let page = &above.page;
-        // The first separator does not matter: what is before it lies below the first child too.
+        // Skip the first separator: smaller keys also belong to the first child.
         let (mut first, mut last) = (1, page.count);
         while first < last {
             let middle = (first + last) / 2;
@@ -134,7 +132,7 @@ impl<'a> Tree<'a> {
         Some(Page { kind, count, bytes })
     }
 
-    /// The bytes of one page, if they are what was written there.
+    /// The bytes of one page, or None if its checksum does not match.
     fn proved(&self, number: usize) -> Option<&'a [u8]> {
         let start = number.checked_mul(self.page_bytes)?;
         let bytes = self.map.get(start..start.checked_add(self.page_bytes)?)?;
@@ -146,7 +144,7 @@ impl<'a> Tree<'a> {
 }
 
 impl<'a> Page<'a> {
-    /// The value of `key` on a leaf: Some(None) when it is not there, None when the page makes no sense.
+    /// The value of `key` on a leaf: `Some(None)` if it is missing, None if the page is corrupt.
     fn value(&self, key: &[u8]) -> Option<Option<&'a [u8]>> {
         let (mut first, mut last) = (0, self.count);
         while first < last {

@@ -1,7 +1,6 @@
-//! PEM files as people save them.
+//! Parses PEM files leniently.
 //!
-//! Beyond what Go reads, a byte order mark, UTF-16 and blanks around lines do no harm: editors and shells of Windows leave
-//! them.
+//! Unlike Go, we accept a byte order mark, UTF-16 and whitespace around lines. Windows editors and shells produce them.
 
 use std::borrow::Cow;
 
@@ -19,7 +18,7 @@ pub struct Block {
     pub is_encrypted: bool,
 }
 
-/// The blocks of a file, in order; what is none is passed over.
+/// The blocks of a file, in order. Other text and malformed blocks are skipped.
 pub fn blocks(file: &[u8]) -> Vec<Block> {
     let text = text(file);
     let mut found = Vec::new();
@@ -31,7 +30,7 @@ pub fn blocks(file: &[u8]) -> Vec<Block> {
         let mut body = String::new();
         let mut is_encrypted = kind.starts_with("ENCRYPTED ");
         let is_whole = ahead.by_ref().any(|line| {
-            // Headers stand before the data.
+            // Header lines precede the data.
             if line.contains(':') {
                 is_encrypted |= line.ends_with(",ENCRYPTED");
             } else if line != end {
@@ -48,15 +47,15 @@ pub fn blocks(file: &[u8]) -> Vec<Block> {
     found
 }
 
-/// The same file as every library reads it, for those in Python.
+/// Normalize a PEM file so that Python's libraries can read it.
 #[pyfunction]
 pub fn plain_pem(file: &[u8]) -> Cow<'static, [u8]> {
     Cow::Owned(text(file).into_bytes())
 }
 
-/// UTF-8 without a mark, and lines without blanks around them.
+/// Convert to UTF-8 without a byte order mark, and trim each line.
 fn text(file: &[u8]) -> String {
-    // Files may have been put together where the first had no line end.
+    // Two files may have been concatenated without a newline between them.
     let text = decoded(file).replace("----------BEGIN ", "-----\n-----BEGIN ");
     text.lines().flat_map(|line| [line.trim(), "\n"]).collect()
 }
@@ -70,7 +69,7 @@ fn decoded(file: &[u8]) -> Cow<'_, str> {
         [0xef, 0xbb, 0xbf, rest @ ..] => String::from_utf8_lossy(rest),
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Without a mark: dashes, or whatever else is first, have a zero beside them.
+        // Without a byte order mark, a zero byte in the first character reveals UTF-16.
         [first, 0, ..] if *first != 0 => utf16(file, u16::from_le_bytes),
         [0, second, ..] if *second != 0 => utf16(file, u16::from_be_bytes),
         _ => String::from_utf8_lossy(file),

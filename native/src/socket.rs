@@ -10,7 +10,7 @@ use socket2::{SockAddr, SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-/// Who says nothing is asked whether it is there, and given up after so many questions.
+/// TCP keepalive drops a silent peer after three unanswered probes.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(20)).with_interval(Duration::from_secs(10)).with_retries(3);
 
@@ -28,11 +28,11 @@ macro_rules! each {
     };
 }
 
-/// What an address is called, asked of the system's resolver.
+/// Look up the host name of an address with the system's resolver.
 pub fn host_of(address: IpAddr) -> Option<String> {
     let address = SockAddr::from(SocketAddr::new(address, 0));
     let mut name = [0; libc::NI_MAXHOST as usize];
-    // SAFETY: both buffers outlive the call and their lengths are theirs.
+    // SAFETY: both buffers outlive the call, and the lengths passed match them.
     let failed = unsafe {
         let (from, to) = (address.as_ptr().cast(), name.as_mut_ptr());
         libc::getnameinfo(from, address.len(), to, libc::NI_MAXHOST, std::ptr::null_mut(), 0, libc::NI_NAMEREQD)
@@ -43,10 +43,10 @@ pub fn host_of(address: IpAddr) -> Option<String> {
 }
 
 impl Socket {
-    /// A connection, accepted or dialled, with the options that all of ours have.
+    /// Apply our socket options to an accepted or dialled connection.
     pub fn tcp(socket: TcpStream) -> io::Result<Self> {
         socket.set_nodelay(true)?;
-        // A kernel that cannot is no reason not to go on.
+        // Keepalive is best effort.
         let _ = SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE);
         Ok(Self::Tcp(socket))
     }
@@ -62,7 +62,7 @@ impl Socket {
         }
     }
 
-    /// The same of one that we accepted from `there`, who may have gone again.
+    /// Like `name`, for a connection accepted from `there`. It works after the peer has disconnected.
     pub fn name_from(&self, there: &str) -> String {
         match self {
             Self::Tcp(socket) => match socket.local_addr() {

@@ -1,4 +1,4 @@
-//! One eventfd that tells the loop "there is news".
+//! An eventfd that wakes the loop when a native thread has something for it.
 //!
 //! The loop watches one descriptor for the wire and for the log thread together. Ringing is idempotent: once rung, further
 //! rings cost one atomic load until Python has called `clear`, so a busy wire makes one `write` per batch, not per event.

@@ -1,9 +1,8 @@
-"""The native crate, as Python sees it: the wire (gRPC and HTTP, served and dialled), the log thread, CRC-32C
-and lookups.
+"""The interface of the native crate: the wire (gRPC and HTTP), the log thread, CRC-32C and page lookups.
 
-It moves bytes and knows nothing of etcd. Nothing here ever calls back into Python: the loop watches
-`Wake.fileno()` and drains. All methods are called from one thread, the loop's; all of them return at once
-(except those of `Channel`, which is for command-line programs and blocks with the GIL released).
+The crate moves bytes and knows nothing of etcd. It never calls back into Python: the loop watches
+`Wake.fileno()` and drains events. Unless noted otherwise, methods are called from the loop's thread and
+return at once. `Channel` is for command-line programs, and blocks with the GIL released.
 """
 
 from array import array
@@ -13,14 +12,15 @@ from typing import final
 UNARY: int  # a whole unary request; answer with reply_many or finish_many
 OPEN: int  # a stream was opened (no payload)
 MESSAGE: int  # one message of an open stream
-HALF_CLOSE: int  # no more will come: a served call is still to be finished by us, a dialled one is over
+HALF_CLOSE: int  # the peer has finished sending; this ends a dialled call, but not a served one
 CANCEL: int  # the client or the connection is gone; the call id is dead, whatever is still sent is dropped
 WRITABLE: int  # the backlog of a stream fell below Limits.stream_backlog_bytes again
 HTTP: int  # a plain HTTP request with its whole body (but see streamed_paths); answer with http_reply
 RESPONSE: int  # the answer to a request we dialled; ends the call unless it was dialled with stream=True
-FAILED: int  # a dialled call has ended badly; payload: the reason in Go's words. The call is dead
-# A connection was turned away at its handshake; there is no call. Payload, joined by zero bytes: its address,
-# the server name it asked for, its certificate's addresses and DNS names (both joined by commas), and why.
+FAILED: int  # a dialled call has failed and is dead; the payload is Go's error text
+# A connection was rejected, so there is no call. The payload has five fields joined by zero bytes: client
+# address, requested server name, the certificate's addresses and DNS names (both joined by commas), and
+# reason.
 REJECTED: int
 
 Body = bytes | Sequence[bytes]  # parts are written one after the other, never joined in Python
@@ -29,7 +29,7 @@ Event = tuple[int, int, int, bytes | HttpRequest | HttpResponse | None, Meta | N
 
 @final
 class Wake:
-    """One eventfd, shared by the wire and the log thread: readable when anything below has news."""
+    """An eventfd that becomes readable when the wire or the log thread has something for the loop."""
 
     def __init__(self) -> None: ...
     def fileno(self) -> int: ...
@@ -38,8 +38,10 @@ class Wake:
 
 @final
 class Meta:
-    """What is known of a call beside its payload. Shared by the calls of a connection where nothing
-    differs. Made by hand for a call that came another way than over gRPC."""
+    """The metadata of a call. Calls on one connection share the object while their headers are equal.
+
+    Construct one directly for a call that did not arrive over gRPC.
+    """
 
     def __init__(
         self,
@@ -50,7 +52,7 @@ class Meta:
         timeout_seconds: float | None = ...,
         certificate_names: Sequence[str] = ...,
     ) -> None:
-        """`headers`: lower-case names, values in latin-1. ValueError for what no header can be."""
+        """`headers` has lower-case names and latin-1 values. Raise ValueError for an invalid header."""
     @property
     def token(self) -> str | None:
         """The `token` metadata value, else `authorization`, or None."""
@@ -88,16 +90,15 @@ class HttpResponse:
 
 @final
 class Limits:
-    """Every bound of the wire. Sizes in bytes, times in seconds; 0 means no limit where a limit is
-    optional."""
+    """The wire's limits. Sizes are in bytes and times in seconds; 0 turns an optional limit off."""
 
     def __init__(
         self,
         *,
         recv_message_bytes: int = ...,  # a larger gRPC message: ResourceExhausted with grpc-go's text
-        http_body_bytes: int = ...,  # of a request that is handed over whole
-        answer_bytes: int = ...,  # of the whole answer to one we dialled
-        concurrent_streams: int = ...,  # HTTP/2 SETTINGS_MAX_CONCURRENT_STREAMS; 0 = 2**32-1 as Go
+        http_body_bytes: int = ...,  # for a request body that is not streamed
+        answer_bytes: int = ...,  # for the response to a dialled call, unless it is streamed
+        concurrent_streams: int = ...,  # per HTTP/2 connection; 0 announces no limit and allows 200,000
         header_timeout: float = ...,
         handshake_timeout: float = ...,
         keepalive_interval: float = ...,  # we ping an idle connection; 0 = never
@@ -111,13 +112,15 @@ class Limits:
 
 @final
 class Tls:
-    """Certificates for a listener, PEM bytes; which clients it takes. ValueError when they cannot be used.
+    """The TLS settings of a listener. Certificates and keys are PEM; unusable ones raise ValueError.
 
-    Clients must have a certificate with `client_auth`, by default where there is a `client_ca`; without one
-    the system's authorities are asked. `crl_file`: a revocation list, looked at in each handshake; while it
-    cannot be read nobody with a certificate gets in. `allowed_cns`, `allowed_hostnames`: one of these the
-    client's certificate must bear. `check_address`: the hosts it names must be where the client comes from.
-    `cipher_suites`: numbers of the suites of TLS 1.2; `min_version`, `max_version`: 12 or 13.
+    * `client_auth` requires client certificates, and defaults to True if `client_ca` is given. Without
+      `client_ca`, the system's certificate authorities are trusted.
+    * `crl_file` is a revocation list, checked at each handshake. While it is unreadable, every client with a
+      certificate is rejected.
+    * The client's certificate must have one of `allowed_cns` or `allowed_hostnames`, if any are given.
+    * `check_address` requires the client to connect from a host that its certificate names.
+    * `cipher_suites` holds the numbers of TLS 1.2 suites. `min_version` and `max_version` are 12 or 13.
     """
 
     def __init__(
@@ -136,15 +139,15 @@ class Tls:
         max_version: int = ...,
     ) -> None: ...
     def replace(self, other: Tls) -> None:
-        """What new connections meet from now on; those that stand go on."""
+        """Use `other` for new connections. Open ones stay, unless its list revokes their certificate."""
 
 @final
 class ClientTls:
-    """Certificates for dialling, PEM bytes. Without `ca` the system's authorities are trusted; the server's
-    certificate must name `server_name`, else the target's host. ValueError when they cannot be used.
+    """The TLS settings for dialling. Certificates and keys are PEM; unusable ones raise ValueError.
 
-    Connections are kept and shared by object, not by content: make one for each identity, and a new one when
-    its files change.
+    Without `ca`, the system's certificate authorities are trusted. The server's certificate must name
+    `server_name`, which defaults to the target's host. Connections are pooled by object identity, so make one
+    object for each certificate, and a new one when its files change.
     """
 
     def __init__(
@@ -155,7 +158,7 @@ class ClientTls:
         key: bytes | None = ...,
         server_name: str | None = ...,
         insecure_skip_verify: bool = ...,
-        allowed_cns: Sequence[str] = ...,  # of the server's certificate, as of Tls
+        allowed_cns: Sequence[str] = ...,  # as in Tls, for the server's certificate
         allowed_hostnames: Sequence[str] = ...,
         cipher_suites: Sequence[int] = ...,
         min_version: int = ...,
@@ -164,20 +167,19 @@ class ClientTls:
 
 @final
 class Server:
-    """Serves gRPC, HTTP/1.1 and HTTP/2 (ALPN or prior knowledge) on every listener given. A gRPC call whose
-    timeout has passed is ended by the wire, with CANCEL, whether or not its client still says so.
+    """Serves gRPC, HTTP/1.1 and HTTP/2 (ALPN or prior knowledge) on all its listeners.
 
-    `methods`: full gRPC paths, `/etcdserverpb.KV/Range`, each with True where either side streams. The
-    index in
-    this list is the `method` of events. Unknown paths with a gRPC content type are answered Unimplemented
-    (`unknown service x` / `unknown method y for service x`) without troubling Python.
+    When a gRPC call's deadline passes, the wire ends it with CANCEL, even if the client stays silent.
 
-    `slow_seconds`: unary calls that take longer are named by `reply_many` and `finish_many`; 0 for none.
-    `duration_bounds`: count the durations of calls in buckets up to these seconds. `caller_header`: count
-    calls by the value of this request header. `streamed_paths`: plain requests to these paths (the query does
-    not count) are announced with HTTP as soon as their head is there, with an empty body; the body follows as
-    MESSAGE events and a HALF_CLOSE, or a CANCEL when it breaks off. Tell `consumed` of every MESSAGE.
-    `local_address`: what it dials, it dials from this IP address.
+    * `methods` pairs each full gRPC path (`/etcdserverpb.KV/Range`) with True if either side streams. Events
+      identify a method by its index in this list. The wire answers unknown methods with Unimplemented.
+    * `reply_many` and `finish_many` report unary calls slower than `slow_seconds`; 0 reports none.
+    * `duration_bounds` holds the upper bounds of the call duration buckets, in seconds.
+    * `caller_header` names a request header by whose value calls are counted.
+    * A plain request to one of `streamed_paths` (ignoring the query) produces its HTTP event as soon as its
+      head arrives. The body follows as MESSAGE events and a HALF_CLOSE, or a CANCEL if it breaks off. Call
+      `consumed` for every MESSAGE.
+    * `local_address` is the source IP address of outgoing connections.
     """
 
     def __init__(
@@ -195,15 +197,17 @@ class Server:
     def message_bytes(self) -> tuple[int, int]:
         """Bytes of gRPC messages received and sent so far, without their framing."""
     def call_counts(self) -> list[tuple[int, int, int, int, list[int], list[int], float]]:
-        """For each method, in the order they were given: calls started, messages received, messages sent,
-        streams whose client sends no more, calls ended by gRPC code (0 to 16), calls ended by duration (one
-        more than there are bounds) and the sum of their seconds. What the wire refuses before a call begins
-        (unknown methods, a unary message too large) is not counted."""
+        """Return one row of counters for each method, in the order of `methods`.
+
+        The fields are: calls started, messages received, messages sent, streams whose client has stopped
+        sending, calls by gRPC code (0 to 16), calls by duration (one bucket more than there are bounds), and
+        total seconds. Calls refused before they begin (unknown method, oversized unary message) are not
+        counted.
+        """
     def caller_counts(self) -> list[tuple[str, int, int]]:
-        """Unary calls and streams begun, by the value of the caller header (`unknown`: it had none)."""
+        """Return the unary calls and streams started, by caller header (`unknown` if it was missing)."""
     def refusals(self) -> list[tuple[str, int, str]]:
-        """What was refused below Python, and is in no other count: reason, how often, the latest client's
-        address."""
+        """Return the wire's refusals that no other counter covers: reason, count, latest client address."""
     def listen(
         self,
         descriptor: int,
@@ -213,36 +217,46 @@ class Server:
         http: bool = ...,
         removes_file: bool = ...,
     ) -> None:
-        """Take over a socket that listens, TCP or Unix, and start to accept. `also_plain`: TLS and plaintext
-        on one port. `removes_file`: that of a Unix socket goes when nobody is accepted any more."""
+        """Take over a listening TCP or Unix socket and start accepting.
+
+        `also_plain` serves TLS and plaintext on one port. `removes_file` deletes a Unix socket's file when
+        the listener closes.
+        """
     def drain(self, max_events: int) -> list[Event]:
-        """Up to `max_events` of `(kind, call, method, payload, meta)`; meta with UNARY, OPEN and HTTP.
-        Fewer: none left. Calls that their clients have given up by now, or whose time is over, are left
-        out."""
+        """Return up to `max_events` events. A shorter list means that the queue is empty.
+
+        Only UNARY, OPEN and HTTP carry `meta`. Calls that are already cancelled or expired are left out.
+        """
     def reply_many(self, replies: Sequence[tuple[int, Body]]) -> list[tuple[Event, int, float]]:
-        """Finish unary calls with OK and this message. Dead calls are skipped. Returns which were slow: what
-        `drain` gave of the call, its place in the list, seconds since it came."""
+        """Finish unary calls with OK and a message, skipping dead calls.
+
+        Return the slow calls, each as its event, its index in `replies` and its duration in seconds.
+        """
     def finish_many(self, ends: Sequence[tuple[int, int, str]]) -> list[tuple[Event, int, float]]:
-        """Finish calls or streams with `(call, gRPC code, message)`; code 0 ends a stream well. Returns which
-        were slow unary calls. Of a call we dialled it ends the request's body: with code 0 the answer is
-        still to come, with another the connection is broken off, and nothing more is said of the call."""
+        """Finish calls with `(call, gRPC code, message)`, and return the slow unary ones.
+
+        For a dialled call, code 0 ends the request body and the response is still to come. Any other code
+        aborts the call without further events.
+        """
     def send_many(self, messages: Sequence[tuple[int, Body]]) -> list[int]:
         """Queue one message on each stream; returns each stream's unsent bytes (-1: the call is dead)."""
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
-        """Queue the same message on many streams, sharing its memory; returns their unsent bytes (-1:
-        dead)."""
+        """Like `send_many`, for one message whose memory all the streams share."""
     def http_reply(
         self, call: int, status: int, headers: Sequence[tuple[str, str]], body: Body, end: bool = ...
     ) -> None:
-        """Answer a plain HTTP request. With end=False the body goes on: send_many writes raw parts,
-        finish_many ends it (with a code other than 0: the client is made to see that it is not whole).
+        """Answer a plain HTTP request.
 
-        Over HTTP/1.1, status 101 with end=False takes the connection over: what the client sends from then on
-        comes as MESSAGE events (tell `consumed` of them), then HALF_CLOSE or CANCEL; send_many writes raw
-        bytes, finish_many closes the connection once they have left."""
+        With end=False, `send_many` writes further parts and `finish_many` ends the body. A code other than 0
+        aborts it, so the client sees that it is incomplete.
+
+        Over HTTP/1.1, status 101 with end=False takes over the connection. The client's bytes then arrive as
+        MESSAGE events (call `consumed` for them), followed by HALF_CLOSE or CANCEL. `send_many` writes raw
+        bytes, and `finish_many` closes the connection once they are sent.
+        """
     def consumed(self, call: int, count: int) -> None:
-        """`count` bytes of a streamed request body have been dealt with. About 1 MiB is read ahead of what
-        was consumed, so that a slow disk is felt by the sender."""
+        """Acknowledge `count` bytes of a streamed request body. The wire reads only about 1 MiB ahead, so a
+        slow disk slows the sender down."""
     def dial(
         self,
         target: str,  # "host:port" or "unix:path"
@@ -258,38 +272,40 @@ class Server:
         idle_timeout: float = ...,
         timeout: float = ...,
     ) -> int:
-        """Begin an HTTP/1.1 request; returns its call. It ends with RESPONSE or FAILED. ValueError for what
-        no request can be made of; what is wrong with the target is told by FAILED.
+        """Start an HTTP/1.1 request and return its call ID. The call ends with RESPONSE or FAILED.
 
-        `stream`: RESPONSE comes with the head, then the body as MESSAGE events (all that came at once is
-        one), then HALF_CLOSE at its good end or FAILED. Reading stops while Python does not drain.
+        An invalid method, path or header raises ValueError. An invalid target is reported by FAILED.
 
-        `upload`: the body is chunked, goes on with `send_many` (raw parts; backlog and WRITABLE as for
-        answers) and is ended by `finish_many`. An answer that comes before is delivered and ends the call.
+        With `stream`, RESPONSE carries only the head. The body follows as MESSAGE events (chunks that arrive
+        together are joined), then HALF_CLOSE or FAILED. Reading pauses while Python does not drain.
 
-        Connections are kept and used again, but for those of streams and uploads. Where a kept one turns out
-        closed, a request that only reads (GET, HEAD, OPTIONS, TRACE) or has not left is sent on a new one.
-        Any other has FAILED: it reaches the other side once at most, and may have been carried out. A reason
-        that begins with `dial ` says that there was no connection, so nothing has left.
+        With `upload`, the body is chunked: `send_many` adds raw parts, with the usual backlog and WRITABLE,
+        and `finish_many` ends it. An early response is delivered and ends the call.
 
-        Seconds, 0 for no limit: `connect_timeout` for TCP and TLS handshake; `idle_timeout` for a time in
-        which no byte moved (an upload that waits for `send_many` is not idle); `timeout` for all of it. The
-        Host header is the target's, unless given.
+        Connections are pooled, except those of streams and uploads. If a pooled one turns out to be closed,
+        an unsent or safe request (GET, HEAD, OPTIONS, TRACE) is retried on a new one. Any other request fails
+        and may have taken effect; it is never sent twice. A reason that starts with `dial ` means that
+        nothing was sent.
+
+        Timeouts are in seconds, and 0 means none. `connect_timeout` covers the TCP and TLS handshakes,
+        `idle_timeout` a period without traffic, and `timeout` the whole call. An upload that waits for
+        `send_many` is not idle. The Host header defaults to the target.
         """
     def hang_up(self, call: int) -> None:
-        """Give up a dialled call, or one that is being served: its connection is closed (over HTTP/2: its
-        stream is reset), and nothing more is said of it."""
+        """Abort a dialled or served call without further events. This closes its connection, or resets its
+        HTTP/2 stream."""
     def connections(self) -> int: ...
     def stop_accepting(self) -> None: ...
     def say_goodbye(self) -> None:
-        """Tell every client to go elsewhere with what is new (GOAWAY). What it has sent by then comes and is
-        to be answered as ever; `is_settled` says when no more will."""
+        """Ask every client to send new requests elsewhere (GOAWAY). Requests in flight still arrive and must
+        be answered; `is_settled` tells when they are done."""
     def is_settled(self) -> bool:
-        """After `say_goodbye`: all clients have heard it, and wait for nothing but the ends of streams."""
+        """After `say_goodbye`: return whether only streams remain and no new request can arrive."""
     def shutdown(self, grace_seconds: float) -> None:
-        """GOAWAY to all, let calls in flight finish for so long, then close. Blocks with the GIL released;
-        finish or
-        drain what Python still owes before calling."""
+        """Send GOAWAY, give calls in flight `grace_seconds` to finish, then close all connections.
+
+        This blocks with the GIL released, so drain and answer pending calls first.
+        """
 
 @final
 class Appender:
@@ -301,9 +317,10 @@ class Appender:
         """Queue pwrite(fd, data, offset), then fdatasync when `sync`. Returns a sequence number, 1, 2, 3 …
         Appends queued while an fsync runs share the next one."""
     def completed(self) -> int:
-        """The highest sequence number up to which everything is written (and synced where asked). OSError,
-        for good,
-        once a write or sync has failed: what came after it never happens."""
+        """Return the highest sequence number up to which all appends are written, and synced if requested.
+
+        After a failed write or sync this always raises OSError, and later appends are never written.
+        """
     def sync_seconds(self) -> list[float]:
         """Durations of the fdatasync calls since the last time asked (at most the latest 4096)."""
     def write_seconds(self) -> list[float]:
@@ -312,43 +329,45 @@ class Appender:
         """Finish what is queued and stop the thread."""
 
 def plain_pem(file: bytes) -> bytes:
-    """A PEM file as every library reads it: in UTF-8, without a byte order mark and blanks around lines. The
-    wire's own classes take files as they are."""
+    """Normalize a PEM file for other libraries: UTF-8, no byte order mark, trimmed lines. The classes of this
+    module do that themselves."""
 
 def fallocate(fd: int, length: int) -> None:
-    """Reserve room for the first `length` bytes of a file, which is at least that long then. OSError also
-    where the file system cannot: nothing is written in its place."""
+    """Reserve the first `length` bytes of a file, extending it if necessary. Raise OSError if that fails or
+    is unsupported; there is no fallback to writing zeros."""
 
 def crc32c(data: bytes | bytearray | memoryview, crc: int = ...) -> int:
     """CRC-32C (Castagnoli) of `data`, continued from `crc`."""
 
 class Map:
-    """The first bytes of a file in memory, for reading. A slice is bytes; where a page is not in memory, all
-    wait for the disk. `length` is not 0; ValueError when the file is shorter."""
+    """A read-only memory map of the first `length` bytes of a file.
+
+    Slicing returns bytes, and blocks the whole interpreter if a page is not resident. The constructor raises
+    ValueError if `length` is 0 or exceeds the file.
+    """
 
     def __init__(self, fd: int, length: int) -> None: ...
     def __len__(self) -> int: ...
     def __getitem__(self, part: slice, /) -> bytes: ...
     def __buffer__(self, flags: int, /) -> memoryview: ...
     def grow(self, length: int) -> None:
-        """Make it longer, in place; the file is that long already. Waits for no disk."""
+        """Extend the map without waiting for the disk. The file must already be that long."""
     def absent(self, pages: Sequence[int], page_bytes: int) -> list[int]:
-        """Those of `pages` that are not in memory."""
+        """Return the `pages` that are not resident."""
     def has(self, first: int, count: int, page_bytes: int, free: bytearray) -> bool:
-        """Whether all of `count` pages from `first` on are in memory (6 ns each), but for those that `free`,
-        one byte a page, marks."""
+        """Return whether `count` pages from `first` on are resident (6 ns each). Pages marked in `free`,
+        which has one byte for each page, are ignored."""
     def fetch(self, pages: Sequence[int], page_bytes: int) -> None:
-        """From another thread: have these pages in memory when this returns. Others go on meanwhile."""
+        """Load these pages into memory without the GIL. Call this from a worker thread."""
     def read(self, offset: int, length: int) -> bytes:
-        """From another thread: bytes of the file, fewer at its end. Others go on meanwhile."""
+        """Read up to `length` bytes without the GIL. Call this from a worker thread."""
 
 def find_many(
     map: Map, page_bytes: int, root: int, keys: Sequence[bytes], sums: array[int] | None
 ) -> list[bytes | None] | None:
-    """The values of `keys` in a B+tree of pages as bbolt lays them out, None for those that are not there.
+    """Look up `keys` in a bbolt B+tree and return their values, with None for missing keys.
 
-    Every page is compared to its CRC-32C in `sums` first, if given. None as a whole: a page is not what it
-    should be.
+    If `sums` is given, every page is first checked against its CRC-32C. Return None if a page is corrupt.
     """
 
 class RpcError(Exception):
@@ -356,13 +375,15 @@ class RpcError(Exception):
 
     code: int
     message: str
-    unsent: bool  # of a unary call: nothing of it has left, so it may be made again; False: nobody knows
+    unsent: bool  # no byte of this unary call was sent, so a retry is safe; False means unknown
 
 @final
 class Channel:
-    """A blocking gRPC client over one HTTP/2 connection (h2c or TLS, TCP or Unix socket), dialled at first
-    use and
-    again after a loss. For command-line programs: starts in a few milliseconds."""
+    """A blocking gRPC client over one HTTP/2 connection (h2c or TLS, TCP or Unix socket).
+
+    It connects on first use and reconnects after a loss. It starts in a few milliseconds, which suits
+    command-line programs.
+    """
 
     def __init__(
         self,
@@ -392,7 +413,7 @@ class Channel:
         self, path: str, metadata: Sequence[tuple[str, str]] = ..., timeout: float | None = ...
     ) -> ClientStream: ...
     def adopt(self, other: Channel) -> None:
-        """Dial with another channel's certificates from now on; what is connected goes on."""
+        """Use another channel's certificates for future connections. The open connection is kept."""
     def close(self) -> None: ...
 
 @final
@@ -400,14 +421,16 @@ class ClientStream:
     def send(self, payload: bytes) -> None: ...
     def half_close(self) -> None: ...
     def recv(self, timeout: float | None = ...) -> bytes | None:
-        """The next message, or None at a good end. RpcError at a bad one; TimeoutError when `timeout` passes.
-        Returns early with KeyboardInterrupt on SIGINT."""
+        """Return the next message, or None if the call ended with OK.
+
+        Raise RpcError for another status, TimeoutError after `timeout`, and KeyboardInterrupt on SIGINT.
+        """
     def cancel(self) -> None: ...
 
 @final
 class Calls:
-    """Calls over channels for a loop: begun at once, their answers drained. At most 16 messages of a stream
-    lie in the queue before `read` asks for more."""
+    """Non-blocking calls over channels, for an event loop that drains their responses. A stream runs at most
+    16 messages ahead of `read`."""
 
     def __init__(self, wake: Wake) -> None: ...
     def unary(
@@ -428,13 +451,16 @@ class Calls:
     ) -> int:
         """Open a stream; returns its number."""
     def send(self, call: int, payload: bytes) -> bool:
-        """Queue a message on a stream. False: 1024 are unsent, or the stream is over."""
+        """Queue a message on a stream. Return False if 1024 are unsent or the stream has ended."""
     def half_close(self, call: int) -> None: ...
     def read(self, call: int, count: int) -> None:
-        """`count` messages of a stream have been dealt with."""
+        """Acknowledge `count` messages of a stream, so that as many more may be delivered."""
     def cancel(self, call: int) -> None:
-        """Give a call up; nothing more is said of it."""
+        """Cancel a call. Nothing further is delivered for it."""
     def under_way(self) -> int: ...
     def drain(self, max_news: int) -> list[tuple[int, bytes | None, int, str, bool]]:
-        """Up to `max_news` of `(call, message, code, text, unsent)`. Without a message the call has ended
-        with that status, and `unsent` is that of RpcError; a unary call has ended with its message."""
+        """Return up to `max_news` of `(call, message, code, text, unsent)`.
+
+        An item without a message ends its call with that status; `unsent` is as in RpcError. A unary call
+        also ends with its message.
+        """

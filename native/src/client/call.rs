@@ -29,7 +29,7 @@ pub struct Outgoing(pub Bytes);
 /// Why a call has failed.
 pub struct Failure {
     pub status: Status,
-    /// Nothing of it has left. No status says that: a server may pass on whatever another one has told it.
+    /// No byte of the request was sent. The status cannot prove this, because a server may relay any status.
     pub unsent: bool,
 }
 
@@ -39,11 +39,11 @@ impl From<Status> for Failure {
     }
 }
 
-/// What a call consists of beside its messages.
+/// The headers and deadline of a call.
 pub struct Request {
     head: http::Request<()>,
     deadline: Option<Instant>,
-    /// As long as this lives the connection is in use.
+    /// Marks the connection as in use, for keepalive.
     _use: Arc<()>,
 }
 
@@ -77,7 +77,7 @@ impl Request {
     }
 }
 
-/// At most eight digits, so the unit grows with the number.
+/// Format `grpc-timeout` in the smallest unit that needs at most eight digits.
 fn timeout_text(timeout: Duration) -> String {
     const DIGITS: u128 = 100_000_000;
     let units = [(1, 'n'), (1_000, 'u'), (1_000_000, 'm'), (1_000_000_000, 'S'), (60_000_000_000, 'M')];
@@ -116,14 +116,14 @@ async fn until<T>(
     }
 }
 
-/// A whole call: one message each way.
+/// Run a unary call.
 pub async fn unary(link: Arc<Link>, request: Request, message: Bytes) -> Result<Bytes, Failure> {
     let ready = until(request.deadline, link.ready()).await;
     let mut connection = ready.map_err(|status| Failure { status, unsent: true })?;
     let answer = until(request.deadline, async {
         let (response, mut sending) =
             connection.send_request(request.head, false).map_err(|error| status_of(&error))?;
-        // A server may answer, with an error, before it has read all; then its status counts, not our failure to send.
+        // A server may respond with an error before it has read everything. Its status then outranks our send error.
         let sent = send(&mut sending, message, true).await;
         let mut incoming = Incoming::begin(response).await.map_err(|status| better(status, sent.err()))?;
         let first = incoming.next().await?;
@@ -144,7 +144,7 @@ pub async fn unary(link: Arc<Link>, request: Request, message: Bytes) -> Result<
     Ok(answer.await?)
 }
 
-/// The status of the answer, unless that only says that sending failed.
+/// Prefer the response's status to a send error, unless it is merely UNAVAILABLE.
 fn better(answer: Status, sending: Option<Status>) -> Status {
     match sending {
         Some(sending) if answer.code == UNAVAILABLE => sending,
@@ -152,7 +152,7 @@ fn better(answer: Status, sending: Option<Status>) -> Status {
     }
 }
 
-/// A stream: messages from `to_send` out, messages and at last the bad status, if any, into `received`.
+/// Run a streaming call. Requests come from `to_send`. Responses, and a final error if any, go to `received`.
 pub async fn stream(
     link: Arc<Link>,
     request: Request,
@@ -173,7 +173,7 @@ pub async fn stream(
     })
     .await;
     if let Err(status) = outcome {
-        // Nobody is there to hear it when the stream object is gone.
+        // Sending fails only if the stream object was dropped.
         let _ = received.send(Err(status)).await;
     }
 }
@@ -217,7 +217,7 @@ async fn send(sending: &mut SendStream<Bytes>, mut message: Bytes, end: bool) ->
     Ok(())
 }
 
-/// An answer as it comes in.
+/// A response being received.
 struct Incoming {
     body: RecvStream,
     messages: Messages,
@@ -240,7 +240,7 @@ impl Incoming {
         Ok(Self { body, messages: Messages::new(i32::MAX as usize, false), unreleased: 0, has_status })
     }
 
-    /// The next message, None at a good end.
+    /// The next message, or None if the call ended with OK.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(message) = self.messages.next_message()? {

@@ -1,8 +1,7 @@
-//! Calls that a loop makes: begun at once, their answers drained when the wake descriptor says so.
+//! Non-blocking gRPC calls for an event loop, which drains their responses when the wake descriptor is readable.
 //!
-//! The same calls over the same channels as the blocking ones; only who waits differs. Every stream has at most
-//! `AHEAD` messages in the queue that Python has not asked for with `read`, so a stream that nobody reads stops its
-//! server and not the others.
+//! They use the same channels as the blocking calls. Each stream may run at most `AHEAD` messages ahead of Python's
+//! `read`, so an unread stream stalls its own sender and no other stream.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,13 +18,13 @@ use super::{duration, rpc_error, runtime, Abort, Channel};
 use crate::server::Status;
 use crate::wake::{Bell, Wake};
 
-/// Messages of one stream that may lie in the queue before Python asks for more.
+/// The most messages of one stream that are delivered without an acknowledgement by `read`.
 const AHEAD: usize = 16;
-/// Messages of one stream that have not been sent.
+/// The most unsent messages of one stream.
 const UNSENT: usize = 1024;
 
 enum News {
-    /// A message; with `last` the answer of a unary call, and its end.
+    /// A message. `last` marks the response of a unary call, which also ends it.
     Message {
         message: Bytes,
         last: bool,
@@ -45,7 +44,7 @@ impl Queue {
     }
 }
 
-/// What is kept of a call until its end is drained.
+/// The state of a call, kept until its end is drained.
 struct Live {
     _task: Abort,
     outgoing: Option<Sender<Outgoing>>,
@@ -119,7 +118,7 @@ impl Calls {
         })
     }
 
-    /// Queue a message on a stream. False: too many are unsent, or the stream is over.
+    /// Queue a message on a stream. Returns false if the send queue is full or the stream has ended.
     fn send(&self, py: Python<'_>, call: u64, payload: &[u8]) -> PyResult<bool> {
         let message = call::frame(payload).map_err(|status| rpc_error(py, status))?;
         let table = self.table();
@@ -135,14 +134,14 @@ impl Calls {
         }
     }
 
-    /// `count` messages of a stream have been dealt with: as many more may come.
+    /// Acknowledge `count` messages of a stream, so that as many more may be delivered.
     fn read(&self, call: u64, count: usize) {
         if let Some(live) = self.table().live.get(&call) {
             live.credits.add_permits(count);
         }
     }
 
-    /// Give a call up. Nothing more is said of it.
+    /// Cancel a call. Nothing further is delivered for it.
     fn cancel(&self, call: u64) {
         let live = self.table().live.remove(&call);
         drop(live);
@@ -153,8 +152,8 @@ impl Calls {
         self.table().live.len()
     }
 
-    /// Up to `max_news` of `(call, message, code, text, unsent)`. Without a message: the call has ended with this status,
-    /// and with `unsent` nothing of it has left. A unary call has ended with its message.
+    /// Up to `max_news` of `(call, message, code, text, unsent)`. An item without a message ends its call with that
+    /// status. A unary call also ends with its message.
     fn drain<'py>(&self, py: Python<'py>, max_news: usize) -> Vec<Told<'py>> {
         let mut news = self.queue.news.lock().expect("nobody panics while holding it");
         let count = news.len().min(max_news);
@@ -188,7 +187,7 @@ impl Calls {
         self.table.lock().expect("nobody panics while holding it")
     }
 
-    /// Run what `task` makes of a new number, and keep it under that number.
+    /// Assign a call number, spawn `task` with it and register the call.
     fn begin<F>(&self, outgoing: Option<Sender<Outgoing>>, task: impl FnOnce(u64, Arc<Semaphore>) -> F) -> PyResult<u64>
     where
         F: std::future::Future<Output = ()> + Send + 'static,
@@ -204,7 +203,7 @@ impl Calls {
     }
 }
 
-/// Messages into the queue, each when Python has room for it, then the end.
+/// Queue each message of a stream as Python makes room for it, then queue the final status.
 async fn hand_over(queue: &Queue, call: u64, mut incoming: Receiver<Result<Bytes, Status>>, credits: &Semaphore) {
     loop {
         match incoming.recv().await {

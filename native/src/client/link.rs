@@ -1,4 +1,4 @@
-//! A channel's connection, with grpc-go's words for what goes wrong.
+//! Opens and monitors a channel's connection. The error texts are grpc-go's.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -16,25 +16,25 @@ use crate::server::Status;
 
 pub const UNAVAILABLE: u32 = 14;
 
-/// What a server may send before we have taken it: large, since answers of many megabytes are usual here.
+/// The receive window of a stream. It is large because responses of many megabytes are common.
 const WINDOW_BYTES: u32 = 8 << 20;
-/// All streams together: more than some have, so that those nobody reads leave room for the others.
+/// The connection's window holds many stream windows, so a few unread streams do not block the others.
 const CONNECTION_WINDOW_BYTES: u32 = 512 << 20;
 
 trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
-/// How a connection is asked for signs of life.
+/// The settings for keepalive pings.
 #[derive(Clone, Copy)]
 pub struct KeepAlive {
     pub every: Duration,
     /// How long an answer may take.
     pub patience: Duration,
-    /// Also while no call uses the connection.
+    /// Whether to ping while no call is open.
     pub idle: bool,
 }
 
-/// What there is of a connection, or why there is none.
+/// The current connection, or the last dial error.
 #[derive(Default)]
 struct Present {
     sender: Option<SendRequest<Bytes>>,
@@ -53,7 +53,7 @@ pub struct Link {
     pub users: Arc<()>,
     /// Held while dialling, so that calls at the same time share one connection, or its failure.
     present: tokio::sync::Mutex<Present>,
-    /// How often dialling has come to an end.
+    /// The number of finished dial attempts.
     dialled: AtomicU64,
     driver: Mutex<Option<tokio::task::AbortHandle>>,
 }
@@ -69,7 +69,7 @@ impl Link {
         let authority = authority.unwrap_or_else(|| target.authority());
         let authority = Authority::try_from(authority.clone()).map_err(|_| format!("bad authority {authority:?}"))?;
         let tls = tls.map(|tls| Mutex::new(Arc::new(tls)));
-        // gRPC asks a proxy for tunnels also where it then speaks plaintext.
+        // gRPC also tunnels plaintext connections through the proxy.
         let proxy = Proxies::from_environment().toward(&target);
         let (users, present, dialled, driver) = Default::default();
         Ok(Self { target, proxy, tls, connect_timeout, keep_alive, authority, users, present, dialled, driver })
@@ -87,14 +87,14 @@ impl Link {
         self.tls.as_ref().map(|tls| tls.lock().expect("nobody panics while holding it").clone())
     }
 
-    /// Dial with another link's certificates from now on. A link without any goes on without.
+    /// Use another link's certificates for future connections. A plaintext link stays plaintext.
     pub fn adopt(&self, other: &Link) {
         if let (Some(own), Some(fresh)) = (&self.tls, other.certificates()) {
             *own.lock().expect("nobody panics while holding it") = fresh;
         }
     }
 
-    /// A connection that can take a request now. Who waits while another call dials shares what comes of it.
+    /// A connection that is ready for a request. Concurrent callers share the result of one dial attempt.
     pub async fn ready(&self) -> Result<SendRequest<Bytes>, Status> {
         let seen = self.dialled.load(Ordering::SeqCst);
         let mut present = self.present.lock().await;
@@ -134,7 +134,7 @@ impl Link {
         let (sender, mut connection) = builder.handshake(wire).await.map_err(|error| unavailable(&error))?;
         let pings = self.keep_alive.and_then(|keep| connection.ping_pong().map(|pings| (keep, pings)));
         let users = self.users.clone();
-        // Its end is seen by the calls on it.
+        // The result is dropped because the calls on the connection report its errors.
         let driver = tokio::spawn(async move {
             match pings {
                 None => drop(connection.await),
@@ -161,11 +161,11 @@ impl Drop for Link {
     }
 }
 
-/// Comes to an end when the other side gives no sign of life.
+/// Send keepalive pings, and return when one is not acknowledged in time.
 async fn silence(keep: KeepAlive, mut pings: PingPong, users: Arc<()>) {
     loop {
         sleep(keep.every).await;
-        // The link has one, and so have we.
+        // The link and this task each hold one reference.
         if !keep.idle && Arc::strong_count(&users) <= 2 {
             continue;
         }
@@ -182,7 +182,7 @@ fn dialling(what: &str) -> Status {
 pub fn unavailable(error: &h2::Error) -> Status {
     let what = match error.get_io() {
         None => error.to_string(),
-        // Go reads an end between two records, without a farewell, as any other.
+        // Go reports a plain "EOF" for a close between two TLS records, even without close_notify.
         Some(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
         Some(error) => words(error),
     };

@@ -32,7 +32,7 @@ create_exception!(pyetcd._native, RpcError, PyException, "A gRPC status other th
 
 /// How long a signal may go unnoticed.
 const SLICE: Duration = Duration::from_millis(50);
-/// Messages sent or received that the other side has not yet taken.
+/// The capacity of a stream's queue in each direction.
 const QUEUE_MESSAGES: usize = 16;
 
 /// The names Go prints for codes.
@@ -71,7 +71,7 @@ fn runtime() -> PyResult<&'static Handle> {
     RUNTIME.get().ok_or_else(|| PyOSError::new_err("the client's thread could not be started"))
 }
 
-/// Wait for a future of the client's thread. None when `limit` passes first; the error of a signal handler.
+/// Wait for a future on the client's thread. Returns None on timeout, and an error if a signal handler raises.
 fn wait<F>(py: Python<'_>, limit: Option<Duration>, future: F) -> PyResult<Option<F::Output>>
 where
     F: Future + Send,
@@ -106,7 +106,7 @@ fn rpc_error(py: Python<'_>, failure: impl Into<Failure>) -> PyErr {
     }
 }
 
-/// A task of ours was lost: the client's thread panicked in it.
+/// The status of a call whose task panicked.
 fn lost(error: &JoinError) -> Status {
     Status::new(13, format!("client task failed: {error}"))
 }
@@ -196,7 +196,7 @@ impl Channel {
         }
     }
 
-    /// Open a stream. Failures come out of its `recv`.
+    /// Open a stream. Its `recv` reports any failure.
     #[pyo3(signature = (path, metadata = Vec::new(), timeout = None))]
     fn stream(&self, path: &str, metadata: Vec<(String, String)>, timeout: Option<f64>) -> PyResult<ClientStream> {
         let request = self.request(path, &metadata, timeout)?;
@@ -208,7 +208,7 @@ impl Channel {
         Ok(ClientStream { outgoing: Mutex::new(Some(outgoing)), incoming, end: Mutex::new(None), task })
     }
 
-    /// Dial with another channel's certificates from now on; what is connected goes on.
+    /// Use another channel's certificates for future connections. The open connection is kept.
     fn adopt(&self, other: &Channel) {
         self.link.adopt(&other.link);
     }
@@ -245,7 +245,7 @@ pub struct ClientStream {
 
 #[pymethods]
 impl ClientStream {
-    /// Queue one message. Waits, when many are unsent. On a stream that has ended it does nothing; `recv` tells why.
+    /// Queue one message, and block while the queue is full. On an ended stream this does nothing; `recv` tells why.
     fn send(&self, py: Python<'_>, payload: &[u8]) -> PyResult<()> {
         let message = call::frame(payload).map_err(|status| rpc_error(py, status))?;
         let sender = self.outgoing.lock().expect("nobody panics while holding it").clone();
@@ -259,7 +259,7 @@ impl ClientStream {
         self.outgoing.lock().expect("nobody panics while holding it").take();
     }
 
-    /// The next message, or None at a good end. RpcError at a bad one; TimeoutError when `timeout` passes.
+    /// The next message, or None if the call ended with OK. Raises RpcError for another status, or TimeoutError.
     #[pyo3(signature = (timeout = None))]
     fn recv<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Option<Bound<'py, PyBytes>>> {
         let limit = duration("timeout", timeout)?;
@@ -279,7 +279,7 @@ impl ClientStream {
         }
     }
 
-    /// Give the stream up; a `recv` under way or later says so.
+    /// Cancel the stream. A later `recv` raises RpcError.
     fn cancel(&self) {
         let mut end = self.end.lock().expect("nobody panics while holding it");
         end.get_or_insert_with(|| Err((1, "context canceled".into())));

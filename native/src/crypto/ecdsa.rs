@@ -1,5 +1,5 @@
-//! Signatures with curves and hashes that do not go together by themselves: `openssl` signs with SHA-256 whatever the
-//! authority's key, unless told otherwise.
+//! Verifies ECDSA signatures for the pairs of curve and hash that ring lacks. They occur because `openssl` signs with
+//! SHA-256 by default, whatever the curve.
 
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use rustls::crypto::WebPkiSupportedAlgorithms;
@@ -32,7 +32,7 @@ const P521_SHA256: Algorithm = &Pair(Curve::P521, Hash::Sha256);
 const P521_SHA384: Algorithm = &Pair(Curve::P521, Hash::Sha384);
 const P521_SHA512: Algorithm = &Pair(Curve::P521, Hash::Sha512);
 
-/// What ring lacks, put beside what it has. The slices live as long as the process: they are made once.
+/// Add our algorithms to ring's. This leaks its slices, so call it only once.
 pub fn added_to(known: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
     // TLS 1.3 takes the first of each list, whose curve belongs to the hash.
     let added: [(SignatureScheme, &[Algorithm]); 3] = [
@@ -51,8 +51,8 @@ pub fn added_to(known: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
     WebPkiSupportedAlgorithms { all: Vec::leak(all), mapping: Vec::leak(mapping) }
 }
 
-/// Whether a signature of this curve fits. A hash that is shorter than the curve's numbers is filled up in front, which
-/// leaves the number it stands for; of a longer one the beginning counts.
+/// Verify a signature on one curve. A hash shorter than the field is padded with leading zeros, which keeps its value.
+/// A longer one is truncated.
 macro_rules! verify {
     ($curve:ident, $bytes:literal, $key:expr, $hash:expr, $signature:expr) => {{
         let key = $curve::ecdsa::VerifyingKey::from_sec1_bytes($key).map_err(|_| InvalidSignature)?;

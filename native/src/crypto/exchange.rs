@@ -1,4 +1,4 @@
-//! Key exchange over P-521, for those who offer nothing else.
+//! Key exchange over P-521, for peers that offer no other group.
 
 use p521::ecdh::EphemeralSecret;
 use p521::elliptic_curve::rand_core::OsRng;
@@ -6,7 +6,7 @@ use p521::PublicKey;
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
-/// The first byte of a point that is not compressed: TLS has no others.
+/// The first byte of an uncompressed point, the only form that TLS allows.
 const UNCOMPRESSED: u8 = 4;
 
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Our own certificates and the keys that belong to them.
+//! Loads our own certificate chain and its private key.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::pem::{self, Block};
 use crate::x509::{Certificate, Reader, INTEGER, OCTETS, SEQUENCE};
 
 const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
-/// ring signs with none that are longer.
+/// ring cannot sign with longer keys.
 const RSA_BITS_MAX: usize = 4096;
 
 const EC_KEY: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01";
@@ -25,8 +25,7 @@ const ED25519_KEY: &[u8] = b"\x06\x03\x2b\x65\x70";
 const CERTIFICATE: &str = "CERTIFICATE";
 const KEY: &str = "PRIVATE KEY";
 
-/// A certificate, those that follow it in its file, and its key. What stands against them is told in Go's words where Go
-/// would not take them either.
+/// Load a PEM chain and its key, and check that they match. Errors that Go also reports use Go's texts.
 pub fn identity(certificate: &[u8], key: &[u8], provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
     let chain = pem::certificates(certificate);
     let Some(own) = chain.first() else { return Err(no_certificate(&pem::blocks(certificate))) };
@@ -121,7 +120,7 @@ impl KeyProvider for Keys {
     }
 }
 
-/// A key of a curve with its public half, which ring wants to see and not every program writes.
+/// Re-encode an EC private key with its public key, which ring requires and some tools omit.
 fn with_public_key(der: &PrivateKeyDer<'_>) -> Option<PrivateKeyDer<'static>> {
     let encoded = match der {
         PrivateKeyDer::Sec1(sec1) => {
@@ -141,7 +140,7 @@ fn with_public_key(der: &PrivateKeyDer<'_>) -> Option<PrivateKeyDer<'static>> {
     Some(PrivatePkcs8KeyDer::from(encoded?.as_bytes().to_vec()).into())
 }
 
-/// How long the secret of a key is, which tells its curve: the libraries take shorter ones for those of their own.
+/// The length of a key's secret, which identifies its curve. The libraries would also accept a smaller curve's secret.
 ///
 /// ECPrivateKey ::= SEQUENCE { version, secret, [0] curve?, [1] public key? }
 fn secret_bytes(sec1: &[u8]) -> usize {

@@ -1,4 +1,4 @@
-//! The algorithms of TLS: ring's, and those which ring lacks and Go has: P-521, and curves with hashes of other lengths.
+//! Provides the TLS algorithms: ring's, plus P-521 and the mixed pairs of curve and hash that Go supports.
 
 mod ecdsa;
 mod exchange;
@@ -14,7 +14,7 @@ use rustls::crypto::{ring, CryptoProvider};
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-/// Which versions and suites may be spoken. Suites concern TLS 1.2 alone, as in Go; none: all there are.
+/// The allowed TLS versions and cipher suites. As in Go, `suites` affects only TLS 1.2; an empty list allows all.
 #[derive(Default)]
 pub struct Choice<'a> {
     pub suites: &'a [u16],

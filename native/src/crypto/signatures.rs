@@ -1,10 +1,10 @@
-//! Signatures of certificates, and what is too weak to be looked at.
+//! Verifies certificate signatures and rejects weak keys and algorithms.
 
 use rustls::pki_types::SignatureVerificationAlgorithm;
 
 use crate::x509::{Certificate, Reader, INTEGER, SEQUENCE};
 
-/// Keys that are shorter can be broken. Go takes them down to 1024 bits; ring, as OpenSSL on most systems, does not.
+/// Shorter keys are insecure. Go accepts 1024 bits, but ring and most OpenSSL installations do not.
 pub const RSA_BITS_MIN: usize = 2048;
 
 const RSA_KEY: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01";
@@ -16,13 +16,13 @@ const INSECURE: [(&[u8], &str); 3] = [
 ];
 
 pub enum BadSignature {
-    /// It is not that of this key.
+    /// This key did not make the signature.
     Wrong,
-    /// It cannot be told, or must not count; Go's words.
+    /// The algorithm or key is unknown or insecure. Holds the error text.
     Unsupported(String),
 }
 
-/// Whether `signer`'s key has signed a message by the algorithm that the message names.
+/// Check that `signer`'s key has signed `message` with `algorithm`.
 pub fn check_signature(
     known: &[&dyn SignatureVerificationAlgorithm],
     algorithm: &[u8],
@@ -49,7 +49,7 @@ pub fn check_signature(
     }
 }
 
-/// How many bits an RSA key has; None: it is another kind of key.
+/// The size of an RSA key in bits, or None for another kind of key.
 pub fn rsa_bits(certificate: &Certificate) -> Option<usize> {
     if !certificate.key_algorithm.starts_with(RSA_KEY) {
         return None;
@@ -58,7 +58,7 @@ pub fn rsa_bits(certificate: &Certificate) -> Option<usize> {
     Some(modulus.len() * 8 - modulus.first()?.leading_zeros() as usize)
 }
 
-/// Why a certificate's key proves nothing, and what to do about it.
+/// An error text with a remedy, if the certificate's key is too weak.
 pub fn weakness(certificate: &Certificate) -> Option<String> {
     let bits = rsa_bits(certificate).filter(|bits| *bits < RSA_BITS_MIN)?;
     Some(format!(

@@ -1,4 +1,4 @@
-//! Whom we trust: the authorities of a file, or the system's, where Go looks for them.
+//! Loads trusted certificate authorities from a file, or from the system locations that Go searches.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::{env, fs};
 use crate::pem::certificates;
 use crate::x509::Certificate;
 
-/// Where distributions keep all of the system's authorities; the first file there is counts.
+/// The CA bundles of the distributions. The first readable one is used.
 const FILES: [&str; 6] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -16,7 +16,7 @@ const FILES: [&str; 6] = [
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
-/// Where they keep one in each file; all of them count, beside the file.
+/// Directories with one authority in each file. All of them are read in addition to the bundle.
 const DIRECTORIES: &str = "/etc/ssl/certs:/etc/pki/tls/certs";
 
 /// The authorities of a PEM file, or the system's without one.
@@ -29,8 +29,8 @@ pub fn authorities(file: Option<&[u8]>) -> Result<Vec<Certificate>, String> {
     Ok(found)
 }
 
-/// `SSL_CERT_FILE` and `SSL_CERT_DIR`, directories with colons between them, each replace their half. What cannot be read
-/// is passed over, as every TLS library does.
+/// `SSL_CERT_FILE` overrides `FILES`, and the colon-separated `SSL_CERT_DIR` overrides `DIRECTORIES`. Unreadable files
+/// are skipped, as in other TLS libraries.
 fn of_the_system() -> Vec<Certificate> {
     let named = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
     let file = match named("SSL_CERT_FILE") {

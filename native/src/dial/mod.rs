@@ -1,4 +1,4 @@
-//! Making a connection: TCP or Unix socket, TLS or not, with Go's words for what goes wrong.
+//! Opens connections over TCP or Unix sockets, with optional TLS and proxy. The error texts are Go's.
 
 mod authorities;
 mod proxies;
@@ -57,8 +57,7 @@ impl Target {
         }
     }
 
-    /// `local`: the address to leave from, which only other hosts' addresses of its family can be reached by. `through`: a
-    /// proxy on the way.
+    /// Connect, through a proxy if one is given. `local` is the source address, which must be of the target's family.
     pub async fn connect(&self, local: Option<IpAddr>, through: Option<&Proxy>) -> Result<Socket, String> {
         let Some(proxy) = through else { return self.connect_directly(local).await };
         let failure = |what: String| self.failure(&format!("proxy {}: {what}", proxy.address));
@@ -101,12 +100,12 @@ async fn connect_tcp(address: SocketAddr, local: Option<IpAddr>) -> io::Result<T
     socket.connect(address).await
 }
 
-/// What TLS has against a connection, if that is what the error is about.
+/// Go's text for an I/O error that wraps a TLS error.
 pub fn tls_words(error: &io::Error) -> Option<String> {
     error.get_ref()?.downcast_ref().map(tls_words::words)
 }
 
-/// The system's words for an error, in Go's lower case and without Rust's number; those of TLS for what it found.
+/// Go's text for an I/O error. System errors are in lower case and without the error number.
 pub fn words(error: &io::Error) -> String {
     if let Some(text) = tls_words(error) {
         return text;

@@ -1,7 +1,7 @@
-//! The way through an HTTP proxy, where the environment names one, as Go reads it.
+//! Tunnels connections through the HTTP proxy that the environment names, by Go's rules.
 //!
-//! * `HTTPS_PROXY` names it, `NO_PROXY` whom not to reach through it, both in small letters too. This machine never is.
-//! * It is asked for a tunnel by CONNECT, with the host's name: who is behind a proxy cannot always look names up.
+//! * `HTTPS_PROXY` names the proxy and `NO_PROXY` the exceptions, in upper or lower case. Loopback is never proxied.
+//! * CONNECT carries the host's name, because a client behind a proxy cannot always resolve it.
 
 use std::env;
 use std::net::IpAddr;
@@ -15,14 +15,14 @@ use crate::socket::Socket;
 
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
-/// A proxy, and how to introduce oneself.
+/// A proxy's address and credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proxy {
     pub address: String,
     authorization: Option<String>,
 }
 
-/// An entry of `NO_PROXY`; without a port it concerns all of them.
+/// An entry of `NO_PROXY`. Without a port it matches every port.
 #[derive(Debug)]
 enum Exception {
     All,
@@ -66,7 +66,7 @@ impl Proxies {
 }
 
 impl Proxy {
-    /// `http://user:password@host:port`, of which only the host must be there.
+    /// Parse `http://user:password@host:port`. Only the host is required.
     fn parse(text: &str) -> Option<Self> {
         let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
         let place = rest.split(['/', '?', '#']).next().filter(|place| !place.is_empty())?;
@@ -81,7 +81,7 @@ impl Proxy {
         Some(Self { address, authorization })
     }
 
-    /// Have the proxy connect a socket, which leads to it, with the host behind it.
+    /// Ask the proxy at the other end of `socket` for a tunnel to `authority`.
     pub async fn tunnel(&self, socket: &mut Socket, authority: &str) -> Result<(), String> {
         let mut request = format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: pyetcd\r\n");
         if let Some(authorization) = &self.authorization {
@@ -90,7 +90,7 @@ impl Proxy {
         request.push_str("\r\n");
         socket.write_all(request.as_bytes()).await.map_err(|error| super::words(&error))?;
         let mut head = Vec::new();
-        // Byte by byte: what follows is the host's.
+        // Read byte by byte, because everything after the head belongs to the tunnel.
         while !head.ends_with(b"\r\n\r\n") {
             if head.len() == HEAD_BYTES_MAX {
                 return Err("its answer has no end".to_owned());
@@ -107,7 +107,7 @@ impl Proxy {
 }
 
 impl Exception {
-    /// None: the entry says nothing.
+    /// Returns None for an empty or invalid entry.
     fn parse(text: &str) -> Option<Self> {
         let text = text.trim().to_ascii_lowercase();
         if text == "*" {

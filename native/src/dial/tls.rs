@@ -1,4 +1,4 @@
-//! Who we are when we dial, and whom we take for the one we meant.
+//! Configures TLS for outgoing connections and verifies their servers.
 
 use std::io;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::x509::{check_handshake, Trusted, Usage};
 
 pub struct Tls {
     config: Arc<ClientConfig>,
-    /// Whom the certificate must name, if not the target's host.
+    /// The name to verify instead of the target's host.
     server_name: Option<String>,
 }
 
@@ -31,10 +31,10 @@ pub struct TlsOptions<'a> {
     pub key: Option<&'a [u8]>,
     pub server_name: Option<&'a str>,
     pub insecure_skip_verify: bool,
-    /// The protocols offered by ALPN; none: nothing is offered.
+    /// The protocols offered by ALPN, if any.
     pub protocols: &'a [&'a [u8]],
     pub choice: Choice<'a>,
-    /// Whom the server's certificate must name besides.
+    /// A further restriction on the names in the server's certificate.
     pub allowed: Allowed,
 }
 
@@ -77,7 +77,7 @@ impl Tls {
     {
         let connector = TlsConnector::from(self.config.clone());
         connector.connect(self.name(target)?, stream).await.map_err(|error| match error.kind() {
-            // Go tells the end of a handshake from the end of what came after it.
+            // Go reports a plain "EOF" during the handshake.
             io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
             _ => super::words(&error),
         })
@@ -117,11 +117,11 @@ impl ClientTls {
     }
 }
 
-/// Takes servers of the authorities that are trusted, as far as they bear an allowed name. The handshake must be signed
-/// with the certificate's key even where any certificate will do.
+/// Accepts servers whose certificate chains to a trusted authority and has an allowed name. The handshake signature is
+/// checked even when certificate verification is off.
 #[derive(Debug)]
 struct ServerVerifier {
-    /// None: any certificate will do.
+    /// None turns certificate verification off.
     trusted: Option<Trusted>,
     algorithms: WebPkiSupportedAlgorithms,
     allowed: Allowed,

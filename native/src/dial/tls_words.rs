@@ -1,16 +1,16 @@
-//! Go's words for a handshake that fails.
+//! Translates I/O and TLS errors into Go's texts.
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
 use crate::server::tls::NOT_ALLOWED;
 use crate::x509::certificate_words;
 
-/// Go's words for what went wrong, where it has its own.
+/// Go's text for a TLS error, or our own where Go has none.
 pub fn words(error: &Error) -> String {
     match error {
         Error::AlertReceived(alert) => remote_alert(*alert),
         Error::DecryptError => "local error: tls: bad record MAC".to_owned(),
-        // Nobody asks a client for its host: only the allowed names are refused so.
+        // Only `Allowed::check` returns this variant.
         Error::InvalidCertificate(CertificateError::NotValidForName) => NOT_ALLOWED.to_owned(),
         Error::NoCertificatesPresented => "tls: client didn't provide a certificate".to_owned(),
         Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
@@ -32,7 +32,7 @@ pub fn words(error: &Error) -> String {
     }
 }
 
-/// What Rust calls a thing, `NoKxGroupsInCommon`, as words: `no kx groups in common`.
+/// Spell out a variant's name: `NoKxGroupsInCommon` becomes `no kx groups in common`.
 pub fn plain(name: &impl std::fmt::Debug) -> String {
     let mut words = String::new();
     for char in format!("{name:?}").chars() {
@@ -45,7 +45,7 @@ pub fn plain(name: &impl std::fmt::Debug) -> String {
     words
 }
 
-/// Go's words for what the other side says before it goes.
+/// Go's text for an alert from the peer.
 pub fn remote_alert(alert: AlertDescription) -> String {
     format!("remote error: tls: {}", alert_words(alert))
 }

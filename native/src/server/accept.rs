@@ -1,4 +1,4 @@
-//! Listeners, and a new connection's first bytes: TLS or not, HTTP/2 or HTTP/1.1.
+//! Accepts connections, runs the TLS handshake, and chooses HTTP/2 or HTTP/1.1 from the first bytes.
 
 use std::fs;
 use std::future::{pending, poll_fn, Future};
@@ -42,7 +42,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 pub struct Door {
     pub socket: RawSocket,
     pub unix: bool,
-    /// Goes when the door is closed.
+    /// The file is removed when the listener closes.
     pub file: Option<SocketFile>,
     pub tls: Option<Arc<Current>>,
     pub also_plain: bool,
@@ -68,7 +68,7 @@ impl SocketFile {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         if place(&self.path) == Some(self.place) {
-            // Who may not remove it any more leaves it: the next to listen there replaces it.
+            // If this fails, the next listener on the path replaces the file.
             let _ = fs::remove_file(&self.path);
         }
     }
@@ -110,7 +110,7 @@ pub async fn serve(wire: Rc<Wire>, door: Door) -> io::Result<()> {
                     drop(seat);
                 });
             }
-            // A client that has gone again, or no descriptors left: neither is the listener's end.
+            // The client has disconnected, or we are out of descriptors. Neither ends the listener.
             Err(_) => sleep(ACCEPT_RETRY).await,
         }
     }
@@ -149,7 +149,7 @@ async fn welcome(
     let mut talk = pin!(talk(&wire, transport, connection, serves));
     match standing {
         None => {
-            drop(guest); // a connection lives long
+            drop(guest); // free it now, because connections live long
             talk.await;
         }
         Some(standing) => {
@@ -165,7 +165,7 @@ async fn welcome(
     }
 }
 
-/// Serve whatever a connection speaks, to its end.
+/// Detect a connection's protocol and serve it until it closes.
 async fn talk(wire: &Rc<Wire>, mut transport: Transport, connection: Rc<Connection>, serves: Serves) {
     let Ok(mut head) = within(wire.limits.header_timeout, first_bytes(&mut transport)).await else { return };
     if head.starts_with(PREFACE) {
@@ -178,14 +178,14 @@ async fn talk(wire: &Rc<Wire>, mut transport: Transport, connection: Rc<Connecti
     }
 }
 
-/// What a client was admitted by, as long as a revocation list may still come to name it.
+/// The serial numbers of a connected client's chain, kept in case a later revocation list names one.
 struct Standing {
     serials: Vec<Vec<u8>>,
     changes: watch::Receiver<Arc<Secured>>,
 }
 
 impl Standing {
-    /// Go's words, once its certificate is revoked.
+    /// Wait until the certificate is revoked, and return Go's error text.
     async fn revoked(mut self) -> String {
         while self.changes.changed().await.is_ok() {
             if let Some(why) = self.changes.borrow_and_update().revokes(&self.serials) {
@@ -196,12 +196,12 @@ impl Standing {
     }
 }
 
-/// What is known of a client by the time it is turned away.
+/// Details of a handshake, collected for the log line if the client is rejected.
 #[derive(Default)]
 struct Guest {
     address: String,
     speaks_tls: bool,
-    /// The beginning of what it said.
+    /// The first bytes that the client sent.
     hello: BytesMut,
     has_said_hello: bool,
     /// The cipher suites it offered.
@@ -214,10 +214,10 @@ struct Guest {
 }
 
 impl Guest {
-    /// Address, server name, the certificate's addresses and names, each list joined by commas, and the error.
+    /// Build the REJECTED event. `_native.pyi` describes its payload.
     fn rejected(&self, connection: &str, error: &io::Error) -> Event {
         let error = match error.kind() {
-            // Go tells the end of a client that has begun a hello from that of one which has said all, or nothing.
+            // Go reports "unexpected EOF" only for a partial ClientHello.
             io::ErrorKind::UnexpectedEof if self.has_said_hello || self.hello.is_empty() => "EOF".to_owned(),
             io::ErrorKind::UnexpectedEof => "unexpected EOF".to_owned(),
             io::ErrorKind::TimedOut => format!("read {connection}: i/o timeout"),
@@ -241,7 +241,7 @@ impl Guest {
         self.suites = hello::hex(hello.cipher_suites().iter().map(|suite| u16::from(*suite)));
     }
 
-    /// Go's words, which for some failures name what the client offered.
+    /// Go's text, which for some failures name what the client offered.
     fn reason(&self, error: &io::Error) -> String {
         let Some(found) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return words(error) };
         let trouble = match found {
@@ -274,7 +274,7 @@ impl Guest {
                 let none = "tls: no cipher suite supported by both client and server";
                 Some(format!("{none}; client offered: [{}]", self.suites))
             }
-            // Clients before TLS 1.2 do not say how they would sign.
+            // Clients before TLS 1.2 send no signature algorithms.
             PeerIncompatible::SignatureAlgorithmsExtensionRequired if versions().contains("303") => None,
             PeerIncompatible::SignatureAlgorithmsExtensionRequired
             | PeerIncompatible::Tls12NotOffered
@@ -323,7 +323,7 @@ async fn shake_hands(
     Ok((Transport::Tls(Box::new(stream.into())), peer, standing))
 }
 
-/// Read until it is clear whether this is the HTTP/2 preface. Empty: the client has closed.
+/// Read until it is clear whether this is the HTTP/2 preface. The result is empty if the client sent nothing.
 async fn first_bytes(transport: &mut Transport) -> io::Result<BytesMut> {
     let mut head = BytesMut::new();
     loop {

@@ -1,4 +1,4 @@
-//! What Python hands us to send, turned into bytes the wire can own.
+//! Converts outgoing Python bytes into bodies that the wire's thread can own.
 //!
 //! A small body is copied into one buffer, its gRPC header in front: that costs less than keeping a Python object alive.
 //! A large one (a list of a million key-values, say) is never joined: we keep its parts and their owner, and cut chunks
@@ -13,11 +13,11 @@ use pyo3::types::{PyBytes, PyList, PyTuple};
 
 /// Up to this size a body is copied and joined.
 const JOIN_BYTES_MAX: usize = 64 << 10;
-/// What is cut from a large body at once.
+/// The size of the chunks that a large body is sent in.
 pub const CHUNK_BYTES: usize = 64 << 10;
-/// A part at least this long leaves without being copied.
+/// A part at least this long is shared instead of copied.
 const SHARE_BYTES_MIN: usize = 16 << 10;
-/// What grpc-go can send at most (etcd sets its limit to the largest 32-bit integer).
+/// The largest message that etcd lets grpc-go send.
 pub const SEND_MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 /// One byte of flags and four of length in front of every gRPC message.
 pub const MESSAGE_HEADER_BYTES: usize = 5;
@@ -41,7 +41,7 @@ impl Owner {
     }
 }
 
-/// A run of one part, as the owner of a `Bytes`.
+/// One part, as the owner of a `Bytes`.
 struct Shared {
     owner: Arc<Owner>,
     part: usize,
@@ -130,13 +130,12 @@ impl Body {
         }
     }
 
-    /// A body as it is (plain HTTP).
+    /// A body without framing, for plain HTTP.
     pub fn raw(data: &Bound<'_, PyAny>) -> PyResult<Self> {
         Self::convert(data, false)
     }
 
-    /// A body as one gRPC message. Past 4 GiB the length field would wrap, so the error is raised here; what is past
-    /// grpc-go's own limit is refused by the caller with a status.
+    /// A body framed as one gRPC message. The caller must reject one above `SEND_MESSAGE_BYTES_MAX`.
     pub fn message(data: &Bound<'_, PyAny>) -> PyResult<Self> {
         Self::convert(data, true)
     }
@@ -154,7 +153,7 @@ impl Body {
         }
         let items = match data.cast::<PyTuple>() {
             Ok(tuple) => tuple.clone(),
-            // The tuple is ours: nobody can change it while we read from its parts.
+            // Copy into a tuple, which cannot change while we read its parts.
             Err(_) => match data.cast::<PyList>() {
                 Ok(list) => list.to_tuple(),
                 Err(_) => PyTuple::new(data.py(), data.try_iter()?.collect::<PyResult<Vec<_>>>()?)?,
@@ -191,7 +190,7 @@ fn start(length: usize, framed: bool) -> Vec<u8> {
     buffer
 }
 
-/// The header of an uncompressed message. A length past 32 bits is refused before it gets here.
+/// The header of an uncompressed message. A length beyond 32 bits saturates; such a message is never sent.
 fn message_header(length: usize) -> [u8; MESSAGE_HEADER_BYTES] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [0, a, b, c, d]

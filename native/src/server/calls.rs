@@ -1,10 +1,10 @@
-//! The wire's thread: every call under way, and what Python's commands do to it. Those we dialled are in `dials`.
+//! Tracks the calls being served and applies Python's commands to them. Outgoing requests are in `dials`.
 //!
 //! Rules that hold here:
 //! * A call has one id for its whole life, `generation << 24 | slot`; a stale id finds nothing, so late commands are
 //!   dropped without harm.
 //! * A call Python knows of ends exactly once: by Python's own reply or finish, or by one CANCEL event.
-//! * Nothing here blocks, and nothing is shared with another thread but the `Queues`.
+//! * Everything here runs on the wire's thread and never blocks.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -40,7 +40,7 @@ use super::turn;
 const SLOT_BITS: u32 = 24;
 const SLOT_MASK: u64 = (1 << SLOT_BITS) - 1;
 
-/// How often a wire that has said goodbye looks whether anybody waits.
+/// How often a shutdown checks whether any client still waits for a response.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Where the answer of a call goes.
@@ -70,10 +70,10 @@ struct Call {
     backlog: Option<Arc<Backlog>>,
     sink: Option<Sink>,
     reader: Option<AbortHandle>,
-    /// Of a request whose body comes in parts.
+    /// Set if the request body is streamed.
     ahead: Option<Rc<Ahead>>,
     is_unary: bool,
-    /// The client sends no more on this stream; true for what is no stream.
+    /// The client has finished sending. Always true for a unary call.
     read_to_end: bool,
 }
 
@@ -83,7 +83,7 @@ impl Call {
     }
 }
 
-/// What a new call is made of.
+/// The arguments of `Wire::open`.
 pub struct NewCall {
     pub kind: Kind,
     pub method: u32,
@@ -109,11 +109,11 @@ pub struct Wire {
     pub methods: Methods,
     pub counts: Arc<Counts>,
     pub refusals: Arc<Refusals>,
-    /// Paths of plain requests whose bodies are told of as they come.
+    /// The paths of plain HTTP requests whose bodies are streamed to Python.
     pub streamed_paths: Vec<String>,
     pub dials: Dials,
     deadlines: Deadlines,
-    /// One permit for every connection that may be there at once.
+    /// One permit for each allowed concurrent connection.
     pub seats: Arc<Semaphore>,
     calls: RefCell<Slab<Call>>,
     generation: Cell<u64>,
@@ -174,7 +174,7 @@ impl Wire {
         self.queues.pump.wake();
     }
 
-    /// Say goodbye on every connection, and note when nobody waits for more than the end of a stream.
+    /// Begin a graceful shutdown of every connection, and set `is_settled` once only streams remain.
     pub async fn settle(self: Rc<Self>) {
         self.say_goodbye();
         while !self.is_settled() {
@@ -263,12 +263,12 @@ impl Wire {
         id
     }
 
-    /// Whether the body of this request is told of as it comes. GET has none, and may ask for another protocol.
+    /// Whether this request's body is streamed to Python. GET is excluded: it has no body and may ask for an upgrade.
     pub fn streams(&self, head: &Parts) -> bool {
         head.method != Method::GET && self.streamed_paths.iter().any(|path| path == head.uri.path())
     }
 
-    /// Read a request's body in parts.
+    /// Start streaming a request's body to Python.
     pub fn receive<S: Source + 'static>(self: &Rc<Self>, id: u64, body: S) {
         let ahead = Rc::new(Ahead::default());
         if let Some(call) = self.calls.borrow_mut().get_mut(slot_of(id)).filter(|call| call.id == id) {
@@ -310,7 +310,7 @@ impl Wire {
         self.calls.borrow().get(slot_of(id)).is_some_and(|call| call.id == id)
     }
 
-    /// The client or its connection is gone.
+    /// Cancel a call whose client has reset it or disconnected.
     pub fn cancel(&self, id: u64) {
         if let Some(call) = self.take(id) {
             if let Some(backlog) = &call.backlog {
@@ -322,7 +322,7 @@ impl Wire {
         }
     }
 
-    /// The client sends no more on a stream.
+    /// Record that the client has finished sending on a stream.
     pub fn half_close(&self, id: u64) {
         if let Some(call) = self.calls.borrow_mut().get_mut(slot_of(id)).filter(|call| call.id == id) {
             call.read_to_end = true;
@@ -343,12 +343,12 @@ impl Wire {
         self.queues.push(Event::more(kind, call, payload));
     }
 
-    /// The last event of a call.
+    /// Queue the last event of a call.
     pub fn tell_end(&self, kind: u8, call: u64, payload: Payload) {
         self.queues.push(Event { ends: true, ..Event::more(kind, call, payload) });
     }
 
-    /// End a call because of something the wire itself found; Python learns of it as a cancel.
+    /// End a call with an error that the wire detected. Python gets a CANCEL event.
     pub fn refuse(self: &Rc<Self>, id: u64, status: Status) {
         if let Some(mut call) = self.take(id) {
             if let Some(backlog) = &call.backlog {
@@ -362,7 +362,7 @@ impl Wire {
         }
     }
 
-    /// End the calls whose time is over, whether or not their clients still say so.
+    /// End calls whose deadline has passed, even if their clients do not cancel them.
     pub async fn end_late_calls(self: Rc<Self>) {
         loop {
             self.deadlines.next().await;
@@ -437,14 +437,14 @@ impl Wire {
             }
             (Sink::H1(respond), _) => {
                 let (status, headers, body) = http1::failure(&status.message);
-                // Nobody is there to receive it: the client has gone.
+                // Sending fails only if the client has disconnected.
                 let _ = respond.send(Answer::new(status, headers, http1::whole(body)));
             }
             (Sink::H1Open(out), _) => http1::end(&out, ended_well),
         }
     }
 
-    /// Python wants to hear no more of a call: its connection is closed, or its HTTP/2 stream reset.
+    /// Abort a call without an event: close its connection, or reset its HTTP/2 stream.
     fn hang_up(&self, id: u64) {
         if is_dialled(id) {
             return self.dials.hang_up(id);
@@ -470,7 +470,7 @@ impl Wire {
         }
     }
 
-    /// More of a stream. A gRPC stream sends its headers with its first message.
+    /// Send the next message or body part. A gRPC stream sends its headers with its first message.
     pub fn send(self: &Rc<Self>, id: u64, body: Body) {
         if is_dialled(id) {
             return self.dials.send(id, body);
@@ -524,7 +524,7 @@ impl Wire {
                 call.sink = Some(Sink::H1Open(out.clone()));
                 drop(calls);
                 http1::push(&out, body);
-                // Should the client be gone, the body's drop cancels the call.
+                // If the client is gone, dropping the body cancels the call.
                 let answer = if status == StatusCode::SWITCHING_PROTOCOLS {
                     let body = http1::whole(Body::Joined(Bytes::new()));
                     Answer { upgrade: Some(stream), ..Answer::new(status, headers, body) }

@@ -1,4 +1,4 @@
-//! One connection, as its calls and the shutdown see it.
+//! The state of one connection, shared by its task, its calls and the shutdown.
 
 use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::rc::Rc;
@@ -14,19 +14,19 @@ use super::meta::{Peer, Slot};
 
 pub struct Connection {
     pub peer: Arc<Peer>,
-    /// What the last call looked like; the next ones mostly look the same.
+    /// The metadata of the last call, which the next call can usually reuse.
     pub slot: RefCell<Option<Arc<Slot>>>,
     /// Calls Python knows of, by HTTP/2 stream.
     pub open: RefCell<FxHashMap<u32, u64>>,
     pub stopping: Cell<bool>,
-    /// Python wants to hear no more of its client.
+    /// Python has asked to close the connection.
     pub hung_up: Cell<bool>,
     /// The client was answered before it had sent the whole of a request.
     pub unread: Cell<bool>,
     waker: RefCell<Option<Waker>>,
-    /// What there is of HTTP/2, where the connection speaks it.
+    /// Set if the connection uses HTTP/2.
     session: OnceCell<RefCell<Session>>,
-    /// HTTP/1.1: the call that has taken the connection over, and what it says.
+    /// After an HTTP/1.1 upgrade: the call that owns the connection, and its output.
     pub upgrade: RefCell<Option<(u64, http1::OutBody)>>,
 }
 
@@ -66,13 +66,13 @@ impl Connection {
         self.session.get().expect("only streams of HTTP/2 ask").borrow_mut()
     }
 
-    /// Write something into an HTTP/2 connection, and have it sent.
+    /// Write to the HTTP/2 session, then wake the connection's task to send the output.
     pub fn answer(&self, write: impl FnOnce(&mut Session)) {
         write(&mut self.session());
         self.wake();
     }
 
-    /// Who is woken when somebody else has done something to the connection.
+    /// Register the waker of the connection's task.
     pub fn wakes(&self, waker: &Waker) {
         self.waker.borrow_mut().get_or_insert_with(|| waker.clone()).clone_from(waker);
     }
@@ -82,7 +82,7 @@ impl Connection {
         self.wake();
     }
 
-    /// After `stop`: the client has heard that it should go elsewhere.
+    /// After `stop`: whether the connection has stopped accepting requests.
     pub fn is_settled(&self) -> bool {
         self.session.get().is_none_or(|session| session.borrow().is_leaving())
     }
@@ -99,7 +99,7 @@ impl Connection {
     }
 }
 
-/// A connection's place in the count, for as long as it lives. Leaving cancels its calls.
+/// Keeps a connection registered with the wire. Dropping it cancels the connection's calls.
 pub struct Presence {
     pub wire: Rc<Wire>,
     pub key: usize,

@@ -1,8 +1,8 @@
-//! What the wire counts of gRPC calls, for whoever shows metrics: by method, and by the value of one request header.
+//! Counts gRPC calls for the metrics, by method and by the value of one request header.
 //!
-//! Counted where go-grpc's interceptors count: a unary call begins with its message, a stream when it opens; what is refused
-//! before that (an unknown method, a message too large or torn of a unary call) counts as nothing. Only the wire's thread
-//! counts; the loop's thread reads. A count costs about a nanosecond.
+//! The counts match those of grpc-go's interceptors: a unary call begins with its message, and a stream when it opens.
+//! Calls rejected earlier (an unknown method, an oversized or truncated unary message) are not counted. The wire's
+//! thread writes and the loop's thread reads. An increment costs about a nanosecond.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use super::grpc;
 
 /// Codes from OK to Unauthenticated.
 const CODES: usize = 17;
-/// Different header values counted apart; what comes beyond is not shown.
+/// The most distinct header values that are counted. Further values are not reported.
 const CALLERS_MAX: usize = 1000;
 
 /// One number with a single writer.
@@ -39,7 +39,7 @@ pub struct MethodCounts {
     started: Count,
     received: Count,
     sent: Count,
-    /// Streams whose client will send no more, or can no longer.
+    /// Streams whose client has half-closed or disconnected.
     read_to_end: Count,
     ended: [Count; CODES],
     /// Durations by bucket; the last is for those beyond every bound.
@@ -47,7 +47,7 @@ pub struct MethodCounts {
     nanoseconds: Count,
 }
 
-/// Calls of clients that sent the same value of the header counted by.
+/// The calls that carried one value of the caller header.
 pub struct Caller {
     value: String,
     unary: Count,
@@ -67,8 +67,8 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// `bounds`: upper ends of the buckets of durations, ascending; none: durations are not counted. `header`: count
-    /// callers by this one; empty: by none.
+    /// `bounds` holds the ascending upper bounds of the duration buckets. `header` names the caller header. An empty
+    /// value turns the respective count off.
     pub fn new(methods: usize, bounds: Vec<Duration>, header: String) -> Self {
         let buckets = if bounds.is_empty() { 0 } else { bounds.len() + 1 };
         let method = || MethodCounts {
@@ -87,7 +87,7 @@ impl Counts {
 
     // The wire's side.
 
-    /// Who calls with these headers. Asked once for each connection and each change of its headers.
+    /// The counters for these headers. Called once for each connection, and again when its headers change.
     pub fn caller(&self, headers: &HeaderMap) -> Option<Arc<Caller>> {
         if self.header.is_empty() {
             return None;

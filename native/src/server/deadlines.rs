@@ -1,7 +1,7 @@
-//! When to look for calls whose time is over.
+//! Schedules the scan for calls whose deadline has passed.
 //!
-//! Clients end such calls themselves, so hardly any is ever found: not each call is worth a timer, only the earliest deadline
-//! is known, and all calls are looked through when it has come.
+//! Clients normally cancel such calls themselves, so a timer for each call would be wasted. We track only the earliest
+//! deadline and scan all calls when it arrives.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::time::sleep_until;
 
-/// Between two looks, at the least.
+/// The minimum time between two scans.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]

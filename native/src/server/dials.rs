@@ -1,12 +1,12 @@
-//! Requests of ours: what Python asks for, and how it is carried out.
+//! Runs the outgoing HTTP/1.1 requests that Python starts with `Server.dial`.
 //!
 //! Rules that hold here:
-//! * Python names the call when it dials: the ids have `DIALLED` set, which no served call's has.
-//! * A call ends exactly once: by RESPONSE (by HALF_CLOSE, if its answer streams), by FAILED, or in silence when Python
-//!   hangs up.
-//! * A request that is whole, with an answer that is whole, may travel on a kept link. If that turns out to be closed,
-//!   with nothing of an answer, the request goes out once more, on a fresh one, but only if that does no harm: it has
-//!   never left, or its method only reads (RFC 9110, 9.2.1). Of any other nobody knows whether it has been carried out.
+//! * The loop's thread assigns the call ID (see `ids`).
+//! * A call ends exactly once: with RESPONSE (HALF_CLOSE if the response is streamed), with FAILED, or without an event
+//!   when Python hangs up.
+//! * A call that streams in neither direction may use a pooled connection. If that turns out to be closed before any
+//!   response arrives, the request is retried once on a new one, provided that it was never sent or its method is safe
+//!   (RFC 9110, 9.2.1). Any other request may already have taken effect.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -50,9 +50,9 @@ pub struct Dial {
     pub path: Uri,
     pub headers: HeaderMap,
     pub body: Body,
-    /// The answer's body is told of as it comes.
+    /// The response body is streamed to Python.
     pub streams: bool,
-    /// The request's body goes on, counted by this.
+    /// Set if the request body is streamed. It counts the unsent bytes.
     pub upload: Option<Arc<Backlog>>,
     pub connect_timeout: Option<Duration>,
     pub idle_timeout: Option<Duration>,
@@ -104,14 +104,14 @@ impl Dials {
         self.calls.borrow().get(&call)?.upload.as_ref().map(|(out, _)| out.clone())
     }
 
-    /// More of an upload.
+    /// Send the next part of an upload.
     pub fn send(&self, call: u64, body: Body) {
         if let Some(out) = self.out(call) {
             http1::push(&out, body);
         }
     }
 
-    /// An upload is whole, or will never be.
+    /// Complete an upload, or abort it if `code` is not 0.
     pub fn finish(&self, call: u64, code: u32) {
         if code != 0 {
             return self.hang_up(call);
@@ -128,7 +128,7 @@ impl Dials {
         }
     }
 
-    /// The call's last event.
+    /// Remove a call and queue its last event.
     fn end(&self, wire: &Wire, call: u64, kind: u8, payload: Payload) {
         let found = self.calls.borrow_mut().remove(&call);
         if found.is_some() {
@@ -136,7 +136,7 @@ impl Dials {
         }
     }
 
-    /// No call outlives the wire.
+    /// Fail all calls and close the pooled connections.
     pub fn stop_all(&self, wire: &Wire) {
         self.kept.clear();
         let calls = self.calls.take();
@@ -147,10 +147,10 @@ impl Dials {
     }
 }
 
-/// A request without an answer, and why.
+/// Why a request got no response.
 struct Lost {
     reason: String,
-    /// It may go out once more.
+    /// A retry is safe.
     repeatable: bool,
 }
 
@@ -181,7 +181,7 @@ impl Exchange {
         self.wire.dials.end(&self.wire, self.dial.call, kind, payload);
     }
 
-    /// The link is given back when it may be used again.
+    /// Returns the connection if it can be reused.
     async fn exchange(&self) -> Result<Option<Link>, String> {
         let (link, response) = self.ask().await?;
         let (head, body) = response.into_parts();
@@ -227,8 +227,8 @@ impl Exchange {
         if !self.may_share() {
             return None;
         }
-        // The runtime looks at its sockets before it comes back here, and a link whose end has come is taken out then.
-        // So a connection that the other side has closed while it was idle costs no request.
+        // Yielding lets the runtime poll its sockets, which removes closed connections from the pool. A connection that
+        // the server closed while it was idle then fails no request.
         yield_now().await;
         self.wire.dials.kept.take(&self.dial.route)
     }
@@ -279,7 +279,7 @@ impl Exchange {
         self.moving(link, inflow.next()).await?.map_err(|error| link.reason(&error, true))
     }
 
-    /// Wait, for as long as bytes move or Python has yet to bring some.
+    /// Await `work` under the idle timeout. An upload that waits for Python does not count as idle.
     async fn moving<T>(&self, link: &Link, work: impl Future<Output = T>) -> Result<T, String> {
         let Some(limit) = self.dial.idle_timeout else { return Ok(work.await) };
         let mut work = std::pin::pin!(work);

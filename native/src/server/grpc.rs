@@ -19,10 +19,10 @@ pub const RESOURCE_EXHAUSTED: u32 = 8;
 pub const UNIMPLEMENTED: u32 = 12;
 pub const INTERNAL: u32 = 13;
 
-/// What Go says of a deadline that has passed.
+/// Go's text for an expired deadline.
 pub const TOO_LATE: &str = "context deadline exceeded";
 
-/// A call's bad end, decided by the wire itself.
+/// A gRPC status code with its message.
 #[derive(Debug, PartialEq)]
 pub struct Status {
     pub code: u32,
@@ -82,7 +82,7 @@ pub fn percent_encode(text: &str) -> String {
     encoded
 }
 
-/// The reverse; what is not well formed stays as it is.
+/// Decode `%XX` escapes. Malformed ones are left unchanged.
 pub fn percent_decode(text: &[u8]) -> String {
     fn nibble(byte: Option<&u8>) -> Option<u8> {
         byte.and_then(|byte| char::from(*byte).to_digit(16)).and_then(|digit| u8::try_from(digit).ok())
@@ -117,7 +117,7 @@ impl Messages {
         Self { limit, gzip, partial: BytesMut::new(), ready: Bytes::new() }
     }
 
-    /// More bytes of the stream. All messages of the last ones must have been taken.
+    /// Add bytes of the stream. The caller must have taken all earlier messages.
     pub fn feed(&mut self, data: Bytes) {
         debug_assert!(self.ready.is_empty(), "feed after next_message() has returned None");
         if self.partial.is_empty() {
@@ -130,7 +130,7 @@ impl Messages {
         }
     }
 
-    /// The same of bytes that belong to somebody else.
+    /// Like `feed`, for borrowed bytes.
     pub fn feed_some(&mut self, data: &[u8]) {
         if self.partial.is_empty() {
             return self.feed(Bytes::copy_from_slice(data));
@@ -182,7 +182,7 @@ impl Messages {
     /// Move what is left to `partial`, which will grow to `whole` bytes.
     fn keep_rest(&mut self, whole: usize) {
         if !self.ready.is_empty() {
-            // Not reserved all at once: a peer that announces much and sends little costs little.
+            // Cap the reservation, so that a peer cannot claim memory just by announcing a large message.
             self.partial.reserve(whole.min(64 << 10).max(self.ready.len()));
             self.partial.extend_from_slice(&self.ready);
             self.ready = Bytes::new();
@@ -199,7 +199,7 @@ impl Messages {
     }
 }
 
-/// What a gzip-compressed message holds, `limit` bytes at the most, however much it claims to. The texts are grpc-go's.
+/// Decompress a gzip message to at most `limit` bytes. The error texts are grpc-go's.
 fn decompressed(message: &[u8], limit: usize) -> Result<Bytes, Status> {
     if !message.starts_with(&[0x1f, 0x8b, 8]) {
         let why = if message.is_empty() { "EOF" } else { "gzip: invalid header" };

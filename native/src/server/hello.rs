@@ -1,7 +1,7 @@
-//! What a client said in its first record, for the line that says why it was turned away.
+//! Inspects a client's first TLS record to explain a rejected handshake as Go does.
 //!
-//! rustls does not tell which versions were offered; this reads them where the record came whole, as nearly always. Nor
-//! does it tell apart what else may come in the place of a hello, as Go does.
+//! rustls reports neither the offered versions nor what arrived in place of a ClientHello. This module finds both if
+//! the record came in one read, as it nearly always does.
 
 use rustls::AlertDescription;
 
@@ -16,11 +16,11 @@ const SUPPORTED_VERSIONS: u16 = 43;
 const CHANGE_CIPHER_SPEC: u8 = 20;
 const ALERT: u8 = 21;
 const APPLICATION_DATA: u8 = 23;
-/// How SSL 2 began.
+/// The first byte of an SSL 2 handshake.
 const SSL2: u8 = 0x80;
 const RECORD_BYTES_MAX: usize = (16 << 10) + 2048;
 
-/// Why this is no hello, in Go's words; None: it may be one.
+/// Go's error text if the record cannot be a ClientHello.
 pub fn trouble(record: &[u8]) -> Option<String> {
     let (kind, rest) = record.split_first()?;
     match *kind {
@@ -40,7 +40,7 @@ pub fn trouble(record: &[u8]) -> Option<String> {
     }
 }
 
-/// The versions a client offered, in Go's words: `304 303`.
+/// The versions a client offered, in Go's text: `304 303`.
 pub fn versions(record: &[u8]) -> Option<String> {
     let hello = record.get(RECORD_HEADER..).filter(|message| message.first() == Some(&CLIENT_HELLO))?;
     let hello = hello.get(MESSAGE_HEADER..)?;
@@ -79,7 +79,7 @@ fn number(bytes: &[u8]) -> Option<(u16, &[u8])> {
     Some((u16::from_be_bytes(*two), rest))
 }
 
-/// What a length of `digits` bytes counts, and what follows it.
+/// Split off a field with a length prefix of `digits` bytes. Returns the field and the rest.
 fn counted(bytes: &[u8], digits: usize) -> Option<(&[u8], &[u8])> {
     let length = bytes.get(..digits)?.iter().fold(0, |length, digit| length << 8 | usize::from(*digit));
     let rest = &bytes[digits..];

@@ -28,16 +28,16 @@ use super::meta::{listed, Description, Request, Slot};
 use super::queues::{Backlog, Event, Payload, HTTP};
 use super::raw;
 
-/// How long a client that has asked for a page and closed its half is taken to wait for it. It may as well be gone. Other
-/// requests end at once, as etcd's do: what their client has given up must not happen later.
+/// How long a GET or HEAD may take after the client has half-closed, which we cannot tell from a disconnect. Other
+/// requests are cancelled at once, as in etcd, because an abandoned request must not take effect later.
 const HALF_CLOSED_MAX: Duration = Duration::from_secs(2);
 
-/// A whole answer, or the beginning of a long one.
+/// A response with a complete or streamed body.
 pub struct Answer {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: OutBody,
-    /// With status 101: what we say once the connection is nobody's HTTP any more.
+    /// With status 101: our output after the upgrade.
     pub upgrade: Option<OutBody>,
 }
 
@@ -50,7 +50,7 @@ impl Answer {
 /// A body on its way to hyper.
 pub struct Out {
     queue: VecDeque<Body>,
-    /// Some(well) once nothing more will be queued.
+    /// Set once nothing more will be queued: true for a complete body, false for an aborted one.
     ended: Option<bool>,
     /// The length of a whole body.
     exact: Option<u64>,
@@ -64,11 +64,11 @@ pub type SharedOut = Rc<RefCell<Out>>;
 pub struct OutBody {
     out: SharedOut,
     wire: Option<Rc<Wire>>,
-    /// Told when the answer is over, however it ends.
+    /// The connection's request state is reset when this body is dropped.
     core: Option<Rc<RefCell<Core>>>,
 }
 
-/// The service gave up on a long answer; hyper closes the connection, so that the client does not take it for whole.
+/// The handler aborted a streamed body. hyper closes the connection, so the receiver sees that it is incomplete.
 #[derive(Debug)]
 pub struct Broken;
 
@@ -87,7 +87,7 @@ pub fn whole(body: Body) -> OutBody {
     OutBody { out: Rc::new(RefCell::new(out)), wire: None, core: None }
 }
 
-/// A body that goes on: the handle to feed it, and hyper's end.
+/// Create a streamed body. Returns the handle that feeds it and the body for hyper.
 pub fn stream(wire: &Rc<Wire>, call: u64, backlog: Arc<Backlog>) -> (SharedOut, OutBody) {
     let backlog = Some(backlog);
     let out = Out { queue: VecDeque::new(), ended: None, exact: None, waker: None, backlog, call };
@@ -101,7 +101,7 @@ pub fn push(out: &SharedOut, body: Body) {
     out.wake();
 }
 
-/// Whether all is sent that was queued, and more is to come.
+/// Whether the body is waiting for more data from Python.
 pub fn is_starved(out: &SharedOut) -> bool {
     let out = out.borrow();
     out.ended.is_none() && out.queue.is_empty()
@@ -185,7 +185,7 @@ pub fn plain(status: StatusCode, text: &str) -> (StatusCode, HeaderMap, Body) {
     (status, headers, Body::Joined(Bytes::from(format!("{text}\n"))))
 }
 
-/// Tell Python of a whole plain request; returns the call's id.
+/// Open a call for a plain HTTP request and queue its event. Returns the call's ID.
 pub fn announce(
     wire: &Wire,
     connection: &Rc<Connection>,
@@ -270,8 +270,8 @@ async fn handle(
     Ok(response(answer, core))
 }
 
-/// What Go has against a request that the HTTP library lets pass: whatever stands before us may read its length or its
-/// host in another way.
+/// Reject requests that hyper accepts and Go does not. A proxy in front of us could read their length or host
+/// differently.
 fn trouble(head: &Parts) -> Option<(StatusCode, &'static str)> {
     let (mut hosts, mut codings) = (head.headers.get_all(HOST).iter(), head.headers.get_all(TRANSFER_ENCODING).iter());
     match (hosts.next(), hosts.next()) {
@@ -291,7 +291,7 @@ fn trouble(head: &Parts) -> Option<(StatusCode, &'static str)> {
     (!known).then_some((StatusCode::EXPECTATION_FAILED, ""))
 }
 
-/// An answer after which the connection ends, whatever else has come on it.
+/// An error response that also closes the connection.
 fn refusal(connection: &Connection, status: StatusCode, text: &'static str) -> Answer {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -300,7 +300,7 @@ fn refusal(connection: &Connection, status: StatusCode, text: &'static str) -> A
     Answer::new(status, headers, whole(Body::Joined(Bytes::from_static(text.as_bytes()))))
 }
 
-/// Python's answer to a request whose body is whole, or comes in parts from `rest`.
+/// Pass a request to Python and await the response. If `rest` is given, the body is streamed from it.
 async fn ask(
     wire: &Rc<Wire>,
     connection: &Rc<Connection>,
@@ -341,9 +341,9 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
     };
     let mut http = Builder::new();
     http.max_header_size(wire.limits.header_bytes as usize);
-    // Else hyper's buffer, 400 KiB, would be the limit.
+    // Otherwise hyper's buffer, 400 KiB, would be the limit.
     http.max_buf_size((wire.limits.header_bytes as usize).max(512 << 10));
-    // Probes close their half behind the request (`nc -N`), and still want the answer.
+    // Some probes half-close after the request (`nc -N`) and still expect the response.
     http.half_close(true);
     // Scripts look for `Content-Type:`, as Go writes it.
     http.title_case_headers(true);

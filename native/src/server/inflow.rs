@@ -1,10 +1,9 @@
-//! Long bodies on their way in: to Python they are MESSAGE events.
+//! Reads streamed bodies, which reach Python as MESSAGE events.
 //!
 //! Rules that hold here:
-//! * What has come since the last look is one event, however many chunks it came in: events cost Python more than
-//!   bytes.
-//! * Nothing is read while too many events wait for Python. A request's body waits too while Python has not yet dealt
-//!   with `AHEAD_BYTES_MAX` of it, so that a slow disk is felt by the sender.
+//! * Chunks that arrive together become one event, because events cost Python more than bytes do.
+//! * Reading pauses while the event queue is full. A request body also pauses while Python has `AHEAD_BYTES_MAX` of it
+//!   unconsumed, so a slow disk slows the sender down.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -19,12 +18,12 @@ use hyper::body::Incoming;
 use super::calls::Wire;
 use super::queues::{Payload, MESSAGE};
 
-/// What is read of a request's body ahead of Python.
+/// How far a request body is read ahead of Python.
 const AHEAD_BYTES_MAX: usize = 1 << 20;
-/// What one event carries, about.
+/// The approximate maximum size of one event.
 const EVENT_BYTES: usize = 256 << 10;
 
-/// A body as it comes.
+/// An incoming body.
 pub trait Source {
     type Error;
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Self::Error>>>;
@@ -36,7 +35,7 @@ impl Source for Incoming {
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, hyper::Error>>> {
         loop {
             match ready!(Pin::new(&mut *self).poll_frame(cx)) {
-                // Trailers: nobody asked for them.
+                // Trailers are ignored.
                 Some(Ok(frame)) if !frame.is_data() => {}
                 Some(frame) => return Poll::Ready(Some(frame.map(|frame| frame.into_data().unwrap_or_default()))),
                 None => return Poll::Ready(None),
@@ -45,13 +44,13 @@ impl Source for Incoming {
     }
 }
 
-/// Joins what comes in quick succession.
+/// Joins chunks that arrive in quick succession.
 pub struct Inflow<S: Source> {
     source: S,
     gathered: BytesMut,
     /// How the body has ended, once it has.
     end: Option<Result<(), S::Error>>,
-    /// The connection has had its turn since the last bytes, and brought no more.
+    /// We have yielded to the connection's task once since the last chunk.
     looked_again: bool,
 }
 
@@ -60,7 +59,7 @@ impl<S: Source> Inflow<S> {
         Self { source, gathered: BytesMut::new(), end: None, looked_again: false }
     }
 
-    /// What has come next; None at a good end.
+    /// The next bytes, or None at the end of the body.
     pub async fn next(&mut self) -> Result<Option<Bytes>, S::Error> {
         poll_fn(|cx| self.poll_gather(cx)).await;
         if !self.gathered.is_empty() {
@@ -92,12 +91,12 @@ impl<S: Source> Inflow<S> {
     }
 }
 
-/// The bytes of a request's body that Python has been told of and has not yet dealt with.
+/// Counts the bytes of a request body that are queued for Python and not yet consumed.
 #[derive(Default)]
 pub struct Ahead {
     bytes: Cell<usize>,
     waker: RefCell<Option<Waker>>,
-    /// The body has ended, well or not.
+    /// The body has ended or failed.
     over: Cell<bool>,
 }
 
@@ -122,7 +121,7 @@ impl Ahead {
     }
 }
 
-/// Bring a request's body to Python, to its end.
+/// Forward a request's body to Python until it ends.
 pub async fn receive<S: Source>(wire: Rc<Wire>, call: u64, body: S, ahead: Rc<Ahead>) {
     let mut inflow = Inflow::new(body);
     loop {

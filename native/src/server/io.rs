@@ -1,8 +1,8 @@
-//! One connection's bytes, between the socket (or TLS) and the HTTP library.
+//! Buffers one connection's bytes between the socket (or TLS) and the HTTP layer.
 //!
-//! Why not hand the socket to the library: it flushes after every frame larger than 256 bytes, and reads into whatever
-//! space its buffer has left. Here all that one poll produces gathers and leaves in one `write`, and what the socket has
-//! is taken 64 KiB at a time. Kernel socket time is most of what a small request costs, so this is where it is saved.
+//! An HTTP library that owns the socket flushes after every frame larger than 256 bytes, and reads only into the space
+//! left in its buffer. Here the output of one poll goes out in one `write`, and reads take 64 KiB at a time. This
+//! matters because socket calls are most of the cost of a small request.
 //!
 //! The task that drives a connection must call `flush` after every poll of it.
 
@@ -23,17 +23,17 @@ use crate::socket::Socket;
 
 /// One read from the socket, at most.
 pub const READ_BYTES: usize = 64 << 10;
-/// What one connection may read before others get their turn.
+/// The bytes one connection may read before it yields to the others.
 const READ_BYTES_PER_TURN: usize = 256 << 10;
 /// Unwritten bytes beyond which the HTTP library has to wait.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// A write buffer larger than this is not kept while idle.
 const WRITE_BYTES_KEPT: usize = 32 << 10;
-/// How long a client whom we have told goodbye may take to read it, and how much it may still send meanwhile.
+/// How long we wait for a client to close after we have, and how many of its bytes we discard meanwhile.
 const LINGER: Duration = Duration::from_secs(1);
 const FORGOTTEN_BYTES_MAX: u64 = 32 << 20;
 
-/// A socket some of whose bytes were already looked at.
+/// A socket together with the bytes that were read to detect its protocol.
 pub struct Sniffed {
     pub head: BytesMut,
     pub socket: Socket,
@@ -95,7 +95,7 @@ macro_rules! each_transport {
 pub struct Core {
     transport: Transport,
     unread: BytesMut,
-    /// HTTP/2: what is unread begins with whole frames, which were left for want of room.
+    /// HTTP/2: `unread` may begin with complete frames, such as those left while the event queue was full.
     pub has_whole: bool,
     unwritten: BytesMut,
     turn_bytes: usize,
@@ -103,17 +103,17 @@ pub struct Core {
     dry: bool,
     pub ended: bool,
     pub last_read: Instant,
-    /// All that was ever read and written.
+    /// Totals over the life of the connection.
     pub read_bytes: u64,
     pub written_bytes: u64,
-    /// What had been read when we said goodbye.
+    /// The value of `read_bytes` when we closed our half.
     goodbye_bytes: u64,
-    /// HTTP/1.1: no request is under way, so bytes that arrive begin one, and their first moment is noted.
+    /// HTTP/1.1: no request is in progress, so the next byte starts one and sets `request_began`.
     pub between_requests: bool,
     pub request_began: Option<Instant>,
-    /// HTTP/1.1: a client that closes its half gives up what is under way.
+    /// HTTP/1.1: a half-close cancels the current request.
     pub ends_with_half: bool,
-    /// We dialled: what the server says before it closes counts for more than our failure to write.
+    /// Ignore write errors. Outgoing connections set this to read a response that the server sent before closing.
     pub hears_out: bool,
 }
 
@@ -142,7 +142,7 @@ impl Core {
         Rc::new(RefCell::new(self))
     }
 
-    /// The driving task begins a turn: the socket may be asked again.
+    /// Reset the read allowance at the start of a poll.
     pub fn begin_turn(&mut self) {
         self.turn_bytes = 0;
         self.dry = false;
@@ -169,7 +169,7 @@ impl Core {
         Poll::Ready(Ok(()))
     }
 
-    /// What was kept of the last read and one read more behind it, for which `into` has room. 0: the client says no more.
+    /// Fill `into` with the kept bytes and one more read; it must have room for both. Returns 0 at the end of input.
     pub fn poll_more(&mut self, cx: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         let (kept, space) = into.split_at_mut(self.unread.len());
         let mut length = 0;
@@ -188,7 +188,7 @@ impl Core {
         Poll::Ready(Ok(length))
     }
 
-    /// Look whether the client has closed its half, while the HTTP library does not read.
+    /// Check for a half-close while the HTTP library is not reading.
     pub fn poll_end(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         if self.unread.is_empty() && !self.ended && !self.dry {
             if let Poll::Ready(read) = self.fill(cx, &mut ReadBuf::new(&mut [])) {
@@ -198,7 +198,7 @@ impl Core {
         Ok(self.ended)
     }
 
-    /// Keep the beginning of what is not whole yet.
+    /// Keep unprocessed bytes for the next `poll_more`.
     pub fn keep(&mut self, rest: &[u8]) {
         self.unread.extend_from_slice(rest);
     }
@@ -251,13 +251,13 @@ impl Core {
         Poll::Ready(Ok(bufs.iter().map(|buf| buf.len()).sum()))
     }
 
-    /// Write what has gathered, as far as the socket takes it; for the rest the waker is registered.
+    /// Write as much of the buffer as the socket accepts. If some remains, the waker is registered.
     pub fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let stream = &mut self.transport;
         while !self.unwritten.is_empty() {
             match each_transport!(stream, stream => Pin::new(stream).poll_write(cx, &self.unwritten)) {
                 Poll::Pending => return Ok(()),
-                // The read that follows finds what was said, or how the connection ended.
+                // The next read returns the response or the connection's error.
                 Poll::Ready(Err(_)) if self.hears_out => self.unwritten.clear(),
                 Poll::Ready(Err(error)) => return Err(error),
                 Poll::Ready(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
@@ -289,7 +289,7 @@ impl Core {
         self.unwritten.len()
     }
 
-    /// What leaves with the next `flush`, to put more behind it.
+    /// The write buffer, for appending.
     pub fn out(&mut self) -> &mut BytesMut {
         &mut self.unwritten
     }
@@ -304,7 +304,7 @@ impl Core {
 }
 
 impl Core {
-    /// Close our half, then read and forget what still comes, until the other half is closed too.
+    /// Close our half, then discard input until the peer closes its own.
     pub fn poll_goodbye(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.begin_turn();
         ready!(self.poll_shutdown(cx))?;
@@ -329,7 +329,7 @@ impl Core {
     }
 }
 
-/// A socket closed with unread bytes in it resets the connection, and the client may lose our last words.
+/// Drain a connection before closing it. Unread input would cause a reset, and the client could lose our last response.
 pub async fn linger(mut say_goodbye: impl FnMut(&mut Context<'_>) -> Poll<io::Result<()>>) {
     let _ = timeout(LINGER, poll_fn(|cx| say_goodbye(cx))).await;
 }

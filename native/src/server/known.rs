@@ -1,5 +1,5 @@
-//! The calls as the loop's side knows them, so that it can answer at once: which are alive, how much of them is unsent,
-//! and which were slow.
+//! The loop thread's own table of calls. It tells which calls are alive, backlogged or slow without asking the wire's
+//! thread.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use super::calls::slot_index;
 use super::dials::{dialled_id, is_dialled};
 use super::queues::Backlog;
 
-/// What the loop's side knows of the call that last had a slot.
+/// The loop thread's record of one call.
 #[derive(Default)]
 pub struct Known {
     /// 0 once the call is over.
@@ -19,12 +19,12 @@ pub struct Known {
     pub backlog: Option<Arc<Backlog>>,
     /// Its messages are raw bytes, not gRPC's.
     pub plain: bool,
-    /// Of a unary call: when it came, and the event that told Python of it.
+    /// For a unary call: its arrival time and its event.
     pub arrived: Option<Instant>,
     pub event: Option<Py<PyAny>>,
 }
 
-/// The calls Python has heard of and not yet finished.
+/// The calls that Python has received and not yet finished.
 #[derive(Default)]
 pub struct KnownCalls {
     slots: Vec<Known>,
@@ -58,7 +58,7 @@ impl KnownCalls {
         self.slots.get(slot_index(id)).filter(|known| known.id == id)
     }
 
-    /// The call is over. None when it was over before.
+    /// Remove a call. Returns None if it has already ended.
     pub fn leave(&mut self, id: u64) -> Option<Known> {
         if is_dialled(id) {
             return self.dialled.remove(&id);
@@ -67,7 +67,7 @@ impl KnownCalls {
     }
 }
 
-/// A slow unary call: its event, its place among those that end with it, and the seconds since it came.
+/// A slow unary call: its event, its index in the batch, and its duration in seconds.
 pub type Slow = (Py<PyAny>, usize, f64);
 
 /// Finds the slow ones among calls that end together.

@@ -1,4 +1,4 @@
-//! Every bound of the wire in one place. Sizes in bytes, times in seconds; 0 switches an optional bound off.
+//! The configurable limits of the wire. Sizes are in bytes and times in seconds; 0 turns an optional limit off.
 
 use std::time::Duration;
 

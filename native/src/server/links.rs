@@ -1,9 +1,9 @@
-//! Connections we dialled, and those kept for the next request.
+//! Outgoing HTTP/1.1 connections (links) and their pool.
 //!
 //! Rules that hold here:
-//! * A link carries one request at a time, and is closed when it is dropped.
-//! * Links are kept by target and certificates: at most `KEPT_MAX` of each, none idle for longer than `KEPT_TIME`.
-//! * A link that ends while it is kept is taken out by its own task.
+//! * A link carries one request at a time, and closes when it is dropped.
+//! * The pool keeps at most `KEPT_MAX` links for each target and TLS configuration, each for at most `KEPT_TIME`.
+//! * When a pooled link closes, its own task removes it from the pool.
 
 use std::cell::{Cell, RefCell};
 use std::error::Error;
@@ -29,12 +29,12 @@ use crate::dial::{tls_words, words, Proxy, Target, Tls};
 const KEPT_MAX: usize = 4;
 const KEPT_TIME: Duration = Duration::from_secs(30);
 
-/// Where a link leads, and by which certificates.
+/// The target of a connection, and how to reach it.
 #[derive(Clone)]
 pub struct Route {
     pub target: String,
     pub tls: Option<Arc<Tls>>,
-    /// The address it leaves from; none: the system's choice.
+    /// The source address. If None, the system chooses.
     pub local: Option<IpAddr>,
     pub proxy: Option<Proxy>,
 }
@@ -42,7 +42,7 @@ pub struct Route {
 type Key = (String, usize);
 
 impl Route {
-    /// Certificates are told apart by their place in memory, which the kept link holds on to.
+    /// A TLS configuration is identified by its address, which stays valid because the pooled link holds a reference.
     fn key(&self) -> Key {
         (self.target.clone(), self.tls.as_ref().map_or(0, |tls| Arc::as_ptr(tls) as usize))
     }
@@ -89,7 +89,7 @@ impl Link {
         core.borrow_mut().hears_out = true;
         let header_bytes = wire.limits.header_bytes as usize;
         let mut http = Builder::new();
-        // Else hyper's buffer, 400 KiB, would be the limit.
+        // Otherwise hyper's buffer, 400 KiB, would be the limit.
         http.max_header_size(header_bytes).max_buf_size(header_bytes.max(512 << 10)).title_case_headers(true);
         let (sender, connection) = http.handshake(Io(core.clone())).await.map_err(|error| error.to_string())?;
         let idle_since = Rc::new(Cell::new(None));
@@ -117,12 +117,12 @@ impl Link {
         self.core.borrow().last_read
     }
 
-    /// Nothing moved for too long.
+    /// Go's text for an idle timeout.
     pub fn quiet(&self) -> String {
         format!("read {}: i/o timeout", self.name)
     }
 
-    /// Go's words for an exchange that broke off; `begun`: some of the answer had come.
+    /// Go's text for a failed exchange. `begun` means that part of the response had arrived.
     pub fn reason(&self, error: &hyper::Error, begun: bool) -> String {
         if error.is_parse_too_large() {
             return "net/http: server response headers exceeded the limit; aborted".to_owned();
@@ -168,21 +168,21 @@ async fn drive(core: Rc<RefCell<Core>>, connection: Connection<Io, OutBody>, idl
     .await;
 }
 
-/// Links that wait for a request.
+/// The pool of idle links.
 #[derive(Default)]
 pub struct Kept {
     links: RefCell<FxHashMap<Key, Vec<Link>>>,
 }
 
 impl Kept {
-    /// The one used last: it is the least likely to have been closed.
+    /// Take the most recently used link, which is the least likely to have been closed.
     pub fn take(&self, route: &Route) -> Option<Link> {
         let link = self.links.borrow_mut().get_mut(&route.key())?.pop()?;
         link.idle_since.set(None);
         Some(link)
     }
 
-    /// Keep a link once it can take another request, if it ever can.
+    /// Add a link to the pool if it becomes ready for another request.
     pub async fn keep(&self, mut link: Link) {
         let ready = timeout(KEPT_TIME, link.sender.ready()).await;
         if matches!(ready, Ok(Ok(()))) {

@@ -1,4 +1,4 @@
-//! What Python may ask about a call beside its payload, and how it is shared.
+//! Exposes call metadata and plain HTTP messages to Python.
 //!
 //! The calls of one connection mostly carry the same headers. The first one's description is kept with the connection;
 //! a later call whose headers are equal shares it, and Python gets the same `Meta` object again.
@@ -17,18 +17,18 @@ use super::counts::Caller;
 use super::grpc::is_grpc;
 use super::http2::head::Head;
 
-/// Headers that belong to the transport of one call and say nothing to a handler.
+/// Whether a header only concerns the transport of one call. Handlers do not need those.
 fn is_per_call(name: &HeaderName) -> bool {
     name.as_str() == "grpc-timeout" || name == http::header::CONTENT_LENGTH
 }
 
-/// Who is at the other end of a connection.
+/// The client of a connection.
 pub struct Peer {
     pub address: String,
     pub certificate_names: Vec<String>,
 }
 
-/// What calls with equal headers have in common.
+/// The metadata that calls with equal headers share.
 pub struct Description {
     peer: Arc<Peer>,
     authority: String,
@@ -51,7 +51,7 @@ fn latin1(value: &HeaderValue) -> String {
     value.as_bytes().iter().copied().map(char::from).collect()
 }
 
-/// Headers as a list to keep.
+/// Copy headers into a list.
 pub fn listed(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
     headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect()
 }
@@ -60,13 +60,13 @@ fn texts(headers: &[(HeaderName, HeaderValue)]) -> Vec<(String, String)> {
     headers.iter().map(|(name, value)| (name.as_str().to_owned(), latin1(value))).collect()
 }
 
-/// What a request's headers say of its body.
+/// The kind of a request's body, according to its headers.
 pub enum Content {
     Grpc {
         /// Its messages may be compressed.
         gzip: bool,
     },
-    /// gRPC, but its messages are compressed by this.
+    /// gRPC with this unsupported compression.
     UnknownCoding(String),
     Other,
 }
@@ -90,7 +90,7 @@ pub struct Slot {
     pub description: Arc<Description>,
     pub caller: Option<Arc<Caller>>,
     pub content: Content,
-    /// Authority and headers as they came, to compare the next request's with.
+    /// The raw authority and headers, for comparison with the next request.
     came_as: (Vec<u8>, Vec<u8>),
     object: OnceLock<Py<Meta>>,
 }
@@ -101,7 +101,8 @@ impl Slot {
         Arc::new(Self { description: Arc::new(description), caller, content, came_as, object: OnceLock::new() })
     }
 
-    /// What is known of this request: the same as of the connection's last one if nothing differs. None: a header is none.
+    /// The metadata of a request, or None if a header is invalid. `last` caches that of the connection's previous
+    /// request.
     pub fn of(wire: &Wire, connection: &Connection, head: &Head) -> Option<Arc<Self>> {
         let mut last = connection.slot.borrow_mut();
         if let Some(slot) = &*last {
@@ -132,7 +133,7 @@ impl Slot {
             return Ok(object.bind(py).clone());
         }
         let object = Bound::new(py, Meta { description: self.description.clone(), timeout_seconds: None })?;
-        // Another thread may have been first; then this object simply lives on its own.
+        // If another thread was first, this object is simply not shared.
         let _ = self.object.set(object.clone().unbind());
         Ok(object)
     }
@@ -147,7 +148,7 @@ pub struct Meta {
 
 #[pymethods]
 impl Meta {
-    /// A description made by hand, of a call that came another way than over gRPC.
+    /// Build the metadata of a call that did not arrive over gRPC.
     #[new]
     #[pyo3(signature = (*, peer, authority, headers, timeout_seconds = None, certificate_names = vec![]))]
     fn new(
@@ -239,7 +240,7 @@ impl HttpRequest {
     }
 }
 
-/// The answer to a request of ours: whole, or the head of a long one.
+/// The response to an outgoing request. The body is empty if it is streamed.
 pub struct Response {
     pub status: u16,
     pub headers: Vec<(HeaderName, HeaderValue)>,

@@ -1,6 +1,7 @@
-//! The wire as Python sees it: it serves, and it dials. It runs on one thread of its own, a tokio runtime with nothing
-//! else in it; the methods here only move things through the `Queues` (see there) and keep what must be answered at
-//! once.
+//! `Server`, Python's interface to the wire, which serves incoming requests and sends outgoing ones.
+//!
+//! The wire runs on its own thread. The methods here run on the loop's thread: they exchange events and commands
+//! through the `Queues`, and keep just enough state to return at once.
 
 mod accept;
 mod body;
@@ -68,9 +69,9 @@ pub struct Server {
     limits: Limits,
     counts: Arc<Counts>,
     refusals: Arc<Refusals>,
-    /// Unary calls that take longer are named to Python.
+    /// Unary calls that take longer are reported to Python.
     slow: Option<Duration>,
-    /// Where connections to others come from, unless the system chooses.
+    /// The source address of outgoing connections. If None, the system chooses.
     local: Option<IpAddr>,
     proxies: Proxies,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -81,7 +82,7 @@ impl Server {
         self.known.lock().expect("nobody panics while holding the calls")
     }
 
-    /// Put an event among those that Python is told, if it is news to it.
+    /// Append an event to `told`, unless it is obsolete.
     fn hear<'py>(
         &self,
         py: Python<'py>,
@@ -91,10 +92,10 @@ impl Server {
     ) -> PyResult<()> {
         let (kind, id, arrived, backlog) = (event.kind, event.call, event.arrived, event.backlog.clone());
         let begins = matches!(kind, UNARY | OPEN | HTTP);
-        // The wire is about to end it.
+        // Skip a call whose deadline has passed. The wire is about to end it.
         let is_late = begins
             && event.timeout_seconds.zip(arrived).is_some_and(|(most, since)| since.elapsed().as_secs_f64() >= most);
-        // What Python has finished in the meantime is no news, nor what it never heard of.
+        // Skip events of calls that Python has finished or never received.
         let is_news = begins && !is_late
             || kind == REJECTED
             || if event.ends { known.leave(id).is_some() } else { known.find(id).is_some() };
@@ -176,12 +177,12 @@ impl Server {
         self.counts.rows()
     }
 
-    /// Unary calls and streams begun, by the value of the header counted by.
+    /// The unary calls and streams started, by the value of the caller header.
     fn caller_counts(&self) -> Vec<(String, u64, u64)> {
         self.counts.callers()
     }
 
-    /// What was refused without troubling Python: reason, how often, the latest client's address.
+    /// The wire's own refusals: reason, count and the latest client's address.
     fn refusals(&self) -> Vec<(String, u64, String)> {
         self.refusals.rows()
     }
@@ -211,7 +212,7 @@ impl Server {
         Ok(())
     }
 
-    /// Up to `max_events` of `(kind, call, method, payload, meta)`. Fewer: none left.
+    /// Up to `max_events` of `(kind, call, method, payload, meta)`. A shorter list means that the queue is empty.
     fn drain<'py>(&self, py: Python<'py>, max_events: usize) -> PyResult<Bound<'py, PyList>> {
         let mut known = self.known();
         let mut tuples = Vec::new();
@@ -247,8 +248,8 @@ impl Server {
         Ok(clock.slow)
     }
 
-    /// Finish calls or streams with `(call, gRPC code, message)`; code 0 ends a stream well. Returns which were slow unary
-    /// calls. A dialled call whose request has ended well lives on: its answer is to come.
+    /// Finish calls with `(call, gRPC code, message)` and return the slow unary ones. For a dialled call, code 0 ends
+    /// only the request body, and the response is still to come.
     fn finish_many(&self, ends: &Bound<'_, PyAny>) -> PyResult<Vec<Slow>> {
         let mut commands = Vec::new();
         let mut clock = SlowClock::new(self.slow);
@@ -341,7 +342,7 @@ impl Server {
         Ok(())
     }
 
-    /// Of a request whose body comes in parts: so many bytes of it have been dealt with.
+    /// Acknowledge `count` bytes of a streamed request body.
     fn consumed(&self, call: u64, count: usize) {
         if self.known().find(call).is_some() {
             self.queues.command(Command::Consumed { call, bytes: count });
@@ -379,7 +380,7 @@ impl Server {
         timeout: f64,
     ) -> PyResult<u64> {
         let tls = tls.map(|tls| tls.get().tls.clone());
-        // What is wrong with a target is told when it is dialled.
+        // An invalid target is reported later, by a FAILED event.
         let proxy = tls.as_ref().and_then(|_| self.proxies.toward(&Target::parse(&target).ok()?));
         let body = body.map_or_else(|| Ok(Body::Joined(Bytes::new())), Body::raw)?;
         let backlog = upload.then(Arc::<Backlog>::default);
@@ -408,7 +409,7 @@ impl Server {
         Ok(id)
     }
 
-    /// Give a call up: its connection is closed, and nothing more is said of it.
+    /// Abort a call. No further events are delivered for it.
     fn hang_up(&self, call: u64) {
         if self.known().leave(call).is_some() {
             self.queues.command(Command::HangUp { call });
@@ -423,18 +424,18 @@ impl Server {
         self.queues.command(Command::StopAccepting);
     }
 
-    /// Tell every client to go elsewhere with what is new. Requests that are under way, or on their way, are served.
+    /// Ask every client to send new requests elsewhere. Requests in flight are still served.
     fn say_goodbye(&self) {
         self.queues.is_settled.store(false, Ordering::Relaxed);
         self.queues.command(Command::SayGoodbye);
     }
 
-    /// After `say_goodbye`: no client waits for an answer any more, but on streams, or will ask for another.
+    /// After `say_goodbye`: whether only streams remain and no new request can arrive.
     fn is_settled(&self) -> bool {
         self.queues.is_settled.load(Ordering::Relaxed)
     }
 
-    /// GOAWAY to all, let calls in flight finish for so long, then close.
+    /// Send GOAWAY, give calls in flight `grace_seconds` to finish, then close all connections.
     fn shutdown(&self, py: Python<'_>, grace_seconds: f64) -> PyResult<()> {
         let grace = Duration::try_from_secs_f64(grace_seconds)
             .map_err(|_| PyValueError::new_err("grace_seconds must be 0 or more"))?;
@@ -453,7 +454,7 @@ impl Server {
     }
 }
 
-/// A message for a stream; one that gRPC cannot carry is the caller's mistake.
+/// Frame a message for a stream. Raises ValueError if it is too large for gRPC.
 fn message(data: &Bound<'_, PyAny>) -> PyResult<Body> {
     let body = Body::message(data)?;
     let size = body.len() - MESSAGE_HEADER_BYTES;
@@ -464,7 +465,7 @@ fn message(data: &Bound<'_, PyAny>) -> PyResult<Body> {
     Ok(body)
 }
 
-/// Lists are walked without an iterator object; anything else that can be iterated will do.
+/// Visit the items of any iterable. Lists take a fast path without an iterator object.
 fn each<'py>(items: &Bound<'py, PyAny>, mut visit: impl FnMut(&Bound<'py, PyAny>) -> PyResult<()>) -> PyResult<()> {
     if let Ok(list) = items.cast::<PyList>() {
         return list.iter().try_for_each(|item| visit(&item));

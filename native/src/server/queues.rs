@@ -3,8 +3,8 @@
 //! Rules that hold here:
 //! * Python is woken once per poll batch: events raise a flag, and the bell is rung when the wire's thread is about to
 //!   sleep (or after `RING_AFTER` events, should it never get to sleep). A wake-up per request costs a third more.
-//! * The number and the bytes of events nobody has drained are bounded: past the bound, connections stop reading. The end
-//!   of a call always fits; there is at most one for each.
+//! * Undrained events are bounded in number and bytes: at the bound, connections stop reading. The last event of a call
+//!   is always accepted, since each call has only one.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -31,7 +31,7 @@ pub const WRITABLE: u8 = 5;
 pub const HTTP: u8 = 6;
 pub const RESPONSE: u8 = 7;
 pub const FAILED: u8 = 8;
-/// A connection that was turned away, not a call: there is no number.
+/// A rejected connection. This event has no call ID.
 pub const REJECTED: u8 = 9;
 
 const RING_AFTER: usize = 128;
@@ -63,16 +63,16 @@ pub struct Event {
     pub payload: Payload,
     pub meta: Option<Arc<Slot>>,
     pub timeout_seconds: Option<f64>,
-    /// With UNARY and OPEN: when it came.
+    /// With UNARY and OPEN: the arrival time.
     pub arrived: Option<Instant>,
-    /// With OPEN and HTTP: what the loop's side must know to answer `send_many` at once.
+    /// With OPEN and HTTP: the counter that lets `send_many` return the unsent bytes at once.
     pub backlog: Option<Arc<Backlog>>,
-    /// The call is over with it.
+    /// This is the call's last event.
     pub ends: bool,
 }
 
 impl Event {
-    /// News of a call Python knows.
+    /// A further event of a call that Python already knows.
     pub fn more(kind: u8, call: u64, payload: Payload) -> Self {
         let (meta, timeout_seconds, arrived, backlog) = (None, None, None, None);
         Self { kind, call, method: 0, payload, meta, timeout_seconds, arrived, backlog, ends: false }
@@ -98,7 +98,7 @@ impl Backlog {
         unsent
     }
 
-    /// `bytes` have left. True when the stream was full and is writable again.
+    /// Subtract sent bytes. Returns true if the stream was full and is writable again.
     pub fn sent(&self, bytes: usize, limit: usize) -> bool {
         let unsent = self.unsent.fetch_sub(bytes, Ordering::SeqCst) - bytes;
         unsent < limit && self.full.load(Ordering::SeqCst) && self.full.swap(false, Ordering::SeqCst)
@@ -137,8 +137,8 @@ struct Events {
 }
 
 impl Events {
-    /// Forget the beginnings of calls that were given up before Python has heard of them: nothing of them is to happen.
-    /// Returns how many they were, and their bytes.
+    /// Drop the opening events of calls that were cancelled before Python saw them, so that they have no effect.
+    /// Returns their number and total size.
     fn forget_given_up(&mut self) -> (usize, usize) {
         let (mut count, mut bytes) = (0, 0);
         if !self.given_up.is_empty() {
@@ -161,7 +161,7 @@ pub struct Queues {
     pending: AtomicUsize,
     pending_bytes: AtomicUsize,
     pending_max: usize,
-    /// Some connection has stopped reading and wants to hear of a drain.
+    /// A connection has stopped reading and must be woken after a drain.
     starved: AtomicBool,
     commands: Mutex<Vec<Command>>,
     pub pump: AtomicWaker,
@@ -208,7 +208,7 @@ impl Queues {
         }
     }
 
-    /// News that may be lost: what nobody has room for is dropped.
+    /// Queue an expendable event, or drop it if the queue is full.
     pub fn push_if_room(&self, event: Event) {
         if self.below(self.pending_max, PENDING_BYTES_MAX) {
             self.push(event);
@@ -254,7 +254,7 @@ impl Queues {
             (taken, forgotten)
         };
         if taken.is_empty() {
-            return taken; // then nothing was forgotten: the end of a call is news
+            return taken; // nothing was dropped either: a dropped call leaves its CANCEL in the queue
         }
         let bytes: usize = taken.iter().map(|event| event.payload.len()).sum();
         self.pending.fetch_sub(taken.len() + forgotten.0, Ordering::SeqCst);

@@ -1,4 +1,4 @@
-//! A connection that has left HTTP behind (status 101): bytes both ways. What they mean is Python's business.
+//! Carries raw bytes between Python and a connection after an HTTP upgrade (status 101).
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -22,7 +22,7 @@ const READ_BYTES: usize = 16 << 10;
 /// Unwritten bytes beyond which nothing more is taken from the call.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
-/// What the client sends, from behind its request on.
+/// The bytes that the client sends after its request.
 struct Incoming {
     head: Bytes,
     core: Rc<RefCell<Core>>,
@@ -45,7 +45,7 @@ impl Source for Incoming {
     }
 }
 
-/// Carry bytes until the call is finished or the connection fails. `head`: what was read behind the request.
+/// Carry bytes until the call is finished or the connection fails. `head` holds bytes already read past the request.
 pub async fn serve(
     wire: &Rc<Wire>,
     core: &Rc<RefCell<Core>>,

@@ -1,6 +1,6 @@
-//! What the wire refuses below Python: how often, why, and whom last.
+//! Counts the requests and connections that the wire refuses without involving Python.
 //!
-//! The reasons are our own words, so that there are few of them, whatever clients send.
+//! Reasons are fixed strings, so clients cannot make the table grow.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

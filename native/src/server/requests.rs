@@ -1,7 +1,7 @@
-//! From HTTP/2 requests to events.
+//! Turns HTTP/2 requests into events.
 //!
-//! A request's head decides what reads its body (`Reader`): one message, many, or none of gRPC's. The session hands each
-//! piece that comes to the stream's reader; most bodies are whole in one.
+//! The headers select a `Reader` for the body: unary gRPC, streaming gRPC or plain HTTP. Each DATA frame then goes to
+//! that reader. Most bodies fit into one frame.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ use super::meta::{Content, Slot};
 use super::queues::{Backlog, Event, Payload, MESSAGE, OPEN, UNARY};
 use super::turn;
 
-/// What a listener offers.
+/// The protocols that a listener serves.
 #[derive(Clone, Copy)]
 pub struct Serves {
     pub grpc: bool,
@@ -45,7 +45,7 @@ impl Place<'_> {
         self.connection.answer(|session| session.fail(self.stream, http_status, &Status::new(code, text)));
     }
 
-    /// Have the rest of the body read.
+    /// Attach `reader` to the stream for the rest of the body.
     fn go_on(&self, reader: Reader) {
         let goes_on = self.connection.session().read_on(self.stream, reader);
         if !goes_on {
@@ -57,7 +57,7 @@ impl Place<'_> {
     }
 }
 
-/// Take one request. `ended`: it has no body.
+/// Handle the headers of a new request. `ended` means that it has no body.
 pub fn begin(place: &Place<'_>, serves: Serves, head: &Head, ended: bool) {
     let Place { wire, connection, stream } = *place;
     if head.is_too_large() {
@@ -80,7 +80,7 @@ pub fn begin(place: &Place<'_>, serves: Serves, head: &Head, ended: bool) {
             let kind = head.common_headers().and_then(|headers| headers.get(http::header::CONTENT_TYPE).cloned());
             let kind = kind.as_ref().map(http::HeaderValue::as_bytes).unwrap_or_default();
             let text = format!("invalid gRPC request content-type {:?}", String::from_utf8_lossy(kind));
-            // As grpc-go does: before a call has begun, with an HTTP status that fits.
+            // Like grpc-go, use a matching HTTP status for an error before the call has begun.
             return place.fail(StatusCode::UNSUPPORTED_MEDIA_TYPE, grpc::INVALID_ARGUMENT, text);
         }
     };
@@ -143,7 +143,7 @@ fn begin_plain(place: &Place<'_>, head: &Head) -> Option<Reader> {
     Some(Reader::Parts(body))
 }
 
-/// A request's head as HTTP/1.1 has it, and whom it is addressed to. None: its method, path or headers are none.
+/// Convert a head to `http`'s form and its authority. Returns None if the method, the path or a header is invalid.
 fn parts(head: &Head) -> Option<(Parts, String)> {
     let (mut parts, ()) = Request::new(()).into_parts();
     parts.version = Version::HTTP_2;
@@ -154,7 +154,7 @@ fn parts(head: &Head) -> Option<(Parts, String)> {
     Some((parts, authority))
 }
 
-/// What is known of a gRPC call when it begins.
+/// The parsed headers of a gRPC call.
 pub struct Opening {
     method: u32,
     slot: Arc<Slot>,
@@ -162,7 +162,7 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// Enter the call and tell Python of it.
+    /// Open the call and queue its first event.
     fn announce(self, place: &Place<'_>, kind: u8, payload: Payload, backlog: Option<Arc<Backlog>>) -> u64 {
         let (wire, began, caller) = (place.wire, turn::now(), self.slot.caller.as_deref());
         if kind == UNARY {
@@ -210,9 +210,9 @@ impl Plain {
     }
 }
 
-/// What takes a request's body.
+/// The state of reading one request body.
 pub enum Reader {
-    /// A unary call, of which Python does not know before its message is there.
+    /// A unary call. Python learns of it only when its message is complete.
     Unary {
         opening: Opening,
         messages: Messages,
@@ -224,17 +224,17 @@ pub enum Reader {
         messages: Messages,
     },
     Plain(Box<Plain>),
-    /// A body that Python is told of as it comes (see `inflow`).
+    /// A body that is streamed to Python (see `inflow`).
     Parts(SharedBody),
 }
 
 impl Reader {
-    /// Whether it gives the bytes back to the client's window itself.
+    /// Whether the reader itself returns bytes to the receive window.
     pub fn returns(&self) -> bool {
         matches!(self, Self::Parts(_))
     }
 
-    /// What it has of a message that is not whole.
+    /// The size of the incomplete message that the reader holds.
     pub fn held_bytes(&self) -> usize {
         match self {
             Self::Unary { messages, .. } | Self::Stream { messages, .. } => messages.held_bytes(),
@@ -244,14 +244,14 @@ impl Reader {
         }
     }
 
-    /// The next piece; `ended`: the last one.
+    /// Consume the next piece of a body. `ended` marks the last one.
     pub fn read(mut self, place: &Place<'_>, data: &[u8], ended: bool) {
         let goes_on = match &mut self {
             Self::Unary { messages, .. } => {
                 messages.feed_some(data);
                 match messages.next_message() {
                     Ok(None) if ended => {
-                        // grpc-go's texts: the handler's read ends where no, or half a, message is.
+                        // These are grpc-go's texts for a truncated and a missing message.
                         let text = if messages.is_torn() { "unexpected EOF" } else { "EOF" };
                         return place.fail(StatusCode::OK, grpc::UNKNOWN, text);
                     }
@@ -277,7 +277,7 @@ impl Reader {
     }
 }
 
-/// False: the stream has been refused.
+/// Returns false if the stream was refused.
 fn read_stream(wire: &Rc<Wire>, call: u64, method: u32, messages: &mut Messages, data: &[u8], ended: bool) -> bool {
     messages.feed_some(data);
     loop {
@@ -303,7 +303,7 @@ fn read_stream(wire: &Rc<Wire>, call: u64, method: u32, messages: &mut Messages,
     }
 }
 
-/// False: the body is too large.
+/// Returns false if the body is too large.
 fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) -> bool {
     if plain.whole.len() + data.len() > place.wire.limits.http_body_bytes {
         let (status, headers, body) = http1::plain(StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large");
@@ -317,7 +317,7 @@ fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) ->
     true
 }
 
-/// What has come of a body and was not yet asked for.
+/// Received bytes of a streamed body that `inflow` has not taken yet.
 #[derive(Default)]
 pub struct Body {
     data: BytesMut,
@@ -363,7 +363,7 @@ impl Source for Incoming {
     }
 }
 
-/// Headers Python gave for a plain answer.
+/// Validate and convert headers from Python.
 pub fn header_map(headers: Vec<(String, String)>) -> Result<HeaderMap, String> {
     let mut map = HeaderMap::with_capacity(headers.len());
     for (name, value) in headers {

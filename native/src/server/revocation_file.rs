@@ -1,5 +1,4 @@
-//! The file of a revocation list: what changes in it counts for the next handshake, and it is read only when it has
-//! changed.
+//! Caches a revocation list and reloads it when its file changes. A change applies from the next handshake on.
 
 use std::collections::HashSet;
 use std::fs::{self, Metadata};
@@ -12,18 +11,18 @@ use crate::dial::words;
 use crate::pem;
 use crate::x509::revoked;
 
-/// Serial numbers, or why the list cannot be had: then nobody with a certificate gets in.
+/// The revoked serial numbers, or the error from reading them. An error rejects every client that has a certificate.
 pub type Listed = Result<HashSet<Vec<u8>>, String>;
 
-/// File systems tell times in steps: what was changed just now may change again without a newer time.
+/// File timestamps are coarse. A file younger than this could change again and keep its timestamp.
 const SETTLED: Duration = Duration::from_secs(1);
 
-/// By what a file is known to be as it was: its place, its size and its times.
+/// Identifies a version of a file by device, inode, size and timestamps.
 type Stamp = (u64, u64, u64, [i64; 4]);
 
 pub struct RevocationFile {
     path: PathBuf,
-    /// What was read last, and of which file; None: it must be read again.
+    /// The cached list and its stamp. Without a stamp, the file must be read again.
     held: Mutex<(Option<Stamp>, Arc<Listed>)>,
 }
 
@@ -34,12 +33,12 @@ impl RevocationFile {
         Self { path, held }
     }
 
-    /// What was read last.
+    /// The cached list.
     pub fn held(&self) -> Arc<Listed> {
         self.held.lock().expect("nobody panics while holding it").1.clone()
     }
 
-    /// What the file holds now. Waits for the disk.
+    /// The current list. This blocks on the disk.
     pub fn now(&self) -> Arc<Listed> {
         let mut held = self.held.lock().expect("nobody panics while holding it");
         let stamp = fs::metadata(&self.path).ok().and_then(|found| stamp(&found));
@@ -55,7 +54,7 @@ fn read(path: &PathBuf) -> (Option<Stamp>, Arc<Listed>) {
     let stamp = fs::metadata(path).ok().and_then(|found| stamp(&found));
     let listed = match fs::read(path) {
         Ok(content) => match pem::blocks(&content).into_iter().find(|block| block.kind == "X509 CRL") {
-            // Beyond etcd: openssl writes lists so unless told otherwise.
+            // Unlike etcd we also accept PEM, which openssl writes by default.
             Some(list) => revoked(&list.der),
             None => revoked(&content),
         },

@@ -84,6 +84,6 @@ async fn run(wire: &Rc<Wire>) {
             Poll::Pending
         }
     });
-    // Past the grace, whoever is left is cut off.
+    // Connections that outlast the grace period are dropped.
     let _ = timeout(grace, emptied).await;
 }

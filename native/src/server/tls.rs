@@ -1,11 +1,11 @@
-//! Certificates for a listener, and which clients it takes.
+//! Configures TLS for a listener and verifies its clients.
 //!
-//! Rules that hold here, all etcd's (client/pkg/transport):
-//! * Names that are allowed are looked at within the handshake; revocation and, where asked for, the address a client comes
-//!   from after it. Either way nothing of the client is read before.
-//! * Sessions are not resumed where certificates are asked for: a resumed one would not be verified again.
-//! * `replace` changes what new connections meet. Of those that stand it ends the ones whose certificate a new revocation
-//!   list names, which etcd leaves alone; a list that cannot be read ends none.
+//! Rules that hold here, after etcd's client/pkg/transport:
+//! * Allowed names are checked during the handshake. Revocation and, if configured, the client's address are checked
+//!   right after it. No request is read before all checks pass.
+//! * Sessions are not resumed if client certificates are required, because resumption would skip verification.
+//! * `replace` applies to new connections. Unlike etcd, it also closes open connections whose certificate the new list
+//!   revokes. An unreadable list closes none.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -27,10 +27,10 @@ use crate::crypto::{identity, Choice};
 use crate::dial::authorities;
 use crate::x509::{check_handshake, hex, Certificate, Trusted, Usage};
 
-/// Go's words for a certificate none of whose names is allowed.
+/// Go's text for a certificate none of whose names is allowed.
 pub const NOT_ALLOWED: &str = "client certificate authentication failed";
 
-/// The names one of which the other side's certificate must bear; none: any will do.
+/// The peer's certificate must have one of these names. If both lists are empty, any name is allowed.
 #[derive(Clone, Debug, Default)]
 pub struct Allowed {
     pub common_names: Vec<String>,
@@ -48,12 +48,12 @@ impl Allowed {
         {
             return Ok(());
         }
-        // Go answers with the alert "bad certificate", which rustls keeps for names that do not fit.
+        // This error makes rustls send the alert that Go sends, "bad certificate".
         Err(CertificateError::NotValidForName.into())
     }
 }
 
-/// What a listener's new connections meet.
+/// One version of a listener's TLS settings.
 pub struct Secured {
     pub config: Arc<ServerConfig>,
     revoked: Option<Arc<RevocationFile>>,
@@ -61,7 +61,7 @@ pub struct Secured {
 }
 
 impl Secured {
-    /// Whom a handshake has let in may still be turned away.
+    /// Check the client's address and the revocation list after a successful handshake.
     pub async fn check(&self, chain: &[CertificateDer<'_>], address: Option<IpAddr>) -> Result<(), String> {
         if let (true, [leaf, ..], Some(address)) = (self.check_address, chain, address) {
             check_address(&Certificate::parse(leaf)?, address).await?;
@@ -74,18 +74,18 @@ impl Secured {
         }
     }
 
-    /// Whether there is a list at all, now or later.
+    /// Whether a revocation list is configured.
     pub fn has_list(&self) -> bool {
         self.revoked.is_some()
     }
 
-    /// The same of a client that was let in earlier, by the list as it was read last.
+    /// Check a connected client against the cached revocation list.
     pub fn revokes(&self, chain: &[Vec<u8>]) -> Option<String> {
         named(&self.revoked.as_ref()?.held(), chain)
     }
 }
 
-/// Go's words for the first of these serial numbers that a list names.
+/// Go's text for the first of these serial numbers that a list names.
 fn named(listed: &Listed, chain: &[Vec<u8>]) -> Option<String> {
     let listed = listed.as_ref().ok()?;
     let serial = chain.iter().find(|serial| listed.contains(*serial))?;
@@ -97,7 +97,7 @@ pub fn serials(chain: &[CertificateDer<'_>]) -> Vec<Vec<u8>> {
     chain.iter().filter_map(|each| Certificate::parse(each).ok()).map(|each| each.serial).collect()
 }
 
-/// A certificate that names addresses or hosts must name the one it comes from.
+/// If a certificate lists addresses or hosts, the client must connect from one of them.
 async fn check_address(certificate: &Certificate, address: IpAddr) -> Result<(), String> {
     let host = address.to_string();
     if certificate.addresses.is_empty() && certificate.dns_names.is_empty() || certificate.addresses.contains(&address)
@@ -136,7 +136,7 @@ async fn check_address(certificate: &Certificate, address: IpAddr) -> Result<(),
     Err(format!("tls: {host:?} does not match any of DNSNames [{}]{trouble}", names.join(" ")))
 }
 
-/// Where a connection comes from, if that is an address at all.
+/// The IP address of a client, or None for a Unix socket.
 pub fn ip_of(address: &str) -> Option<IpAddr> {
     address.parse::<SocketAddr>().ok().map(|address| address.ip().to_canonical())
 }
@@ -153,7 +153,7 @@ impl Current {
         self.0.borrow().clone()
     }
 
-    /// What replaces it from now on.
+    /// Subscribe to later versions of the settings.
     pub fn changes(&self) -> watch::Receiver<Arc<Secured>> {
         self.0.subscribe()
     }
@@ -190,7 +190,7 @@ impl Tls {
         Ok(Self { current: Arc::new(Current(watch::Sender::new(Arc::new(secured)))) })
     }
 
-    /// New connections meet what `other` has.
+    /// Use the settings of `other` for new connections.
     fn replace(&self, other: &Bound<'_, Tls>) {
         self.current.0.send_replace(other.get().current.get());
     }
@@ -226,12 +226,12 @@ fn server_config(
     Ok(config)
 }
 
-/// Takes clients of the authorities that are trusted, as far as they bear an allowed name.
+/// Accepts clients whose certificate chains to a trusted authority and has an allowed name.
 #[derive(Debug)]
 struct ClientVerifier {
     trusted: Trusted,
     algorithms: WebPkiSupportedAlgorithms,
-    /// The names of the authorities, which clients are told.
+    /// The authorities' names, which are sent in the certificate request.
     hints: Vec<DistinguishedName>,
     allowed: Allowed,
 }

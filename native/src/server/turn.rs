@@ -1,7 +1,7 @@
-//! The time of the wire's turn: what happens between two sleeps of its thread happens at the same moment.
+//! A cached clock that advances each time the wire's thread wakes up.
 //!
-//! Reading the clock costs 30 to 90 ns, and a call wants it when it begins and when it ends; a turn takes calls by the
-//! dozen. A thread that never gets to sleep looks at the clock every `USES_MAX` times.
+//! Reading the clock costs 30 to 90 ns, each call needs it twice, and one wake-up handles dozens of calls. If the
+//! thread never sleeps, the cache is refreshed after `USES_MAX` uses.
 
 use std::cell::Cell;
 use std::time::Instant;

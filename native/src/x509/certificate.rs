@@ -1,7 +1,6 @@
-//! What a certificate says.
+//! Parses X.509 certificates.
 //!
-//! What Go does not read is not read here either: the errors are Go's. Versions 1 and 2 are read as well, which have no
-//! extensions.
+//! The parser follows Go's crypto/x509. It also accepts versions 1 and 2, which have no extensions.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -20,10 +19,10 @@ pub const URI_NAME: u8 = 0x86;
 pub const IP_ADDRESS: u8 = 0x87;
 
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-/// Extensions whose identifiers begin so are known by the byte that follows.
+/// The OID prefix of the standard extensions (2.5.29). The next byte identifies the extension.
 const STANDARD: [u8; 2] = [0x55, 0x1d];
 const INFORMATION_ACCESS: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x01, 0x01];
-/// The bit of the key usage for the signing of certificates.
+/// The key usage bit that permits signing certificates.
 const CERT_SIGN: u8 = 0x04;
 
 #[derive(Clone, Debug, Default)]
@@ -32,7 +31,7 @@ pub struct Certificate {
     pub version: u32,
     /// Without leading zeros.
     pub serial: Vec<u8>,
-    /// What is signed, by which algorithm, and the signature. Algorithms are the content of their DER sequence.
+    /// The signed bytes (TBSCertificate). Each algorithm field holds the content of its DER sequence.
     pub signed: Vec<u8>,
     pub signature_algorithm: Vec<u8>,
     pub signature: Vec<u8>,
@@ -40,28 +39,28 @@ pub struct Certificate {
     pub issuer: Vec<u8>,
     pub subject: Vec<u8>,
     pub common_names: Vec<String>,
-    /// Its first and last second, since 1970.
+    /// The first and last second of validity, in Unix time.
     pub begin: i64,
     pub end: i64,
-    /// The key as it is encoded, its algorithm, and the key itself.
+    /// The whole SubjectPublicKeyInfo. The next two fields are its parts.
     pub public_key_info: Vec<u8>,
     pub key_algorithm: Vec<u8>,
     pub key: Vec<u8>,
-    /// Whether it is an authority's; None: it does not say.
+    /// The CA flag, or None if the certificate has no basic constraints.
     pub is_authority: Option<bool>,
     pub path_length: Option<u32>,
-    /// Whether its key may sign certificates; one that does not say what it is for may.
+    /// Whether the key may sign certificates. True if the certificate has no key usage extension.
     pub signs_certificates: bool,
-    /// What it is for, as identifiers; empty: for everything.
+    /// The OIDs of the extended key usages. An empty list permits every usage.
     pub usages: Vec<Vec<u8>>,
     pub dns_names: Vec<String>,
     pub addresses: Vec<IpAddr>,
     pub emails: Vec<String>,
     pub uris: Vec<String>,
-    /// Its alternative names as they are encoded.
+    /// The encoded subject alternative names.
     pub names: Option<Vec<u8>>,
     pub constraints: Option<Constraints>,
-    /// It says something that must be understood, and is not.
+    /// The certificate has policy constraints, or a critical extension that we do not implement.
     pub has_unknown_demands: bool,
 }
 
@@ -130,7 +129,7 @@ impl Certificate {
         Some(())
     }
 
-    /// Whether this extension is understood; None: it is malformed.
+    /// Parse one extension and return whether we understand it, or None if it is malformed.
     fn extension(&mut self, kind: &[u8], mut value: Reader<'_>) -> Option<bool> {
         match kind.strip_prefix(&STANDARD) {
             Some([15]) => {
@@ -154,7 +153,7 @@ impl Certificate {
                 self.constraints = Some(constraints);
                 return Some(is_understood);
             }
-            // Policies have a say only where one of these asks for some; whoever does is not taken.
+            // Policies matter only under policy constraints. We do not evaluate them, so we reject the certificate.
             Some([36]) => self.has_unknown_demands = true,
             Some([37]) => {
                 let mut usages = value.inner(SEQUENCE)?;
@@ -162,7 +161,7 @@ impl Certificate {
                     self.usages.push(usages.content(OBJECT_ID)?.to_vec());
                 }
             }
-            // Identifiers of keys, where lists of revoked ones are, policies: nothing that is asked here.
+            // Key identifiers, CRL distribution points and policies do not affect verification.
             Some([14 | 31 | 32 | 33 | 35 | 54]) => {}
             _ => return Some(kind == INFORMATION_ACCESS),
         }
@@ -186,7 +185,7 @@ impl Certificate {
         Some(are_understood)
     }
 
-    /// The name Go calls the subject's: the last of them.
+    /// The subject's common name. Like Go, we take the last one if there are several.
     pub fn common_name(&self) -> &str {
         self.common_names.last().map_or("", String::as_str)
     }

@@ -1,13 +1,12 @@
-//! Whether a certificate is one of an authority that is trusted, by the rules of Go's crypto/x509.
+//! Verifies certificate chains by the rules of Go's crypto/x509.
 //!
-//! rustls has a verifier of its own, made for certificates of the public web. Those of clusters are often made by hand:
-//! of version 1, with the mark of an authority on a server's certificate, or for any use at all. Go takes them, so this
-//! does. What Go checks is checked here:
-//! * Each certificate of the chain is signed by the next, with a key that may sign and by an algorithm that is safe.
-//! * All of them are valid now, and none demands what is not understood.
-//! * An authority that was sent along must say that it is one; path lengths, constraints of names and what
-//!   certificates are for count along the whole chain.
-//! * A certificate that is itself named as trusted needs no signature.
+//! The verifier of rustls is made for the public web. Cluster certificates are often made by hand: they have version 1,
+//! carry the CA flag on a server certificate, or permit any usage. Go accepts those, so we do too. The rules are:
+//! * Each certificate is signed by the next, with a key that may sign and a secure algorithm.
+//! * Each certificate is valid now and has no unknown critical extension.
+//! * An intermediate must carry the CA flag. Path lengths, name constraints and extended key usages apply to the whole
+//!   chain.
+//! * A certificate that is itself in the trusted set needs no signature.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,15 +21,15 @@ use super::hosts::check_host;
 use super::time::rfc3339;
 use crate::crypto::{check_signature, weakness, BadSignature};
 
-/// Names may lead to many chains; so many signatures are looked at for one certificate, as in Go.
+/// The most signatures checked for one leaf, as in Go. Issuer names can match many candidate chains.
 const SIGNATURES_MAX: usize = 100;
-/// And so many of authorities that were sent along: anyone may send some, and a signature takes up to 4 ms in which the
-/// wire does nothing else.
+/// The most signatures checked against intermediates. Anyone can send those, and one check blocks the wire's thread for
+/// up to 4 ms.
 const SENT_MAX: usize = 10;
 const ANY_USAGE: &[u8] = &[0x55, 0x1d, 0x25, 0x00];
 const OUT_OF_TIME: &str = "certificate has expired or is not yet valid";
 
-/// What a certificate is shown for.
+/// The role in which a certificate is presented.
 #[derive(Clone, Copy, Debug)]
 pub enum Usage {
     Server,
@@ -46,7 +45,7 @@ impl Usage {
     }
 }
 
-/// Why a certificate is not taken, in Go's words.
+/// Go's error text for a rejected certificate.
 #[derive(Debug)]
 struct Refusal(String);
 
@@ -62,7 +61,7 @@ fn refusal(words: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(Refusal(words.into()))))
 }
 
-/// The authorities that are trusted.
+/// The trusted certificate authorities.
 #[derive(Debug)]
 pub struct Trusted {
     authorities: Vec<Certificate>,
@@ -77,9 +76,9 @@ struct Search<'a> {
     now: i64,
     signatures: usize,
     sent_signatures: usize,
-    /// Why the first candidate that had signed was none, and its name.
+    /// Why the first plausible issuer was rejected, and its name.
     hint: Option<(String, String)>,
-    /// What stands against a chain that is complete.
+    /// Why the first complete chain was rejected.
     against: Option<CertificateError>,
 }
 
@@ -92,7 +91,7 @@ impl Trusted {
         self.authorities.iter().map(|authority| authority.subject.as_slice())
     }
 
-    /// The leaf, if it may be taken for `usage`, and for `host` where one is given. `rest`: what was sent with it.
+    /// Verify the leaf for `usage`, and for `host` if given, and return it parsed. `rest` holds the intermediates.
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
@@ -107,7 +106,7 @@ impl Trusted {
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         check_itself(&leaf, 0, now)?;
         if let Some(host) = host {
-            // Of the errors that carry words this is the one by which Go's client says "bad certificate".
+            // This variant carries our text and makes rustls send the alert that Go sends, "bad certificate".
             let carrying =
                 |words| CertificateError::NotValidForNameContext { expected: host.to_owned(), presented: vec![words] };
             check_host(&leaf, &host.to_str()).map_err(carrying)?;
@@ -123,7 +122,7 @@ impl Trusted {
 }
 
 impl<'a> Search<'a> {
-    /// Whether a chain that ends here leads on to an authority that is trusted.
+    /// Whether `chain` can be extended to a trusted authority.
     fn climb(&mut self, chain: &mut Vec<&'a Certificate>) -> bool {
         let last = chain[chain.len() - 1];
         let trusted = self.trusted.authorities.iter().map(|each| (each, true));
@@ -149,8 +148,8 @@ impl<'a> Search<'a> {
         false
     }
 
-    /// Whether a candidate may have signed the chain's last certificate, and has. The error says why not; None: the
-    /// signature is another's, and the authority only bears the same name.
+    /// Check that `parent` may sign certificates and has signed the last one of the chain. `Err(None)` means that the
+    /// name matches but another key made the signature.
     fn check_parent(
         &self,
         chain: &[&Certificate],
@@ -179,7 +178,7 @@ impl<'a> Search<'a> {
             .map_err(|error| Some(format!("x509: {}", certificate_words(&error))))
     }
 
-    /// Whether a complete chain may be used as asked.
+    /// Whether a complete chain satisfies its extended key usages and name constraints.
     fn accepts(&mut self, chain: &[&Certificate]) -> bool {
         let wanted = self.usage.id();
         let serves =
@@ -214,7 +213,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// What Go asks of each certificate. `below`: how many authorities stand between it and the leaf.
+/// Check one certificate on its own. `below` counts the intermediates between it and the leaf.
 fn check_itself(certificate: &Certificate, below: usize, now: i64) -> Result<(), CertificateError> {
     if certificate.has_unknown_demands {
         return Err(CertificateError::UnhandledCriticalExtension);
@@ -234,7 +233,7 @@ fn check_itself(certificate: &Certificate, below: usize, now: i64) -> Result<(),
     }
 }
 
-/// Whether two certificates are one authority's, so that a chain with both would go round in circles.
+/// Whether two certificates belong to the same authority, so that a chain with both would have a loop.
 fn is_same(one: &Certificate, other: &Certificate) -> bool {
     (&one.subject, &one.public_key_info, &one.names) == (&other.subject, &other.public_key_info, &other.names)
 }
@@ -274,7 +273,7 @@ pub fn check_handshake(
     }
 }
 
-/// Go's words for what is wrong with a certificate, without those that begin them all.
+/// Go's text for a certificate error, without the `x509: ` prefix.
 pub fn certificate_words(found: &CertificateError) -> String {
     match found {
         CertificateError::UnknownIssuer => "certificate signed by unknown authority".to_owned(),

@@ -1,6 +1,6 @@
-//! For which names an authority may sign, and whether a certificate's names are among them (RFC 5280, 4.2.1.10).
+//! Name constraints, which limit the names that a certificate authority may sign for (RFC 5280, 4.2.1.10).
 //!
-//! As in Go: names that cannot be compared, such as a URI without a host, are refused once there are constraints at all.
+//! As in Go, any constraint rejects a name that cannot be compared, such as a URI without a host.
 
 use std::net::IpAddr;
 
@@ -14,14 +14,14 @@ const EXCLUDED: u8 = 0xa1;
 pub struct Constraints {
     permitted: Subtrees,
     excluded: Subtrees,
-    /// Whether all of them are of kinds that are known here.
+    /// Whether we implement every kind of constraint that is present.
     pub are_understood: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Subtrees {
     hosts: Vec<String>,
-    /// Networks, each by an address and its mask.
+    /// Pairs of address and mask.
     networks: Vec<(Vec<u8>, Vec<u8>)>,
     emails: Vec<String>,
     uri_hosts: Vec<String>,
@@ -42,7 +42,7 @@ impl Constraints {
         Some(found)
     }
 
-    /// Go's words for the first name of a certificate that is not permitted.
+    /// Return Go's error text for the first name that is not permitted.
     pub fn check(&self, certificate: &Certificate) -> Result<(), String> {
         for address in &certificate.addresses {
             let within = |subtrees: &Subtrees| subtrees.networks.iter().any(|network| contains(network, *address));
@@ -83,7 +83,7 @@ impl Constraints {
         self.judge(kind, name, |subtrees| of(subtrees).is_empty(), within)
     }
 
-    /// `is_free`: there are no constraints of this kind. `within`: one of them fits the name.
+    /// `is_free` tells whether a list has no constraint of this kind, and `within` whether one matches the name.
     fn judge(
         &self,
         kind: &str,
@@ -137,12 +137,13 @@ fn contains((network, mask): &(Vec<u8>, Vec<u8>), address: IpAddr) -> bool {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),
     };
-    // The network of an IPv4 address may be written as one of IPv6.
+    // A constraint matches only addresses of its own family.
     let same_family = bytes.len() == network.len();
     same_family && bytes.iter().zip(network).zip(mask).all(|((byte, base), mask)| byte & mask == base & mask)
 }
 
-/// Whether a host is the constraint's or below it. One that begins with a dot means only hosts below it; an empty one all.
+/// Whether `host` equals the constraint or is a subdomain of it. A leading dot matches subdomains only. An empty
+/// constraint matches every host.
 fn is_below(constraint: &str, host: &str) -> bool {
     let (constraint, host) = (constraint.to_ascii_lowercase(), host.to_ascii_lowercase());
     match host.strip_suffix(constraint.as_str()) {
@@ -151,13 +152,13 @@ fn is_below(constraint: &str, host: &str) -> bool {
     }
 }
 
-/// Whether a wildcard stands for the constraint's host among others.
+/// Whether `host` is a wildcard that covers the constraint's host.
 fn is_parent(constraint: &str, host: &str) -> bool {
     let parent = constraint.split_once('.').map(|(_, parent)| parent);
     host.strip_prefix("*.").is_some_and(|domain| parent.is_some_and(|parent| parent.eq_ignore_ascii_case(domain)))
 }
 
-/// A host of labels that are not empty.
+/// Return `host` if all its labels are printable and none is empty.
 fn checked(host: &str) -> Option<&str> {
     let fits = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic());
     host.split('.').all(fits).then_some(host)

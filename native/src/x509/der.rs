@@ -1,4 +1,4 @@
-//! DER, element by element, as strictly as Go reads it.
+//! Reads DER element by element, as strictly as Go does.
 
 pub const BOOLEAN: u8 = 0x01;
 pub const INTEGER: u8 = 0x02;
@@ -11,7 +11,7 @@ pub const BMP_STRING: u8 = 0x1e;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 
-/// What is left to read of a piece of DER. Each method takes one element off its front; None: there is no such one.
+/// The unread rest of some DER. Each method consumes one element, and returns None if it is missing or malformed.
 #[derive(Clone, Copy)]
 pub struct Reader<'a>(pub &'a [u8]);
 
@@ -34,14 +34,14 @@ impl<'a> Reader<'a> {
     pub fn any(&mut self) -> Option<Element<'a>> {
         let &[tag, first, ref rest @ ..] = self.0 else { return None };
         if tag & 0x1f == 0x1f {
-            return None; // a tag of several bytes: certificates have none
+            return None; // certificates have no multi-byte tags
         }
         let digits = if first < 0x80 { 0 } else { usize::from(first & 0x7f) };
         let length = match digits {
             0 if first < 0x80 => usize::from(first),
             1..=4 => {
                 let length = rest.get(..digits)?.iter().fold(0, |length, digit| length << 8 | usize::from(*digit));
-                // DER has one way to write a length: the shortest.
+                // DER allows only the shortest encoding of a length.
                 if length < 0x80 || rest[0] == 0 {
                     return None;
                 }
@@ -67,12 +67,12 @@ impl<'a> Reader<'a> {
         self.element(tag).map(|element| element.content)
     }
 
-    /// The same, to be read on.
+    /// A reader for the content of an element that has this tag.
     pub fn inner(&mut self, tag: u8) -> Option<Reader<'a>> {
         self.content(tag).map(Reader)
     }
 
-    /// The content of an element that may not be there: then None within Some.
+    /// The content of an optional element, or `Some(None)` if it is absent.
     pub fn optional(&mut self, tag: u8) -> Option<Option<&'a [u8]>> {
         if self.next_is(tag) {
             self.content(tag).map(Some)
@@ -92,25 +92,25 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The same, where it fits into 32 bits.
+    /// A non-negative number that fits into 32 bits.
     pub fn small_number(&mut self, tag: u8) -> Option<u32> {
         let digits = self.number(tag).filter(|digits| digits.len() <= 4)?;
         Some(digits.iter().fold(0, |number, digit| number << 8 | u32::from(*digit)))
     }
 
-    /// Bits, and how many of the last byte do not count.
+    /// A bit string, and the number of unused bits in its last byte.
     pub fn bits(&mut self) -> Option<(&'a [u8], u8)> {
         let (&unused, bits) = self.content(BITS)?.split_first()?;
         let padding = bits.last().map_or(0, |last| last & ((1u16 << unused.min(8)) - 1) as u8);
         (unused < 8 && (unused == 0 || !bits.is_empty()) && padding == 0).then_some((bits, unused))
     }
 
-    /// Bits that are whole bytes: a key, a signature.
+    /// A bit string of whole bytes, such as a key or a signature.
     pub fn whole_bits(&mut self) -> Option<&'a [u8]> {
         self.bits().filter(|(_, unused)| *unused == 0).map(|(bits, _)| bits)
     }
 
-    /// A truth value that is false where it is not there.
+    /// An optional boolean that defaults to false.
     pub fn flag(&mut self) -> Option<bool> {
         match self.optional(BOOLEAN)? {
             None | Some([0]) => Some(false),

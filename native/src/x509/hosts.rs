@@ -1,11 +1,11 @@
-//! For which hosts a certificate is: its alternative names alone count, as in Go.
+//! Matches hosts against a certificate. As in Go, only the subject alternative names count.
 
 use std::net::IpAddr;
 
 use super::certificate::Certificate;
 
 impl Certificate {
-    /// Whether it was made out to this host or address, wildcards of one label included.
+    /// Whether the certificate is valid for this host or address. A wildcard matches one label.
     pub fn names(&self, host: &str) -> bool {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         if let Ok(address) = bare.parse::<IpAddr>() {
@@ -15,7 +15,7 @@ impl Certificate {
         self.dns_names.iter().any(|name| matches(&name.to_ascii_lowercase(), &host))
     }
 
-    /// Go's words for an address the certificate does not name.
+    /// Go's text for an address the certificate does not name.
     pub fn not_named(&self, host: &str) -> String {
         if self.addresses.is_empty() {
             return format!("x509: cannot validate certificate for {host} because it doesn't contain any IP SANs");
@@ -25,7 +25,7 @@ impl Certificate {
     }
 }
 
-/// Go's words, without those that begin them all, where a certificate is not for this host.
+/// Check that a certificate is valid for `host`. The error is Go's text without the `x509: ` prefix.
 pub fn check_host(certificate: &Certificate, host: &str) -> Result<(), String> {
     if certificate.names(host) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Certificates: what they say, and which of them are taken.
+//! Parses and verifies X.509 certificates.
 
 mod certificate;
 mod chains;

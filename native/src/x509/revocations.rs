@@ -1,10 +1,10 @@
-//! Lists of revoked certificates.
+//! Parses certificate revocation lists.
 
 use std::collections::HashSet;
 
 use super::der::{Reader, GENERAL_TIME, INTEGER, SEQUENCE, UTC_TIME};
 
-/// The serial numbers a revocation list names. DER alone, version 2, as Go reads it: the error is Go's.
+/// The serial numbers in a revocation list. Like Go, this accepts only version 2 in DER. The error texts are Go's.
 ///
 /// CertificateList ::= SEQUENCE { tbs SEQUENCE { version, algorithm, issuer, this update, next update?,
 /// SEQUENCE OF SEQUENCE { serial, … }?, [0] extensions? } … }

@@ -1,10 +1,10 @@
-//! Times of certificates, as seconds since 1970.
+//! Converts certificate times to and from Unix time.
 
 use super::der::{Reader, GENERAL_TIME, UTC_TIME};
 
 const DAY_SECONDS: i64 = 86_400;
 
-/// The next element, which is a time in UTC. Years of two digits are of 1950 to 2049.
+/// Read a time in UTC. Two-digit years mean 1950 to 2049.
 pub fn read(der: &mut Reader<'_>) -> Option<i64> {
     let element = der.any()?;
     let told = std::str::from_utf8(element.content).ok()?.strip_suffix('Z')?;
@@ -21,7 +21,7 @@ pub fn read(der: &mut Reader<'_>) -> Option<i64> {
     let (year, month, day) = (part(0, 4)?, part(4, 6)?, part(6, 8)?);
     let (hour, minute, second) = (part(8, 10)?, part(10, 12)?, part(12, 14)?);
     let days = days(year, month, day);
-    // A day that there is not, as the 31st of April, is another one when it is told again.
+    // An invalid date, such as 31 April, does not survive the round trip.
     let exists = (1..=12).contains(&month) && date(days) == (year, month, day);
     let in_day = hour < 24 && minute < 60 && second < 60;
     (exists && in_day).then_some(days * DAY_SECONDS + hour * 3600 + minute * 60 + second)

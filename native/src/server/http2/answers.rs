@@ -1,10 +1,9 @@
-//! The rules of HTTP/2 on one connection, our half: answers on their way out.
+//! The sending half of an HTTP/2 session: writes responses under flow control.
 //!
-//! Most answers are written whole, at once, into what leaves with the connection's next `write`. One that the client's
-//! windows or a full socket hold back waits in its stream's `Flow`, counted, which is what lets Python see a slow reader and
-//! stop. Whoever calls these methods wakes the connection afterwards (`Connection::answer`).
+//! Most responses go straight into the connection's write buffer. If the client's windows or a full socket hold one
+//! back, it waits in its stream's `Flow`. Those bytes are counted, so Python can detect a slow reader and pause.
 //!
-//! Where a stream is no more, there is nobody to answer, and nothing happens.
+//! The caller must wake the connection afterwards (`Connection::answer` does). Every method ignores closed streams.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,11 +21,11 @@ use crate::server::grpc::{percent_encode, Status};
 use crate::server::queues::Backlog;
 use crate::server::turn;
 
-/// Unwritten bytes beyond which answers wait in their flows.
+/// When the write buffer holds this much, responses wait in their flows.
 const WRITE_BYTES_MAX: usize = 256 << 10;
-/// The largest frame we send to clients that take such.
+/// The largest frame we send, even if the client allows more.
 const FRAME_BYTES_MAX: usize = 64 << 10;
-/// What a client may send that does nothing, for each frame of data: windows it opens again.
+/// The WINDOW_UPDATE frames that each DATA frame of ours adds to the client's budget.
 const UPDATES_PER_FRAME: u32 = 4;
 
 /// How an answer ends once all of it is sent.
@@ -36,16 +35,16 @@ pub enum End {
     Reset,
 }
 
-/// What waits to be sent on one stream.
+/// The unsent part of one stream's response.
 #[derive(Default)]
 pub struct Flow {
     chunk: Bytes,
     queue: VecDeque<Body>,
     end: Option<End>,
     pub unsent_bytes: usize,
-    /// It stands in the session's list of those that could go on.
+    /// The stream is in `Session::waiting`.
     is_queued: bool,
-    /// The call that is told when there is room again.
+    /// The call that gets the WRITABLE event.
     call: u64,
     backlog: Option<Arc<Backlog>>,
 }
@@ -78,7 +77,7 @@ impl Session {
         self.end(id, End::Status(Status::new(0, "")), wire);
     }
 
-    /// End a call that has answered nothing yet with a status alone.
+    /// End a call with a trailers-only response.
     pub fn fail(&mut self, id: u32, http_status: StatusCode, status: &Status) {
         if self.streams.contains_key(&id) {
             self.put_headers(id, true, |encoder, out| {
@@ -90,7 +89,7 @@ impl Session {
         }
     }
 
-    /// Begin the answer of a stream.
+    /// Send the response headers of a streaming gRPC call.
     pub fn open(&mut self, id: u32, call: u64, backlog: Arc<Backlog>) {
         if self.streams.contains_key(&id) {
             self.put_headers(id, false, |encoder, out| {
@@ -101,7 +100,7 @@ impl Session {
         }
     }
 
-    /// Begin a plain answer that goes on.
+    /// Send the headers of a plain HTTP response whose body is streamed.
     pub fn open_plain(&mut self, id: u32, status: StatusCode, headers: &HeaderMap, call: u64, backlog: Arc<Backlog>) {
         if self.streams.contains_key(&id) {
             self.put_headers(id, false, |encoder, out| put_plain(encoder, out, status, headers));
@@ -109,7 +108,7 @@ impl Session {
         }
     }
 
-    /// A whole plain answer.
+    /// Send a complete plain HTTP response.
     pub fn answer(&mut self, id: u32, status: StatusCode, mut headers: HeaderMap, body: Body, wire: &Wire) {
         let Some(stream) = self.streams.get(&id) else { return };
         headers.entry(CONTENT_LENGTH).or_insert_with(|| body.len().into());
@@ -128,7 +127,7 @@ impl Session {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(flow) = &mut stream.flow else { return };
         if stream.is_bodiless {
-            // Counted as sent: nobody waits for it.
+            // Count the dropped bytes as sent, so that the backlog does not grow.
             if let Some(backlog) = &flow.backlog {
                 backlog.sent(body.len(), 0);
             }
@@ -148,14 +147,14 @@ impl Session {
         }
     }
 
-    /// End a stream at once, whatever of it is still queued.
+    /// Reset a stream and drop its unsent data.
     pub fn reset(&mut self, id: u32, reason: Reason) {
         if self.forget(id).is_some() {
             self.put(frames::RST_STREAM, 0, id, &(reason as u32).to_be_bytes());
         }
     }
 
-    /// Let a stream go on as soon as the connection does.
+    /// Schedule a stream for the next `pump`.
     pub fn queue(&mut self, id: u32) {
         let flow = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut());
         if let Some(flow) = flow.filter(|flow| !flow.is_queued) {
@@ -164,7 +163,7 @@ impl Session {
         }
     }
 
-    /// Send what the socket and the client have room for, one stream after the other. True: something was written.
+    /// Serve the waiting streams in turn while there is room. Returns whether anything was written.
     pub fn pump(&mut self, wire: &Wire) -> bool {
         let before = self.core.unwritten_bytes();
         for _ in 0..self.waiting.len() {
@@ -190,7 +189,7 @@ impl Session {
         }
     }
 
-    /// Send of one stream what may go now; its end, once all is sent.
+    /// Send as much of a stream as flow control allows, and end the stream if its response is complete.
     fn advance(&mut self, id: u32, wire: &Wire) {
         loop {
             let has_room = self.has_room();
@@ -202,7 +201,7 @@ impl Session {
             if !flow.next_chunk() {
                 break;
             }
-            // The client opens this window again by a frame that queues the stream.
+            // The frame that reopens this window also queues the stream again.
             let window = self.initial_window + stream.credit;
             if window <= 0 {
                 return;
@@ -240,7 +239,7 @@ impl Session {
         self.finish(id);
     }
 
-    /// An answer has ended. A client that still sends is told that nobody listens.
+    /// Close a stream whose response is complete. If the client is still sending, RST_STREAM tells it to stop.
     fn finish(&mut self, id: u32) {
         if self.forget(id).is_some_and(|stream| stream.is_read) {
             self.put(frames::RST_STREAM, 0, id, &(Reason::NoError as u32).to_be_bytes());
@@ -285,7 +284,7 @@ fn put_status(encoder: &mut Encoder, out: &mut bytes::BytesMut, Status { code, m
 
 fn put_plain(encoder: &mut Encoder, out: &mut bytes::BytesMut, status: StatusCode, headers: &HeaderMap) {
     encoder.status(status.as_u16(), out);
-    // How HTTP/1.1 frames its bodies is none of this protocol's business.
+    // HTTP/2 forbids the connection-specific headers of HTTP/1.1.
     for (name, value) in headers.iter().filter(|(name, _)| *name != CONNECTION && *name != TRANSFER_ENCODING) {
         encoder.header(name.as_str().as_bytes(), value.as_bytes(), out);
     }

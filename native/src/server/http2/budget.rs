@@ -1,4 +1,4 @@
-//! How much of something useless a client may send: a stock that time fills up again.
+//! A token bucket that limits how many unproductive frames a client may send.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ impl Budget {
         Self { left: most, most, per_second, filled: now }
     }
 
-    /// False: nothing is left.
+    /// Take one token. Returns false if none is left.
     pub fn spend(&mut self, now: Instant) -> bool {
         if self.left == 0 {
             let time = now.saturating_duration_since(self.filled).min(Duration::from_secs(3600));
@@ -29,7 +29,7 @@ impl Budget {
         has_some
     }
 
-    /// Something useful was done.
+    /// Add tokens in return for useful traffic.
     pub fn earn(&mut self, more: u32) {
         self.left = self.left.saturating_add(more).min(self.most);
     }

@@ -1,11 +1,11 @@
-//! HTTP/2 frames, RFC 9113 section 4 and 6: cut from what has come, and written.
+//! Parses and writes HTTP/2 frames (RFC 9113, sections 4 and 6).
 
 use bytes::{BufMut, BytesMut};
 
 /// The client's half of the connection preface.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub const HEADER_BYTES: usize = 9;
-/// The largest payload that we take, and that every client takes.
+/// The largest payload that we accept. Every client must accept this size too.
 pub const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 pub const DATA: u8 = 0;
@@ -41,7 +41,7 @@ pub enum Reason {
     EnhanceYourCalm = 11,
 }
 
-/// What ends the whole connection, and why, for the client and for the log.
+/// A protocol violation: its error code, and a text for the client and the log.
 #[derive(Debug, PartialEq)]
 pub struct Fault(pub Reason, pub &'static str);
 
@@ -53,7 +53,7 @@ pub struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// The first frame of `bytes`; None: it is not whole yet.
+    /// The first frame of `bytes`, or None if it is incomplete.
     pub fn cut(bytes: &'a [u8]) -> Result<Option<Self>, Fault> {
         let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else { return Ok(None) };
         let [a, b, c, kind, flags, stream @ ..] = *header;
@@ -86,7 +86,7 @@ impl<'a> Frame<'a> {
         Ok(content)
     }
 
-    /// A payload that is one number, but for its first bit.
+    /// The payload as a 31-bit number.
     pub fn number(&self) -> Result<u32, Fault> {
         let number =
             self.payload.try_into().map_err(|_| Fault(Reason::FrameSize, "a payload of four bytes expected"))?;
@@ -94,7 +94,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// What stands before a payload.
+/// Encode a frame header.
 pub fn header(length: usize, kind: u8, flags: u8, stream: u32) -> [u8; HEADER_BYTES] {
     let [.., a, b, c] = length.to_be_bytes();
     let [d, e, f, g] = stream.to_be_bytes();

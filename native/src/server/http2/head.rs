@@ -1,7 +1,7 @@
-//! The headers of one request, as they came.
+//! Collects the decoded headers of one request.
 //!
-//! The requests of a connection mostly bear the same headers, but for those that belong to one call. So the others lie in
-//! one run of bytes, and one comparison tells whether anything differs from the last request (see `meta`).
+//! Requests on a connection usually differ only in their per-call headers. All other headers are stored in one byte
+//! string, so a single comparison shows whether they match those of the previous request (see `meta`).
 
 use http::header::{HeaderMap, HeaderName, HeaderValue, CONNECTION, CONTENT_LENGTH};
 
@@ -16,18 +16,18 @@ pub struct Head {
     pub authority: Vec<u8>,
     /// Each header: two lengths, the name, the value.
     pub common: Vec<u8>,
-    /// The same of those that belong to one call.
+    /// The per-call headers, in the same format.
     own: Vec<u8>,
     pub timeout: Option<Vec<u8>>,
     has_scheme: bool,
     size: usize,
     size_max: usize,
-    /// What no request may look like.
+    /// The headers break a rule of HTTP/2.
     is_malformed: bool,
 }
 
 impl Head {
-    /// Ready for the next request, of `size_max` bytes at the most.
+    /// Prepare for the next request, whose headers may take at most `size_max` bytes.
     pub fn clear(&mut self, size_max: usize) {
         for part in [&mut self.method, &mut self.path, &mut self.authority, &mut self.common, &mut self.own] {
             part.clear();
@@ -42,7 +42,7 @@ impl Head {
             return;
         }
         if name.first() == Some(&b':') {
-            // They come first, and once.
+            // Pseudo-headers must come first, and each only once.
             self.is_malformed |= !self.common.is_empty() || !self.own.is_empty() || !self.add_pseudo(name, value);
             return;
         }
@@ -59,7 +59,7 @@ impl Head {
         list.extend_from_slice(value);
     }
 
-    /// False: unknown, or not the first of its name.
+    /// Returns false for an unknown or repeated pseudo-header.
     fn add_pseudo(&mut self, name: &[u8], value: &[u8]) -> bool {
         let part = match name {
             b":method" => &mut self.method,
@@ -77,7 +77,7 @@ impl Head {
         self.size > self.size_max
     }
 
-    /// Trailers have none of what a request begins with.
+    /// Trailers have neither a method nor a path.
     pub fn is_trailers(&self) -> bool {
         self.method.is_empty() && self.path.is_empty()
     }
@@ -86,7 +86,7 @@ impl Head {
         !self.is_malformed && self.has_scheme && !self.method.is_empty() && !self.path.is_empty()
     }
 
-    /// The headers, but for those of this call; None: one of them is none.
+    /// All headers except the per-call ones, or None if one is invalid.
     pub fn common_headers(&self) -> Option<HeaderMap> {
         let mut map = HeaderMap::new();
         collect(&self.common, &mut map)?;

@@ -1,7 +1,7 @@
-//! HPACK, RFC 7541: how headers are written in HTTP/2.
+//! HPACK, the header compression of HTTP/2 (RFC 7541).
 //!
-//! Reading takes all of it. Writing takes a little: the two headers that every gRPC answer bears enter the client's
-//! table once and cost a byte from then on; others are written out.
+//! The decoder is complete, and the encoder is minimal. It indexes only the two headers that every successful gRPC
+//! response has, which then cost one byte each. It writes other headers as literals.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -10,9 +10,9 @@ use bytes::{BufMut, BytesMut};
 
 use super::huffman;
 
-/// What the table of a client's headers may hold: the protocol's default, which we leave as it is.
+/// The size of the dynamic table. We keep the protocol's default.
 const TABLE_BYTES_MAX: usize = 4096;
-/// What an entry counts beside its texts.
+/// The overhead that HPACK counts for each entry.
 pub const ENTRY_BYTES: usize = 32;
 
 #[rustfmt::skip]
@@ -32,7 +32,7 @@ const STATIC: [(&str, &str); 61] = [
     ("www-authenticate", ""),
 ];
 
-/// A header block that cannot be read. What follows on the connection cannot be read either.
+/// A header block cannot be decoded. The table is then out of sync, so the connection must end.
 #[derive(Debug)]
 pub struct Broken;
 
@@ -52,7 +52,7 @@ impl Entry {
     }
 }
 
-/// Reads the header blocks of one connection, which must all come by here, in their order.
+/// Decodes the header blocks of one connection. It must see all of them, in order.
 pub struct Decoder {
     /// The latest first.
     entries: VecDeque<Entry>,
@@ -65,7 +65,7 @@ impl Decoder {
         Self { entries: VecDeque::new(), size: 0, size_max: TABLE_BYTES_MAX }
     }
 
-    /// Read one block; `emit` is told of each name and value.
+    /// Decode one block and call `emit` with each name and value.
     pub fn decode(&mut self, mut block: &[u8], mut emit: impl FnMut(&[u8], &[u8])) -> Result<(), Broken> {
         let mut begins = true;
         while let Some(first) = block.first().copied() {
@@ -121,7 +121,7 @@ impl Decoder {
     }
 }
 
-/// A number whose first `bits` bits share a byte with something else.
+/// Decode an integer with a prefix of `bits` bits.
 fn number(block: &mut &[u8], bits: u32) -> Result<usize, Broken> {
     let (first, mut rest) = block.split_first().ok_or(Broken)?;
     let most = (1 << bits) - 1;
@@ -153,33 +153,33 @@ fn text<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, Broken> {
 }
 
 const GRPC_CONTENT: &[u8] = b"application/grpc";
-/// Of `:status: 200` and `content-type` in the static table.
+/// Indexes into the static table.
 const STATUS_200: u8 = 8;
 const STATUS: usize = 8;
 const CONTENT_TYPE: usize = 31;
-/// Where a client's own table begins.
+/// The first index of the dynamic table.
 const DYNAMIC: u8 = 62;
 
 /// Writes the header blocks of one connection.
 #[derive(Default)]
 pub struct Encoder {
-    /// `content-type: application/grpc` is in the client's table, and behind it `grpc-status: 0`. Nothing else ever is.
+    /// The client's table holds `content-type: application/grpc`. Only `grpc-status: 0` is ever added after it.
     has_content: bool,
     has_status: bool,
-    /// The client wants a smaller table than usual: it gets none.
+    /// The client asked for a table smaller than the default, so we use none.
     without_table: bool,
     announces_size: bool,
 }
 
 impl Encoder {
-    /// The client has said what its table may hold.
+    /// Apply the client's SETTINGS_HEADER_TABLE_SIZE.
     pub fn limit(&mut self, bytes: u32) {
         if (bytes as usize) < TABLE_BYTES_MAX && !self.without_table {
             *self = Self { without_table: true, announces_size: true, ..Self::default() };
         }
     }
 
-    /// Every block begins with the status.
+    /// Begin a block of response headers.
     pub fn status(&mut self, status: u16, out: &mut BytesMut) {
         self.begin(out);
         if status == 200 {
@@ -190,7 +190,7 @@ impl Encoder {
         }
     }
 
-    /// Trailers have no status: they begin by this.
+    /// Begin a block. Trailers call this directly, because they have no status.
     pub fn begin(&mut self, out: &mut BytesMut) {
         if std::mem::take(&mut self.announces_size) {
             out.put_u8(0x20);
@@ -207,7 +207,7 @@ impl Encoder {
         put_text(out, GRPC_CONTENT);
     }
 
-    /// `grpc-status: 0`, always behind a `grpc_content`, in the same block or an earlier one.
+    /// Write `grpc-status: 0`. It must follow a `grpc_content` in this block or an earlier one.
     pub fn grpc_ok(&mut self, out: &mut BytesMut) {
         if self.has_status {
             return out.put_u8(0x80 | DYNAMIC);

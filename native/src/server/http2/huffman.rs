@@ -1,9 +1,9 @@
-//! The Huffman code in which HTTP/2 clients write header texts (RFC 7541, appendix B).
+//! Decodes the Huffman code of HPACK (RFC 7541, appendix B).
 //!
-//! The code is canonical: among codes of one length the numbers follow the symbols, and longer codes begin where the
-//! shorter ones end. So the lengths are all there is to know of it.
+//! The code is canonical: codes of one length are numbered in symbol order, and longer codes begin where the shorter
+//! ones end. The lengths therefore determine the whole code.
 
-/// Bits of each symbol; the last, 256, never stands in a text.
+/// The code length of each symbol in bits. Symbol 256 (EOS) must not appear in a string.
 #[rustfmt::skip]
 const LENGTHS: [u8; 257] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28,
@@ -56,7 +56,7 @@ const fn tables() -> ([Codes; LONGEST + 1], [u16; 257]) {
 static BY_LENGTH: [Codes; LONGEST + 1] = tables().0;
 static SYMBOLS: [u16; 257] = tables().1;
 
-/// The text of these bytes; None: no encoder writes such.
+/// Decode a string, or return None if it is malformed.
 pub fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     // No symbol is shorter than five bits.
     let mut text = Vec::with_capacity(bytes.len() * 8 / SHORTEST);
@@ -71,13 +71,13 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
         let mut length = SHORTEST;
         let symbol = loop {
             if length > have {
-                // What fills the last byte up: fewer than eight bits, all of them set.
+                // The padding must be fewer than eight bits, all of them set.
                 let padding = bits & ((1 << have) - 1);
                 return (have < 8 && padding + 1 == 1 << have).then_some(text);
             }
             let code = u32::try_from(bits >> (have - length) & ((1 << length) - 1)).ok()?;
             let Codes { first, count, at } = BY_LENGTH.get(length)?;
-            // Every number below the first one is the beginning of a shorter code, and was found there.
+            // A number below `first` begins with a shorter code, which would have matched already.
             let place = code.wrapping_sub(*first);
             if place < *count {
                 break SYMBOLS[at + place as usize];

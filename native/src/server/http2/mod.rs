@@ -1,7 +1,7 @@
-//! One HTTP/2 connection: the task that drives it, its timers, and what it enforces.
+//! Drives one HTTP/2 connection: its reads, writes, timers and keepalive policy.
 //!
-//! One poll does it all: read what the socket has, take every frame of it, and write everything that was produced at once.
-//! Answers that Python gives in between are written into the same buffer, and the task is woken to send them.
+//! Each poll reads from the socket, handles every complete frame, and sends all output in one write. Responses from
+//! Python go into the same buffer between polls, and wake the task.
 
 mod answers;
 mod budget;
@@ -32,21 +32,21 @@ use frames::{Fault, Frame, HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use head::Head;
 use session::News;
 
-/// What one connection may read before others get their turn.
+/// The bytes one connection may read before it yields to the others.
 const READ_BYTES_PER_TURN: usize = 256 << 10;
-/// Unwritten bytes beyond which nothing more is read: the client takes no answers.
+/// Reading stops at this many unwritten bytes, because the client is not reading its responses.
 const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
-/// Pings too many before the connection is closed, and how often a client without calls may ping: grpc-go's numbers.
+/// The excess pings we tolerate, and how often a client without calls may ping. Both values are grpc-go's.
 const PING_STRIKES_MAX: u32 = 2;
 const IDLE_PING_INTERVAL: Duration = Duration::from_secs(2 * 3600);
-/// A graceful end begins with a PING. A client that does not answer it in time is taken to have heard: soon where it has no
-/// calls, later where it has.
+/// A graceful shutdown sends GOAWAY and a PING. We wait this long for the acknowledgement, or up to `FAREWELL_MAX` if
+/// the client has open calls.
 const FAREWELL: Duration = Duration::from_millis(500);
 const FAREWELL_MAX: Duration = Duration::from_secs(3);
 
-/// What every connection of the thread needs while it reads, and none in between.
+/// Scratch space for reading, shared by all connections of the thread.
 struct Desk {
-    /// One read behind what is left of the last one.
+    /// The rest of the previous read, followed by the new one.
     input: Vec<u8>,
     head: Head,
 }
@@ -71,7 +71,7 @@ struct Driver {
     ping_sent: Option<Instant>,
     started: Instant,
     timer: Pin<Box<Sleep>>,
-    /// Set by the shutdown: when to look whether the client still has calls, and when not to care.
+    /// During shutdown: when to check again for open calls, and when to stop waiting for the client.
     farewell: Option<Instant>,
     farewell_ends: Instant,
     ping_strikes: u32,
@@ -117,15 +117,15 @@ impl Driver {
         }
         over = over.map(|over| over | self.write(cx));
         if over != Ok(false) || self.poll_timer(cx) {
-            // What is left to say leaves with the goodbye.
+            // `poll_goodbye` flushes the remaining output.
             return Poll::Ready(());
         }
-        // Only now: what was answered above has left already, and wakes nobody.
+        // Register last: the responses above are already written and need no wake-up.
         self.connection.wakes(cx.waker());
         Poll::Pending
     }
 
-    /// Read, and act on every frame. True at the connection's end.
+    /// Read and handle frames. Returns true when the connection has ended.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, Fault> {
         let mut desk = Desk::take();
         let read = self.read_at(&mut desk, cx);
@@ -152,7 +152,7 @@ impl Driver {
         Ok(false)
     }
 
-    /// Returns how many bytes were whole frames, as far as there is room for what they bring.
+    /// Handle complete frames while the event queue has room. Returns the number of bytes consumed.
     fn frames(&mut self, input: &[u8], head: &mut Head, cx: &mut Context<'_>) -> Result<usize, Fault> {
         let mut at = 0;
         while let Some(frame) = Frame::cut(&input[at..])? {
@@ -182,7 +182,7 @@ impl Driver {
         Ok(at)
     }
 
-    /// Write what was produced, and what was waiting for the socket. True when the connection has failed.
+    /// Flush the output and the waiting streams. Returns true if the connection has failed or finished shutting down.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
         let mut session = self.session();
         loop {
@@ -191,7 +191,7 @@ impl Driver {
                 return true;
             }
             if was_full && session.core.unwritten_bytes() < UNWRITTEN_BYTES_MAX {
-                // It was not read from for that reason alone.
+                // Reading had stopped only because the buffer was full.
                 cx.waker().wake_by_ref();
             }
             if session.core.has_unwritten() || !session.pump(&self.wire) {
@@ -219,10 +219,10 @@ impl Driver {
         Ok(())
     }
 
-    /// Run what is due and wait for what is next. True when the client has let a deadline pass.
+    /// Handle due deadlines and arm the timer. Returns true if the connection must close.
     ///
-    /// Deadlines mostly move away (every read moves the next ping), so the timer is only moved for an earlier one, and
-    /// looks again when it fires.
+    /// Deadlines usually move later, because every read postpones the next ping. The timer is therefore reset only for
+    /// an earlier deadline, and we check again when it fires.
     fn poll_timer(&mut self, cx: &mut Context<'_>) -> bool {
         while let Some(deadline) = self.deadline() {
             if deadline < self.timer.deadline() || self.timer.is_elapsed() {
@@ -264,12 +264,12 @@ impl Driver {
         false
     }
 
-    /// The next moment at which the client has been too slow, or quiet for so long that we ping it.
+    /// The time of the next timeout or keepalive ping.
     fn deadline(&mut self) -> Option<Instant> {
         let session = self.connection.session();
         let last_read = session.core.last_read;
         if self.ping_sent.is_some_and(|sent| last_read > sent) {
-            // Any bytes at all prove life.
+            // Any received byte shows that the client is alive.
             self.ping_sent = None;
         }
         let limits = &self.wire.limits;

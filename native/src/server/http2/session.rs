@@ -1,13 +1,13 @@
-//! The rules of HTTP/2 on one connection, the client's half: what its frames mean, and what ends a stream or the connection.
-//! Our half is in `answers`. Nothing here waits or reads; `super` hands in one frame after the other.
+//! The receiving half of an HTTP/2 session: interprets the client's frames and detects protocol errors.
 //!
-//! ARCHITECTURE.md says why this is no library.
+//! The sending half is in `answers`. This module does no I/O; the driver passes in one frame at a time. ARCHITECTURE.md
+//! explains why we do not use a library.
 //!
 //! Rules that hold here:
-//! * What we hold for a client is bounded: one header block, and of each stream what `requests` says.
-//! * Bytes are given back to the connection's window as soon as they are here, so that no stream holds up others; to a
-//!   stream's once its reader has them.
-//! * Frames that do nothing, and requests that are taken back at once, are counted against a `Budget`.
+//! * Buffered input is bounded: one header block, and at most one incomplete message for each stream.
+//! * Received bytes return to the connection's window at once, so no stream blocks the others. They return to the
+//!   stream's window when its reader has taken them.
+//! * Unproductive frames and rapid resets are charged to a `Budget`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,29 +24,29 @@ use crate::server::io::Core;
 use crate::server::limits::Limits;
 use crate::server::requests::Reader;
 
-/// What one stream, and one connection, may have under way towards us.
+/// Our receive windows for one stream and for the connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
-/// What both are for whoever has not heard of our settings, and for us before we hear of the client's.
+/// The protocol's default window, which applies until SETTINGS or WINDOW_UPDATE changes it.
 const USUAL_WINDOW_BYTES: u32 = 65_535;
 const WINDOW_BYTES_MAX: i64 = (1 << 31) - 1;
-/// Streams at once where the limits name no number: what no honest client needs.
+/// The limit on concurrent streams if none is configured. No honest client needs as many.
 const STREAMS_MAX: usize = 200_000;
-/// What all of a connection's requests together may have sent of messages that are not whole.
+/// The total size of incomplete messages on one connection.
 const HELD_BYTES_MAX: usize = 256 << 20;
-/// Answers that a client has not taken: beyond the first number it gets no more, beyond the second the connection ends when
-/// none of them has moved for `STALLED_MAX`.
+/// Limits on unsent responses. Above the first, new requests are refused. Above the second, the connection ends if
+/// nothing could be sent for `STALLED_MAX`.
 const UNSENT_BYTES_MAX: usize = 1 << 30;
 const STALLED_BYTES_MAX: usize = 16 << 20;
 const STALLED_MAX: Duration = Duration::from_secs(60);
-/// Frames that one header block may come in.
+/// The most frames in one header block.
 const BLOCK_FRAMES_MAX: u32 = 256;
-/// Frames that do nothing: empty ones, settings, pings, priorities, those of streams that are over. At once, and each second.
+/// Burst and rate per second of unproductive frames: empty DATA, SETTINGS, PING, PRIORITY and frames on closed streams.
 const IDLE_FRAMES: (u32, u32) = (10_000, 1000);
-/// Requests taken back within `HASTE` and before their answer, at once and each second.
+/// Burst and rate per second of requests that are reset within `HASTE`, before any response.
 const HASTY_RESETS: (u32, u32) = (4096, 1000);
 const HASTE: Duration = Duration::from_secs(1);
-/// What our pings carry: the one that asks for life, and the one behind a goodbye.
+/// The payloads of our keepalive ping and of the ping that follows GOAWAY.
 const PING_ALIVE: [u8; 8] = *b"alive???";
 const PING_GOODBYE: [u8; 8] = *b"goodbye!";
 
@@ -60,22 +60,22 @@ mod setting {
     pub const MAX_HEADER_LIST_SIZE: u16 = 6;
 }
 
-/// What a frame means to those above.
+/// What the driver must do about a frame.
 pub enum News<'a> {
     Nothing,
-    /// A request has begun; `ended`: it has no body.
+    /// A request has begun. `ended` means that it has no body.
     Request {
         stream: u32,
         ended: bool,
     },
-    /// More of a body, for the stream's reader, which is to be given back unless the body has ended.
+    /// Body data for the stream's reader. Return the reader with `read_on` unless the body has ended.
     Body {
         stream: u32,
         reader: Option<Reader>,
         data: &'a [u8],
         ended: bool,
     },
-    /// A stream that is no more; `refused`: because of something it did.
+    /// A stream was reset. `refused` holds the reason if we reset it.
     Gone {
         stream: u32,
         refused: Option<&'static str>,
@@ -83,28 +83,28 @@ pub enum News<'a> {
     Ping,
 }
 
-/// One request and its answer, for as long as either goes on.
+/// The state of one open stream.
 pub struct Stream {
-    /// What takes the body; none when nobody wants it.
+    /// Consumes the body. Without a reader, body data is dropped.
     pub reader: Option<Reader>,
     /// The client may still send.
     pub is_read: bool,
-    /// What it may send before we give bytes back, and what we have not given back yet.
+    /// The remaining receive window, and the consumed bytes that no WINDOW_UPDATE has returned yet.
     window: u32,
     unreturned: u32,
-    /// What its reader has of a message that is not whole.
+    /// The size of the incomplete message in the reader.
     held_bytes: usize,
     began: Instant,
-    /// How far our window for this stream has moved from the client's initial one.
+    /// Our send window, relative to `Session::initial_window`.
     pub credit: i64,
     pub is_answered: bool,
     /// The request was HEAD: its answer has no body.
     pub is_bodiless: bool,
-    /// What waits to be sent.
+    /// The unsent part of the response.
     pub flow: Option<Box<Flow>>,
 }
 
-/// A header block that is not whole yet.
+/// An incomplete header block.
 struct Block {
     stream: u32,
     ended: bool,
@@ -117,22 +117,22 @@ pub struct Session {
     pub core: Core,
     pub encoder: Encoder,
     pub streams: FxHashMap<u32, Stream>,
-    /// Those that have something to send, and wait for the connection's window or for the socket.
+    /// Streams that wait for the connection's window or for the socket.
     pub waiting: VecDeque<u32>,
-    /// What we may send: on the connection, on a new stream, in one frame.
+    /// Our send limits: for the connection, for a new stream and for one frame.
     pub send_window: i64,
     pub initial_window: i64,
     pub frame_bytes_max: usize,
-    /// What waits to be sent, of all streams, and when something last was.
+    /// The unsent bytes of all streams, and the time of our last DATA frame.
     pub unsent_bytes: usize,
     pub last_sent: Instant,
     held_bytes: usize,
-    /// We have sent headers or data since last asked.
+    /// We have sent headers or data since the client's last ping.
     pub spoke: bool,
     decoder: Decoder,
     block: Option<Block>,
     began: bool,
-    /// The latest that the client has begun, and the latest that we have looked at.
+    /// The highest stream ID that the client has used, and the highest that we have processed.
     last_stream: u32,
     last_taken: u32,
     streams_max: usize,
@@ -140,7 +140,7 @@ pub struct Session {
     unreturned: u32,
     pub idle_frames: Budget,
     hasty_resets: Budget,
-    /// No new requests are taken.
+    /// The final GOAWAY is sent, and new requests are ignored.
     is_leaving: bool,
 }
 
@@ -197,7 +197,7 @@ impl Session {
         frames::put(self.core.out(), kind, flags, stream, payload);
     }
 
-    /// Since when a header block, or the first frame of all, has been on its way.
+    /// When we began to wait for the first frame or for the rest of a header block, if we are waiting.
     pub fn unfinished_since(&self, started: Instant) -> Option<Instant> {
         if self.began {
             self.block.as_ref().map(|block| block.since)
@@ -210,13 +210,13 @@ impl Session {
         self.put(frames::PING, 0, 0, &PING_ALIVE);
     }
 
-    /// Take no more requests soon: those that the client sent before it hears of this are still served.
+    /// Send the first GOAWAY of a graceful shutdown. Requests already in flight are still served.
     pub fn say_goodbye(&mut self) {
         self.put_goodbye(u32::MAX >> 1, &Fault(Reason::NoError, ""));
         self.put(frames::PING, 0, 0, &PING_GOODBYE);
     }
 
-    /// The client has heard it, or takes too long to: what it sends from here on is for another connection.
+    /// Send the final GOAWAY, after the client has acknowledged the first or timed out.
     pub fn leave(&mut self) {
         if !self.is_leaving {
             self.is_leaving = true;
@@ -232,7 +232,7 @@ impl Session {
         self.is_leaving && self.streams.is_empty()
     }
 
-    /// The connection ends here.
+    /// Send GOAWAY for a connection error.
     pub fn give_up(&mut self, fault: &Fault) {
         self.put_goodbye(self.last_taken, fault);
     }
@@ -268,7 +268,7 @@ impl Session {
         self.idle()
     }
 
-    /// A frame that did nothing.
+    /// Charge one unproductive frame to the budget.
     fn idle<'a>(&mut self) -> Result<News<'a>, Fault> {
         if self.idle_frames.spend(self.core.last_read) {
             Ok(News::Nothing)
@@ -277,7 +277,7 @@ impl Session {
         }
     }
 
-    /// The client has broken the rules on one stream alone.
+    /// Reset a stream for a stream error.
     fn refuse<'a>(&mut self, stream: u32, Fault(reason, text): Fault) -> Result<News<'a>, Fault> {
         self.put(frames::RST_STREAM, 0, stream, &(reason as u32).to_be_bytes());
         self.forget(stream);
@@ -285,7 +285,7 @@ impl Session {
         Ok(News::Gone { stream, refused: Some(text) })
     }
 
-    /// A stream is over, and all that was held for it.
+    /// Remove a stream and release its bytes from the totals.
     pub fn forget(&mut self, id: u32) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
         self.held_bytes -= stream.held_bytes;
@@ -293,7 +293,7 @@ impl Session {
         Some(stream)
     }
 
-    /// Have more of a body read. False: the client has too many of them unfinished, and this one has ended.
+    /// Attach a reader for the rest of a body. If the connection buffers too much, reset the stream and return false.
     pub fn read_on(&mut self, id: u32, reader: Reader) -> bool {
         let held = reader.held_bytes();
         if self.held_bytes + held > HELD_BYTES_MAX {
@@ -307,7 +307,7 @@ impl Session {
         true
     }
 
-    /// When a client that takes none of its answers, and has many, will have had its time.
+    /// The deadline for a client with a large backlog to read some of it.
     pub fn patience(&self) -> Option<Instant> {
         (self.unsent_bytes > STALLED_BYTES_MAX).then(|| self.last_sent + STALLED_MAX)
     }
@@ -328,7 +328,7 @@ impl Session {
             let more = std::mem::take(&mut self.unreturned);
             self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
         }
-        // Of a stream that is over: sent before the client heard of that.
+        // The client may have sent this before it learned that the stream was closed.
         let Some(stream) = self.streams.get_mut(&frame.stream) else { return self.idle() };
         if !stream.is_read {
             return self.refuse(frame.stream, Fault(Reason::StreamClosed, "data behind the end of a request"));
@@ -352,7 +352,7 @@ impl Session {
         Ok(News::Body { stream: frame.stream, reader, data, ended })
     }
 
-    /// Bytes of a body have found their place: the client may send as many again.
+    /// Return consumed bytes to a stream's receive window.
     pub fn give_back(&mut self, id: u32, bytes: usize) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.is_read) else { return };
         stream.unreturned += u32::try_from(bytes).expect("no more than the window");
@@ -392,7 +392,7 @@ impl Session {
         Ok(News::Nothing)
     }
 
-    /// A whole header block: it begins a request, or ends one as its trailers.
+    /// Handle a complete header block: either a new request or the trailers of an open one.
     fn block<'a>(&mut self, id: u32, ended: bool, bytes: &[u8], head: &mut Head) -> Result<News<'a>, Fault> {
         head.clear(self.header_bytes_max);
         let read = self.decoder.decode(bytes, |name, value| head.add(name, value));
@@ -409,7 +409,7 @@ impl Session {
             return Ok(News::Body { stream: id, reader: stream.reader.take(), data: &[], ended });
         }
         if id <= self.last_stream {
-            // Trailers may have crossed the end of the stream.
+            // Trailers may have been in flight when we closed the stream.
             return if head.is_trailers() {
                 self.idle()
             } else {
