@@ -9,12 +9,15 @@ mod client;
 mod crc;
 mod crypto;
 mod dial;
+mod error_text;
 mod fallocate;
+mod grpc;
 mod map;
 mod pages;
 mod pem;
 mod server;
 mod socket;
+mod variant_name;
 mod wake;
 mod x509;
 

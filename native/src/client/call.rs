@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::link::{unavailable, Link, UNAVAILABLE};
-use crate::server::{percent_decode, Messages, Status};
+use crate::grpc::{percent_decode, Messages, Status};
 
 const CANCELLED: u32 = 1;
 const UNKNOWN: u32 = 2;

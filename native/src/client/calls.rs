@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 
 use super::call::{self, Failure, Outgoing, Request};
 use super::{duration, rpc_error, runtime, Abort, Channel};
-use crate::server::Status;
+use crate::grpc::Status;
 use crate::wake::{Bell, Wake};
 
 /// The most messages of one stream that are delivered without an acknowledgement by `read`.

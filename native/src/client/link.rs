@@ -11,8 +11,9 @@ use http::uri::{Authority, Scheme};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{sleep, timeout};
 
-use crate::dial::{words, Proxies, Proxy, Target, Tls};
-use crate::server::Status;
+use crate::dial::{Proxies, Proxy, Target, Tls};
+use crate::error_text::words;
+use crate::grpc::Status;
 
 pub const UNAVAILABLE: u32 = 14;
 

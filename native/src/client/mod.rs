@@ -22,8 +22,8 @@ use tokio::task::{AbortHandle, JoinError};
 
 use crate::crypto::Choice;
 use crate::dial::{Target, TlsOptions};
-use crate::server::tls::Allowed;
-use crate::server::Status;
+use crate::grpc::Status;
+use crate::x509::Allowed;
 use call::{Failure, Outgoing, Request};
 pub use calls::Calls;
 use link::{KeepAlive, Link};

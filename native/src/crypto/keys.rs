@@ -11,9 +11,8 @@ use rustls::pki_types::{alg_id, PrivateKeyDer, PrivatePkcs8KeyDer, SubjectPublic
 use rustls::sign::{public_key_to_spki, CertifiedKey, Signer, SigningKey};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
-use super::signatures::{rsa_bits, RSA_BITS_MIN};
 use crate::pem::{self, Block};
-use crate::x509::{Certificate, Reader, INTEGER, OCTETS, SEQUENCE};
+use crate::x509::{rsa_bits, Certificate, Reader, INTEGER, OCTETS, RSA_BITS_MIN, SEQUENCE};
 
 const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 /// ring cannot sign with longer keys.

@@ -3,10 +3,8 @@
 mod ecdsa;
 mod exchange;
 mod keys;
-mod signatures;
 
 pub use keys::identity;
-pub use signatures::{check_signature, weakness, BadSignature};
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,20 +1,17 @@
 //! Opens connections over TCP or Unix sockets, with optional TLS and proxy. The error texts are Go's.
 
-mod authorities;
 mod proxies;
 mod tls;
-mod tls_words;
 
-pub use authorities::authorities;
 pub use proxies::{Proxies, Proxy};
 pub use tls::{ClientTls, Tls, TlsOptions};
-pub use tls_words::{plain, remote_alert};
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use tokio::net::{lookup_host, TcpSocket, TcpStream, UnixStream};
 
+use crate::error_text::words;
 use crate::socket::Socket;
 
 pub enum Target {
@@ -98,24 +95,4 @@ async fn connect_tcp(address: SocketAddr, local: Option<IpAddr>) -> io::Result<T
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.bind(SocketAddr::new(local, 0))?;
     socket.connect(address).await
-}
-
-/// Go's text for an I/O error that wraps a TLS error.
-pub fn tls_words(error: &io::Error) -> Option<String> {
-    error.get_ref()?.downcast_ref().map(tls_words::words)
-}
-
-/// Go's text for an I/O error. System errors are in lower case and without the error number.
-pub fn words(error: &io::Error) -> String {
-    if let Some(text) = tls_words(error) {
-        return text;
-    }
-    if error.kind() == io::ErrorKind::UnexpectedEof {
-        return "unexpected EOF".to_owned();
-    }
-    let text = error.to_string();
-    match error.raw_os_error() {
-        Some(_) => text.split(" (os error").next().unwrap_or(&text).to_lowercase(),
-        None => text,
-    }
 }

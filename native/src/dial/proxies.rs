@@ -10,7 +10,8 @@ use base64ct::{Base64, Encoding};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Target;
-use crate::server::percent_decode;
+use crate::error_text::words;
+use crate::grpc::percent_decode;
 use crate::socket::Socket;
 
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -88,14 +89,14 @@ impl Proxy {
             request.push_str(&format!("Proxy-Authorization: {authorization}\r\n"));
         }
         request.push_str("\r\n");
-        socket.write_all(request.as_bytes()).await.map_err(|error| super::words(&error))?;
+        socket.write_all(request.as_bytes()).await.map_err(|error| words(&error))?;
         let mut head = Vec::new();
         // Read byte by byte, because everything after the head belongs to the tunnel.
         while !head.ends_with(b"\r\n\r\n") {
             if head.len() == HEAD_BYTES_MAX {
                 return Err("its answer has no end".to_owned());
             }
-            head.push(socket.read_u8().await.map_err(|error| super::words(&error))?);
+            head.push(socket.read_u8().await.map_err(|error| words(&error))?);
         }
         let head = String::from_utf8_lossy(&head);
         let (_, status) = head.lines().next().and_then(|line| line.split_once(' ')).unwrap_or_default();

@@ -14,10 +14,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::TlsConnector;
 
-use super::{authorities, Target};
+use super::Target;
 use crate::crypto::{identity, Choice};
-use crate::server::tls::Allowed;
-use crate::x509::{check_handshake, Trusted, Usage};
+use crate::error_text::words;
+use crate::x509::{authorities, check_handshake, Allowed, Trusted, Usage};
 
 pub struct Tls {
     config: Arc<ClientConfig>,
@@ -79,7 +79,7 @@ impl Tls {
         connector.connect(self.name(target)?, stream).await.map_err(|error| match error.kind() {
             // Go reports a plain "EOF" during the handshake.
             io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
-            _ => super::words(&error),
+            _ => words(&error),
         })
     }
 }

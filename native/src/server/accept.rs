@@ -1,10 +1,7 @@
 //! Accepts connections, runs the TLS handshake, and chooses HTTP/2 or HTTP/1.1 from the first bytes.
 
-use std::fs;
 use std::future::{pending, poll_fn, Future};
 use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
 use std::pin::{pin, Pin};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,7 +10,6 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::server::{Acceptor, ClientHello};
 use rustls::{Error, InvalidMessage, PeerIncompatible};
-use socket2::Socket as RawSocket;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
@@ -22,14 +18,14 @@ use tokio_rustls::LazyConfigAcceptor;
 
 use super::calls::Wire;
 use super::connection::Connection;
+use super::door::{Door, Serves};
 use super::http2::{self, PREFACE};
 use super::io::{Core, Sniffed, Transport};
 use super::meta::Peer;
 use super::queues::{Event, Payload, REJECTED};
-use super::requests::Serves;
 use super::tls::{ip_of, serials, Current, Secured};
 use super::{hello, http1};
-use crate::dial::words;
+use crate::error_text::words;
 use crate::socket::Socket;
 use crate::x509::Certificate;
 
@@ -37,42 +33,6 @@ use crate::x509::Certificate;
 const TLS_HANDSHAKE: u8 = 0x16;
 /// How long to wait when the process is out of descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-
-/// A bound socket, on its way to the wire's thread.
-pub struct Door {
-    pub socket: RawSocket,
-    pub unix: bool,
-    /// The file is removed when the listener closes.
-    pub file: Option<SocketFile>,
-    pub tls: Option<Arc<Current>>,
-    pub also_plain: bool,
-    pub serves: Serves,
-}
-
-/// The file of a Unix socket, which is removed with this value, unless another socket has taken its place.
-pub struct SocketFile {
-    path: PathBuf,
-    place: (u64, u64),
-}
-
-fn place(path: &Path) -> Option<(u64, u64)> {
-    fs::symlink_metadata(path).ok().map(|found| (found.dev(), found.ino()))
-}
-
-impl SocketFile {
-    pub fn at(path: &Path) -> Option<Self> {
-        Some(Self { path: path.to_owned(), place: place(path)? })
-    }
-}
-
-impl Drop for SocketFile {
-    fn drop(&mut self) {
-        if place(&self.path) == Some(self.place) {
-            // If this fails, the next listener on the path replaces the file.
-            let _ = fs::remove_file(&self.path);
-        }
-    }
-}
 
 enum Listener {
     Tcp(TcpListener),

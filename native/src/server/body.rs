@@ -11,6 +11,8 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
 
+use crate::grpc::MESSAGE_HEADER_BYTES;
+
 /// Up to this size a body is copied and joined.
 const JOIN_BYTES_MAX: usize = 64 << 10;
 /// The size of the chunks that a large body is sent in.
@@ -19,8 +21,6 @@ pub const CHUNK_BYTES: usize = 64 << 10;
 const SHARE_BYTES_MIN: usize = 16 << 10;
 /// The largest message that etcd lets grpc-go send.
 pub const SEND_MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
-/// One byte of flags and four of length in front of every gRPC message.
-pub const MESSAGE_HEADER_BYTES: usize = 5;
 
 /// Python bytes objects, kept alive and read without the GIL: they are immutable.
 struct Owner {

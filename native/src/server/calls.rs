@@ -6,7 +6,7 @@
 //! * A call Python knows of ends exactly once: by Python's own reply or finish, or by one CANCEL event.
 //! * Everything here runs on the wire's thread and never blocks.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -22,23 +22,22 @@ use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use super::body::{Body, MESSAGE_HEADER_BYTES, SEND_MESSAGE_BYTES_MAX};
-use super::connection::{Connection, Presence};
+use super::backlog::Backlog;
+use super::body::{Body, SEND_MESSAGE_BYTES_MAX};
+use super::connection::Connection;
 use super::counts::Counts;
 use super::deadlines::Deadlines;
-use super::dials::{is_dialled, Dials};
-use super::grpc::{self, Status};
-use super::http1::{self, Answer};
-use super::http2::{End, Reason};
-use super::inflow::{self, Ahead, Source};
+use super::http2::flow::End;
+use super::http2::frames::Reason;
+use super::ids::{served_id, slot_of};
+use super::inflow::{Ahead, Inflow, Source};
 use super::limits::Limits;
 use super::methods::Methods;
-use super::queues::{Backlog, Command, Event, Payload, Queues, CANCEL, HALF_CLOSE, WRITABLE};
+use super::outflow::{self, Answer};
+use super::queues::{Event, Payload, Queues, CANCEL, HALF_CLOSE, MESSAGE};
 use super::refusals::Refusals;
 use super::turn;
-
-const SLOT_BITS: u32 = 24;
-const SLOT_MASK: u64 = (1 << SLOT_BITS) - 1;
+use crate::grpc::{self, Status, MESSAGE_HEADER_BYTES};
 
 /// How often a shutdown checks whether any client still waits for a response.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(10);
@@ -50,7 +49,7 @@ pub enum Sink {
     H2Open,
     /// HTTP/1.1, nothing sent yet.
     H1(tokio::sync::oneshot::Sender<Answer>),
-    H1Open(http1::SharedOut),
+    H1Open(outflow::SharedOut),
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -66,7 +65,7 @@ struct Call {
     began: Instant,
     timeout: Option<Duration>,
     connection: Rc<Connection>,
-    stream: u32,
+    stream_id: u32,
     backlog: Option<Arc<Backlog>>,
     sink: Option<Sink>,
     reader: Option<AbortHandle>,
@@ -87,19 +86,20 @@ impl Call {
 pub struct NewCall {
     pub kind: Kind,
     pub method: u32,
-    pub streams: bool,
+    /// False for a gRPC method in which either side streams.
+    pub is_unary: bool,
     pub began: Instant,
     pub timeout: Option<Duration>,
     pub connection: Rc<Connection>,
-    pub stream: u32,
+    pub stream_id: u32,
     pub backlog: Option<Arc<Backlog>>,
     pub sink: Sink,
 }
 
 impl NewCall {
-    pub fn plain(connection: Rc<Connection>, stream: u32, backlog: Arc<Backlog>, sink: Sink) -> Self {
+    pub fn plain(connection: Rc<Connection>, stream_id: u32, backlog: Arc<Backlog>, sink: Sink) -> Self {
         let (kind, backlog, began) = (Kind::Http, Some(backlog), turn::now());
-        Self { kind, method: 0, streams: false, began, timeout: None, connection, stream, backlog, sink }
+        Self { kind, method: 0, is_unary: true, began, timeout: None, connection, stream_id, backlog, sink }
     }
 }
 
@@ -111,7 +111,6 @@ pub struct Wire {
     pub refusals: Arc<Refusals>,
     /// The paths of plain HTTP requests whose bodies are streamed to Python.
     pub streamed_paths: Vec<String>,
-    pub dials: Dials,
     deadlines: Deadlines,
     /// One permit for each allowed concurrent connection.
     pub seats: Arc<Semaphore>,
@@ -142,7 +141,6 @@ impl Wire {
             counts,
             refusals,
             streamed_paths,
-            dials: Dials::default(),
             deadlines: Deadlines::default(),
             seats: Arc::new(Semaphore::new(seats)),
             calls: RefCell::default(),
@@ -164,7 +162,7 @@ impl Wire {
         Presence { wire: self.clone(), key }
     }
 
-    pub fn leave(&self, key: usize) {
+    fn leave(&self, key: usize) {
         let connection = self.connections.borrow_mut().remove(key);
         for call in connection.calls() {
             self.cancel(call);
@@ -190,13 +188,8 @@ impl Wire {
             && self.connections.borrow().iter().all(|(_, connection)| connection.is_settled())
     }
 
-    /// The wire stops: no new calls, and the dialled ones end.
-    pub fn stop_all(&self) {
-        self.say_goodbye();
-        self.dials.stop_all(self);
-    }
-
-    fn say_goodbye(&self) {
+    /// Begin a graceful shutdown of every connection, including future ones.
+    pub fn say_goodbye(&self) {
         self.stopping.set(true);
         for (_, connection) in self.connections.borrow().iter() {
             connection.stop();
@@ -238,13 +231,12 @@ impl Wire {
         self.generation.set(generation);
         let mut calls = self.calls.borrow_mut();
         let entry = calls.vacant_entry();
-        assert!(entry.key() as u64 <= SLOT_MASK, "more than 16 million calls at once");
-        let id = generation << SLOT_BITS | entry.key() as u64;
-        let NewCall { kind, method, streams, began, timeout, connection, stream, backlog, sink } = call;
+        let id = served_id(generation, entry.key());
+        let NewCall { kind, method, is_unary, began, timeout, connection, stream_id, backlog, sink } = call;
         if let Some(timeout) = timeout {
             self.deadlines.note(began, timeout);
         }
-        connection.open.borrow_mut().insert(stream, id);
+        connection.open.borrow_mut().insert(stream_id, id);
         entry.insert(Call {
             id,
             kind,
@@ -252,38 +244,43 @@ impl Wire {
             began,
             timeout,
             connection,
-            stream,
+            stream_id,
             backlog,
             sink: Some(sink),
             reader: None,
             ahead: None,
-            is_unary: !streams,
-            read_to_end: !streams,
+            is_unary,
+            read_to_end: is_unary,
         });
         id
     }
 
     /// Whether this request's body is streamed to Python. GET is excluded: it has no body and may ask for an upgrade.
-    pub fn streams(&self, head: &Parts) -> bool {
+    pub fn streams_body(&self, head: &Parts) -> bool {
         head.method != Method::GET && self.streamed_paths.iter().any(|path| path == head.uri.path())
     }
 
     /// Start streaming a request's body to Python.
     pub fn receive<S: Source + 'static>(self: &Rc<Self>, id: u64, body: S) {
         let ahead = Rc::new(Ahead::default());
-        if let Some(call) = self.calls.borrow_mut().get_mut(slot_of(id)).filter(|call| call.id == id) {
-            let reader = tokio::task::spawn_local(inflow::receive(self.clone(), id, body, ahead.clone()));
+        if let Some(mut call) = self.find(id) {
+            let reader = tokio::task::spawn_local(forward_body(self.clone(), id, body, ahead.clone()));
             call.reader = Some(reader.abort_handle());
             call.ahead = Some(ahead);
         }
     }
 
+    /// The open call with this ID. The whole table stays borrowed until the result is dropped.
+    fn find(&self, id: u64) -> Option<RefMut<'_, Call>> {
+        let calls = self.calls.borrow_mut();
+        RefMut::filter_map(calls, |calls| calls.get_mut(slot_of(id)).filter(|call| call.id == id)).ok()
+    }
+
+    /// Remove an open call and stop reading its body.
     fn take(&self, id: u64) -> Option<Call> {
-        let mut calls = self.calls.borrow_mut();
-        calls.get(slot_of(id)).filter(|call| call.id == id)?;
-        let call = calls.remove(slot_of(id));
-        drop(calls);
-        call.connection.open.borrow_mut().remove(&call.stream);
+        self.find(id)?;
+        let call = self.calls.borrow_mut().remove(slot_of(id));
+        call.connection.open.borrow_mut().remove(&call.stream_id);
         if call.ahead.as_ref().is_some_and(|ahead| !ahead.is_over()) {
             call.connection.unread.set(true);
         }
@@ -303,13 +300,6 @@ impl Wire {
         }
     }
 
-    pub fn is_open(&self, id: u64) -> bool {
-        if is_dialled(id) {
-            return self.dials.is_open(id);
-        }
-        self.calls.borrow().get(slot_of(id)).is_some_and(|call| call.id == id)
-    }
-
     /// Cancel a call whose client has reset it or disconnected.
     pub fn cancel(&self, id: u64) {
         if let Some(call) = self.take(id) {
@@ -324,19 +314,13 @@ impl Wire {
 
     /// Record that the client has finished sending on a stream.
     pub fn half_close(&self, id: u64) {
-        if let Some(call) = self.calls.borrow_mut().get_mut(slot_of(id)).filter(|call| call.id == id) {
+        if let Some(mut call) = self.find(id) {
             call.read_to_end = true;
             if call.kind == Kind::Grpc {
                 self.counts.read_to_end(call.method);
             }
         }
         self.tell(HALF_CLOSE, id, Payload::None);
-    }
-
-    pub fn writable(&self, id: u64) {
-        if self.is_open(id) {
-            self.tell(WRITABLE, id, Payload::None);
-        }
     }
 
     pub fn tell(&self, kind: u8, call: u64, payload: Payload) {
@@ -392,7 +376,7 @@ impl Wire {
         let size = body.len() - MESSAGE_HEADER_BYTES;
         let status = match call.sink {
             Some(Sink::H2) if call.kind == Kind::Grpc && size <= SEND_MESSAGE_BYTES_MAX => {
-                return call.connection.answer(|session| session.reply(call.stream, body, self));
+                return call.connection.answer(|session| session.reply(call.stream_id, body, &self.queues));
             }
             Some(Sink::H2) if call.kind == Kind::Grpc => {
                 let text =
@@ -407,9 +391,6 @@ impl Wire {
     }
 
     pub fn finish(self: &Rc<Self>, id: u64, code: u32, message: String) {
-        if is_dialled(id) {
-            return self.dials.finish(id, code);
-        }
         let Some(mut call) = self.take(id) else { return };
         self.count_end(&call, code);
         if let Some(sink) = call.sink.take() {
@@ -421,11 +402,11 @@ impl Wire {
         let ended_well = status.code == 0;
         match (sink, call.kind) {
             (Sink::H2, Kind::Grpc) => {
-                call.connection.answer(|session| session.fail(call.stream, StatusCode::OK, &status));
+                call.connection.answer(|session| session.fail(call.stream_id, StatusCode::OK, &status));
             }
             (Sink::H2, Kind::Http) => {
-                let (status, headers, body) = http1::failure(&status.message);
-                call.connection.answer(|session| session.answer(call.stream, status, headers, body, self));
+                let (status, headers, body) = outflow::failure(&status.message);
+                call.connection.answer(|session| session.answer(call.stream_id, status, headers, body, &self.queues));
             }
             (Sink::H2Open, kind) => {
                 let end = match kind {
@@ -433,22 +414,19 @@ impl Wire {
                     Kind::Http if ended_well => End::Data,
                     Kind::Http => End::Reset,
                 };
-                call.connection.answer(|session| session.end(call.stream, end, self));
+                call.connection.answer(|session| session.end(call.stream_id, end, &self.queues));
             }
             (Sink::H1(respond), _) => {
-                let (status, headers, body) = http1::failure(&status.message);
+                let (status, headers, body) = outflow::failure(&status.message);
                 // Sending fails only if the client has disconnected.
-                let _ = respond.send(Answer::new(status, headers, http1::whole(body)));
+                let _ = respond.send(Answer::new(status, headers, outflow::whole(body)));
             }
-            (Sink::H1Open(out), _) => http1::end(&out, ended_well),
+            (Sink::H1Open(out), _) => outflow::end(&out, ended_well),
         }
     }
 
     /// Abort a call without an event: close its connection, or reset its HTTP/2 stream.
-    fn hang_up(&self, id: u64) {
-        if is_dialled(id) {
-            return self.dials.hang_up(id);
-        }
+    pub fn hang_up(&self, id: u64) {
         let Some(mut call) = self.take(id) else { return };
         if let Some(backlog) = &call.backlog {
             backlog.kill();
@@ -456,14 +434,14 @@ impl Wire {
         self.count_end(&call, grpc::CANCELLED);
         match call.sink.take() {
             Some(Sink::H2 | Sink::H2Open) => {
-                call.connection.answer(|session| session.reset(call.stream, Reason::Cancel));
+                call.connection.answer(|session| session.reset(call.stream_id, Reason::Cancel));
             }
             Some(Sink::H1(_) | Sink::H1Open(_)) | None => call.connection.hang_up(),
         }
     }
 
-    fn consumed(&self, id: u64, bytes: usize) {
-        if let Some(call) = self.calls.borrow().get(slot_of(id)).filter(|call| call.id == id) {
+    pub fn consumed(&self, id: u64, bytes: usize) {
+        if let Some(call) = self.find(id) {
             if let Some(ahead) = &call.ahead {
                 ahead.consumed(bytes);
             }
@@ -472,33 +450,29 @@ impl Wire {
 
     /// Send the next message or body part. A gRPC stream sends its headers with its first message.
     pub fn send(self: &Rc<Self>, id: u64, body: Body) {
-        if is_dialled(id) {
-            return self.dials.send(id, body);
-        }
-        let mut calls = self.calls.borrow_mut();
-        let Some(call) = calls.get_mut(slot_of(id)).filter(|call| call.id == id) else { return };
+        let Some(mut call) = self.find(id) else { return };
         if call.kind == Kind::Grpc {
             self.counts.sent(call.method, body.len() - MESSAGE_HEADER_BYTES);
         }
-        let (connection, stream) = (call.connection.clone(), call.stream);
+        let (connection, stream_id) = (call.connection.clone(), call.stream_id);
         match &call.sink {
             Some(Sink::H2) if call.kind == Kind::Grpc => {
                 let Some(backlog) = call.backlog.clone() else {
-                    drop(calls);
+                    drop(call);
                     return self.finish(id, grpc::INTERNAL, "internal error: this call is not a stream".into());
                 };
                 call.sink = Some(Sink::H2Open);
-                drop(calls);
+                drop(call);
                 connection.answer(|session| {
-                    session.open(stream, id, backlog);
-                    session.push(stream, body, self);
+                    session.open(stream_id, id, backlog);
+                    session.push(stream_id, body, &self.queues);
                 });
             }
             Some(Sink::H2Open) => {
-                drop(calls);
-                connection.answer(|session| session.push(stream, body, self));
+                drop(call);
+                connection.answer(|session| session.push(stream_id, body, &self.queues));
             }
-            Some(Sink::H1Open(out)) => http1::push(out, body),
+            Some(Sink::H1Open(out)) => outflow::push(out, body),
             // A plain call is answered by http_reply first.
             Some(Sink::H1(_) | Sink::H2) | None => {}
         }
@@ -509,72 +483,75 @@ impl Wire {
             let Some(mut call) = self.take(id) else { return };
             return match call.sink.take() {
                 Some(Sink::H2) => {
-                    call.connection.answer(|session| session.answer(call.stream, status, headers, body, self));
+                    call.connection
+                        .answer(|session| session.answer(call.stream_id, status, headers, body, &self.queues));
                 }
-                Some(Sink::H1(respond)) => drop(respond.send(Answer::new(status, headers, http1::whole(body)))),
+                Some(Sink::H1(respond)) => drop(respond.send(Answer::new(status, headers, outflow::whole(body)))),
                 Some(Sink::H2Open | Sink::H1Open(_)) | None => {}
             };
         }
-        let mut calls = self.calls.borrow_mut();
-        let Some(call) = calls.get_mut(slot_of(id)).filter(|call| call.id == id) else { return };
+        let Some(mut call) = self.find(id) else { return };
         let (Some(sink), Some(backlog)) = (call.sink.take(), call.backlog.clone()) else { return };
         match sink {
             Sink::H1(respond) => {
-                let (out, stream) = http1::stream(self, id, backlog);
+                let (out, mut streamed) = outflow::stream(&self.queues, id, backlog);
+                // The cancel finds nothing if Python has ended the response itself.
+                let wire = self.clone();
+                streamed.on_drop = Some(Box::new(move || wire.cancel(id)));
                 call.sink = Some(Sink::H1Open(out.clone()));
-                drop(calls);
-                http1::push(&out, body);
+                drop(call);
+                outflow::push(&out, body);
                 // If the client is gone, dropping the body cancels the call.
                 let answer = if status == StatusCode::SWITCHING_PROTOCOLS {
-                    let body = http1::whole(Body::Joined(Bytes::new()));
-                    Answer { upgrade: Some(stream), ..Answer::new(status, headers, body) }
+                    let body = outflow::whole(Body::Joined(Bytes::new()));
+                    Answer { upgrade: Some(streamed), ..Answer::new(status, headers, body) }
                 } else {
-                    Answer::new(status, headers, stream)
+                    Answer::new(status, headers, streamed)
                 };
                 let _ = respond.send(answer);
             }
             Sink::H2 => {
-                let (connection, stream) = (call.connection.clone(), call.stream);
+                let (connection, stream_id) = (call.connection.clone(), call.stream_id);
                 call.sink = Some(Sink::H2Open);
-                drop(calls);
+                drop(call);
                 connection.answer(|session| {
-                    session.open_plain(stream, status, &headers, id, backlog);
-                    session.push(stream, body, self);
+                    session.open_plain(stream_id, status, &headers, id, backlog);
+                    session.push(stream_id, body, &self.queues);
                 });
             }
             open @ (Sink::H1Open(_) | Sink::H2Open) => call.sink = Some(open),
         }
     }
+}
 
-    /// Everything but what concerns listeners and shutdown.
-    pub fn run(self: &Rc<Self>, command: Command) -> Option<Command> {
-        match command {
-            Command::Reply { call, body } => self.reply(call, body),
-            Command::Finish { call, code, message } => self.finish(call, code, message),
-            Command::Send { call, body } => self.send(call, body),
-            Command::Fanout { calls, body } => {
-                for call in calls {
-                    self.send(call, body.clone());
-                }
-            }
-            Command::HttpReply { call, status, headers, body, end } => {
-                self.http_reply(call, status, headers, body, end);
-            }
-            Command::Consumed { call, bytes } => self.consumed(call, bytes),
-            Command::Dial(dial) => self.dials.begin(self, *dial),
-            Command::HangUp { call } => self.hang_up(call),
-            other @ (Command::Open(_) | Command::StopAccepting | Command::SayGoodbye | Command::Shutdown { .. }) => {
-                return Some(other)
-            }
-        }
-        None
+/// Keeps a connection registered with the wire. Dropping it cancels the connection's calls.
+pub struct Presence {
+    wire: Rc<Wire>,
+    key: usize,
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        self.wire.leave(self.key);
     }
 }
 
-fn slot_of(id: u64) -> usize {
-    usize::try_from(id & SLOT_MASK).expect("24 bits")
-}
-
-pub fn slot_index(id: u64) -> usize {
-    slot_of(id)
+/// Forward a request's body to Python until it ends.
+async fn forward_body<S: Source>(wire: Rc<Wire>, call: u64, body: S, ahead: Rc<Ahead>) {
+    let mut inflow = Inflow::new(body);
+    loop {
+        poll_fn(|cx| ahead.poll_room(cx)).await;
+        wire.room().await;
+        let end = match inflow.next().await {
+            Ok(Some(data)) => {
+                ahead.add(data.len());
+                wire.tell(MESSAGE, call, Payload::Bytes(data));
+                continue;
+            }
+            Ok(None) => Wire::half_close,
+            Err(_) => Wire::cancel,
+        };
+        ahead.end();
+        return end(&wire, call);
+    }
 }

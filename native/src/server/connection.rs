@@ -7,10 +7,9 @@ use std::task::Waker;
 
 use rustc_hash::FxHashMap;
 
-use super::calls::Wire;
-use super::http1;
-use super::http2::Session;
+use super::http2::session::Session;
 use super::meta::{Peer, Slot};
+use super::outflow::OutBody;
 
 pub struct Connection {
     pub peer: Arc<Peer>,
@@ -27,7 +26,7 @@ pub struct Connection {
     /// Set if the connection uses HTTP/2.
     session: OnceCell<RefCell<Session>>,
     /// After an HTTP/1.1 upgrade: the call that owns the connection, and its output.
-    pub upgrade: RefCell<Option<(u64, http1::OutBody)>>,
+    pub upgrade: RefCell<Option<(u64, OutBody)>>,
 }
 
 impl Connection {
@@ -96,17 +95,5 @@ impl Connection {
         if let Some(waker) = self.waker.borrow_mut().take() {
             waker.wake();
         }
-    }
-}
-
-/// Keeps a connection registered with the wire. Dropping it cancels the connection's calls.
-pub struct Presence {
-    pub wire: Rc<Wire>,
-    pub key: usize,
-}
-
-impl Drop for Presence {
-    fn drop(&mut self) {
-        self.wire.leave(self.key);
     }
 }

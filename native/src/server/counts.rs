@@ -12,7 +12,7 @@ use std::time::Duration;
 use http::HeaderMap;
 use pyo3::prelude::*;
 
-use super::grpc;
+use crate::grpc;
 
 /// Codes from OK to Unauthenticated.
 const CODES: usize = 17;

@@ -12,52 +12,25 @@ use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http::header::{HeaderMap, HeaderValue, HOST};
-use http::{Method, Request, Uri};
+use http::header::{HeaderValue, HOST};
+use http::Request;
 use hyper::body::Incoming;
 use rustc_hash::FxHashMap;
 use tokio::task::{yield_now, AbortHandle};
 use tokio::time::{timeout, timeout_at, Instant};
 
+use super::backlog::Backlog;
 use super::body::Body;
 use super::calls::Wire;
-use super::http1::{self, OutBody, SharedOut};
+use super::commands::Dial;
 use super::inflow::Inflow;
-use super::links::{Kept, Link, Route};
+use super::links::{Kept, Link};
 use super::meta::{listed, Response};
-use super::queues::{Backlog, Payload, FAILED, HALF_CLOSE, MESSAGE, RESPONSE};
+use super::outflow::{self, OutBody, SharedOut};
+use super::queues::{Payload, FAILED, HALF_CLOSE, MESSAGE, RESPONSE};
 use crate::dial::Target;
-
-/// Set in the ids of dialled calls; the rest counts them.
-const DIALLED: u64 = 1 << 62;
-
-pub fn dialled_id(count: u64) -> u64 {
-    DIALLED | count
-}
-
-pub fn is_dialled(id: u64) -> bool {
-    id & DIALLED != 0
-}
-
-/// A request to be made.
-pub struct Dial {
-    pub call: u64,
-    pub route: Route,
-    pub method: Method,
-    pub path: Uri,
-    pub headers: HeaderMap,
-    pub body: Body,
-    /// The response body is streamed to Python.
-    pub streams: bool,
-    /// Set if the request body is streamed. It counts the unsent bytes.
-    pub upload: Option<Arc<Backlog>>,
-    pub connect_timeout: Option<Duration>,
-    pub idle_timeout: Option<Duration>,
-    pub timeout: Option<Duration>,
-}
 
 /// A dialled call under way.
 struct Dialled {
@@ -76,28 +49,24 @@ impl Drop for Dialled {
 #[derive(Default)]
 pub struct Dials {
     calls: RefCell<FxHashMap<u64, Dialled>>,
-    pub kept: Kept,
+    kept: Rc<Kept>,
 }
 
 impl Dials {
-    pub fn begin(&self, wire: &Rc<Wire>, mut dial: Dial) {
+    pub fn begin(self: &Rc<Self>, wire: &Rc<Wire>, mut dial: Dial) {
         let call = dial.call;
         let (upload, long_body) = match dial.upload.take() {
             None => (None, None),
             Some(backlog) => {
-                let (out, body) = http1::stream(wire, call, backlog.clone());
-                http1::push(&out, std::mem::replace(&mut dial.body, Body::Joined(Bytes::new())));
+                let (out, body) = outflow::stream(&wire.queues, call, backlog.clone());
+                outflow::push(&out, std::mem::replace(&mut dial.body, Body::Joined(Bytes::new())));
                 (Some((out, backlog)), Some(body))
             }
         };
         let out = upload.as_ref().map(|(out, _)| out.clone());
-        let exchange = Exchange { wire: wire.clone(), dial, out, long_body: Cell::new(long_body) };
+        let exchange = Exchange { wire: wire.clone(), dials: self.clone(), dial, out, long_body: Cell::new(long_body) };
         let task = tokio::task::spawn_local(exchange.run()).abort_handle();
         self.calls.borrow_mut().insert(call, Dialled { task, upload });
-    }
-
-    pub fn is_open(&self, call: u64) -> bool {
-        self.calls.borrow().contains_key(&call)
     }
 
     fn out(&self, call: u64) -> Option<SharedOut> {
@@ -107,7 +76,7 @@ impl Dials {
     /// Send the next part of an upload.
     pub fn send(&self, call: u64, body: Body) {
         if let Some(out) = self.out(call) {
-            http1::push(&out, body);
+            outflow::push(&out, body);
         }
     }
 
@@ -117,7 +86,7 @@ impl Dials {
             return self.hang_up(call);
         }
         if let Some(out) = self.out(call) {
-            http1::end(&out, true);
+            outflow::end(&out, true);
         }
     }
 
@@ -157,6 +126,7 @@ struct Lost {
 /// One call, from the request to the end of the answer.
 struct Exchange {
     wire: Rc<Wire>,
+    dials: Rc<Dials>,
     dial: Dial,
     out: Option<SharedOut>,
     /// An upload's body, until it is sent.
@@ -171,14 +141,14 @@ impl Exchange {
             None => exchange.await,
         };
         match outcome {
-            Ok(Some(link)) => self.wire.dials.kept.keep(link).await,
+            Ok(Some(link)) => self.dials.kept.keep(link).await,
             Ok(None) => {}
             Err(reason) => self.end(FAILED, Payload::Bytes(reason.into())),
         }
     }
 
     fn end(&self, kind: u8, payload: Payload) {
-        self.wire.dials.end(&self.wire, self.dial.call, kind, payload);
+        self.dials.end(&self.wire, self.dial.call, kind, payload);
     }
 
     /// Returns the connection if it can be reused.
@@ -187,7 +157,7 @@ impl Exchange {
         let (head, body) = response.into_parts();
         let mut inflow = Inflow::new(body);
         let (status, headers) = (head.status.as_u16(), listed(&head.headers));
-        if !self.dial.streams {
+        if !self.dial.streams_response {
             let body = self.whole(&link, &mut inflow).await?;
             self.wire.room().await;
             self.end(RESPONSE, Payload::Response(Box::new(Response { status, headers, body })));
@@ -206,7 +176,7 @@ impl Exchange {
 
     /// Streams and uploads have a connection to themselves.
     fn may_share(&self) -> bool {
-        !self.dial.streams && self.out.is_none()
+        !self.dial.streams_response && self.out.is_none()
     }
 
     /// Send the request and wait for the answer's head.
@@ -218,7 +188,9 @@ impl Exchange {
                 Err(Lost { reason, .. }) => return Err(reason),
             }
         }
-        let mut link = Link::connect(&self.wire, &self.dial.route, self.dial.connect_timeout).await?;
+        let header_bytes = self.wire.limits.header_bytes as usize;
+        let mut link =
+            Link::connect(&self.dials.kept, &self.dial.route, header_bytes, self.dial.connect_timeout).await?;
         let response = self.ask_on(&mut link).await.map_err(|lost| lost.reason)?;
         Ok((link, response))
     }
@@ -230,7 +202,7 @@ impl Exchange {
         // Yielding lets the runtime poll its sockets, which removes closed connections from the pool. A connection that
         // the server closed while it was idle then fails no request.
         yield_now().await;
-        self.wire.dials.kept.take(&self.dial.route)
+        self.dials.kept.take(&self.dial.route)
     }
 
     async fn ask_on(&self, link: &mut Link) -> Result<http::Response<Incoming>, Lost> {
@@ -250,7 +222,7 @@ impl Exchange {
     }
 
     fn request(&self) -> Result<Request<OutBody>, String> {
-        let body = self.long_body.take().unwrap_or_else(|| http1::whole(self.dial.body.clone()));
+        let body = self.long_body.take().unwrap_or_else(|| outflow::whole(self.dial.body.clone()));
         let mut request = Request::new(body);
         *request.method_mut() = self.dial.method.clone();
         *request.uri_mut() = self.dial.path.clone();
@@ -289,7 +261,7 @@ impl Exchange {
             if let Ok(done) = timeout_at(quiet_since + limit, &mut work).await {
                 return Ok(done);
             }
-            let waits_for_python = self.out.as_ref().is_some_and(http1::is_starved);
+            let waits_for_python = self.out.as_ref().is_some_and(outflow::is_starved);
             if waits_for_python || link.written_bytes() != written {
                 written = link.written_bytes();
                 quiet_since = Instant::now();

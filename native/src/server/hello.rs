@@ -5,7 +5,7 @@
 
 use rustls::AlertDescription;
 
-use crate::dial::remote_alert;
+use crate::error_text::remote_alert;
 
 const CLIENT_HELLO: u8 = 1;
 const RECORD_HEADER: usize = 5;

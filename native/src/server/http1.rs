@@ -1,189 +1,37 @@
-//! HTTP/1.1: hyper parses and frames, this module turns requests into events and answers into bodies.
+//! Serves HTTP/1.1 connections. hyper parses and frames; this module turns its requests into events.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::future::{poll_fn, Future};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::header::{HeaderMap, HeaderValue, CONNECTION, CONTENT_TYPE, EXPECT, HOST, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{Method, Response, StatusCode, Version};
-use http_body::{Body as _, Frame, SizeHint};
+use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use tokio::sync::oneshot;
 use tokio::time::{sleep_until, Sleep};
 
+use super::backlog::Backlog;
 use super::body::Body;
 use super::calls::{NewCall, Sink, Wire};
 use super::connection::Connection;
 use super::io::{linger, Core, Io};
 use super::meta::{listed, Description, Request, Slot};
-use super::queues::{Backlog, Event, Payload, HTTP};
+use super::outflow::{response, whole, Answer, Broken, OutBody};
+use super::queues::{Event, Payload, HTTP};
 use super::raw;
 
 /// How long a GET or HEAD may take after the client has half-closed, which we cannot tell from a disconnect. Other
 /// requests are cancelled at once, as in etcd, because an abandoned request must not take effect later.
 const HALF_CLOSED_MAX: Duration = Duration::from_secs(2);
-
-/// A response with a complete or streamed body.
-pub struct Answer {
-    pub status: StatusCode,
-    pub headers: HeaderMap,
-    pub body: OutBody,
-    /// With status 101: our output after the upgrade.
-    pub upgrade: Option<OutBody>,
-}
-
-impl Answer {
-    pub fn new(status: StatusCode, headers: HeaderMap, body: OutBody) -> Self {
-        Self { status, headers, body, upgrade: None }
-    }
-}
-
-/// A body on its way to hyper.
-pub struct Out {
-    queue: VecDeque<Body>,
-    /// Set once nothing more will be queued: true for a complete body, false for an aborted one.
-    ended: Option<bool>,
-    /// The length of a whole body.
-    exact: Option<u64>,
-    waker: Option<Waker>,
-    backlog: Option<Arc<Backlog>>,
-    call: u64,
-}
-
-pub type SharedOut = Rc<RefCell<Out>>;
-
-pub struct OutBody {
-    out: SharedOut,
-    wire: Option<Rc<Wire>>,
-    /// The connection's request state is reset when this body is dropped.
-    core: Option<Rc<RefCell<Core>>>,
-}
-
-/// The handler aborted a streamed body. hyper closes the connection, so the receiver sees that it is incomplete.
-#[derive(Debug)]
-pub struct Broken;
-
-impl std::fmt::Display for Broken {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("the answer was given up")
-    }
-}
-
-impl std::error::Error for Broken {}
-
-/// A whole body.
-pub fn whole(body: Body) -> OutBody {
-    let exact = Some(body.len() as u64);
-    let out = Out { queue: [body].into(), ended: Some(true), exact, waker: None, backlog: None, call: 0 };
-    OutBody { out: Rc::new(RefCell::new(out)), wire: None, core: None }
-}
-
-/// Create a streamed body. Returns the handle that feeds it and the body for hyper.
-pub fn stream(wire: &Rc<Wire>, call: u64, backlog: Arc<Backlog>) -> (SharedOut, OutBody) {
-    let backlog = Some(backlog);
-    let out = Out { queue: VecDeque::new(), ended: None, exact: None, waker: None, backlog, call };
-    let out = Rc::new(RefCell::new(out));
-    (out.clone(), OutBody { out, wire: Some(wire.clone()), core: None })
-}
-
-pub fn push(out: &SharedOut, body: Body) {
-    let mut out = out.borrow_mut();
-    out.queue.push_back(body);
-    out.wake();
-}
-
-/// Whether the body is waiting for more data from Python.
-pub fn is_starved(out: &SharedOut) -> bool {
-    let out = out.borrow();
-    out.ended.is_none() && out.queue.is_empty()
-}
-
-pub fn end(out: &SharedOut, well: bool) {
-    let mut out = out.borrow_mut();
-    out.ended = Some(well);
-    out.wake();
-}
-
-impl Out {
-    fn wake(&mut self) {
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
-        }
-    }
-}
-
-impl http_body::Body for OutBody {
-    type Data = Bytes;
-    type Error = Broken;
-
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
-        let mut out = self.out.borrow_mut();
-        while let Some(body) = out.queue.front_mut() {
-            let Some(chunk) = body.next_chunk() else {
-                out.queue.pop_front();
-                continue;
-            };
-            if let (Some(backlog), Some(wire)) = (&out.backlog, &self.wire) {
-                if backlog.sent(chunk.len(), wire.limits.stream_backlog_bytes) {
-                    wire.writable(out.call);
-                }
-            }
-            return Poll::Ready(Some(Ok(Frame::data(chunk))));
-        }
-        match out.ended {
-            Some(true) => Poll::Ready(None),
-            Some(false) => Poll::Ready(Some(Err(Broken))),
-            None => {
-                out.waker = Some(cx.waker().clone());
-                Poll::Pending
-            }
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.out.borrow().exact == Some(0)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.out.borrow().exact.map_or_else(SizeHint::default, SizeHint::with_exact)
-    }
-}
-
-impl Drop for OutBody {
-    fn drop(&mut self) {
-        if let Some(core) = &self.core {
-            let mut core = core.borrow_mut();
-            core.between_requests = true;
-            core.ends_with_half = false;
-            core.request_began = None;
-        }
-        if let Some(wire) = &self.wire {
-            // Finds nothing when Python ended the answer itself.
-            let call = self.out.borrow().call;
-            wire.cancel(call);
-        }
-    }
-}
-
-/// The answer to a request whose handler failed.
-pub fn failure(message: &str) -> (StatusCode, HeaderMap, Body) {
-    plain(StatusCode::INTERNAL_SERVER_ERROR, message)
-}
-
-pub fn plain(status: StatusCode, text: &str) -> (StatusCode, HeaderMap, Body) {
-    let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    (status, headers, Body::Joined(Bytes::from(format!("{text}\n"))))
-}
 
 /// Open a call for a plain HTTP request and queue its event. Returns the call's ID.
 pub fn announce(
@@ -258,7 +106,7 @@ async fn handle(
     if let Some((status, text)) = trouble(&head) {
         return Ok(response(refusal(&connection, status, text), core));
     }
-    if wire.streams(&head) {
+    if wire.streams_body(&head) {
         let answer = ask(&wire, &connection, head, Bytes::new(), Some(body)).await?;
         return Ok(response(answer, core));
     }
@@ -322,15 +170,6 @@ async fn ask(
     std::mem::forget(pending);
     *connection.upgrade.borrow_mut() = answer.upgrade.take().map(|out| (call, out));
     Ok(answer)
-}
-
-fn response(mut answer: Answer, core: Rc<RefCell<Core>>) -> Response<OutBody> {
-    core.borrow_mut().ends_with_half |= answer.body.wire.is_some();
-    answer.body.core = Some(core);
-    let mut response = Response::new(answer.body);
-    *response.status_mut() = answer.status;
-    *response.headers_mut() = answer.headers;
-    response
 }
 
 /// Serve one HTTP/1.1 connection to its end.

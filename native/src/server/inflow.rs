@@ -8,15 +8,11 @@
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::task::{ready, Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
 use http_body::Body as _;
 use hyper::body::Incoming;
-
-use super::calls::Wire;
-use super::queues::{Payload, MESSAGE};
 
 /// How far a request body is read ahead of Python.
 const AHEAD_BYTES_MAX: usize = 1 << 20;
@@ -105,6 +101,14 @@ impl Ahead {
         self.over.get()
     }
 
+    pub fn end(&self) {
+        self.over.set(true);
+    }
+
+    pub fn add(&self, bytes: usize) {
+        self.bytes.set(self.bytes.get() + bytes);
+    }
+
     pub fn consumed(&self, bytes: usize) {
         self.bytes.set(self.bytes.get().saturating_sub(bytes));
         if let Some(waker) = self.waker.borrow_mut().take() {
@@ -112,31 +116,11 @@ impl Ahead {
         }
     }
 
-    fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.bytes.get() < AHEAD_BYTES_MAX {
             return Poll::Ready(());
         }
         *self.waker.borrow_mut() = Some(cx.waker().clone());
         Poll::Pending
-    }
-}
-
-/// Forward a request's body to Python until it ends.
-pub async fn receive<S: Source>(wire: Rc<Wire>, call: u64, body: S, ahead: Rc<Ahead>) {
-    let mut inflow = Inflow::new(body);
-    loop {
-        poll_fn(|cx| ahead.poll_room(cx)).await;
-        wire.room().await;
-        let end = match inflow.next().await {
-            Ok(Some(data)) => {
-                ahead.bytes.set(ahead.bytes.get() + data.len());
-                wire.tell(MESSAGE, call, Payload::Bytes(data));
-                continue;
-            }
-            Ok(None) => Wire::half_close,
-            Err(_) => Wire::cancel,
-        };
-        ahead.over.set(true);
-        return end(&wire, call);
     }
 }

@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 use pyo3::prelude::*;
 use rustc_hash::FxHashMap;
 
-use super::calls::slot_index;
-use super::dials::{dialled_id, is_dialled};
-use super::queues::Backlog;
+use super::backlog::Backlog;
+use super::ids::{dialled_id, is_dialled, slot_of};
 
 /// The loop thread's record of one call.
 #[derive(Default)]
@@ -44,7 +43,7 @@ impl KnownCalls {
             self.dialled.insert(known.id, known);
             return;
         }
-        let slot = slot_index(known.id);
+        let slot = slot_of(known.id);
         if slot >= self.slots.len() {
             self.slots.resize_with(slot + 1, Known::default);
         }
@@ -55,7 +54,7 @@ impl KnownCalls {
         if is_dialled(id) {
             return self.dialled.get(&id);
         }
-        self.slots.get(slot_index(id)).filter(|known| known.id == id)
+        self.slots.get(slot_of(id)).filter(|known| known.id == id)
     }
 
     /// Remove a call. Returns None if it has already ended.
@@ -63,7 +62,7 @@ impl KnownCalls {
         if is_dialled(id) {
             return self.dialled.remove(&id);
         }
-        self.slots.get_mut(slot_index(id)).filter(|known| known.id == id).map(std::mem::take)
+        self.slots.get_mut(slot_of(id)).filter(|known| known.id == id).map(std::mem::take)
     }
 }
 

@@ -9,7 +9,6 @@ use std::cell::{Cell, RefCell};
 use std::error::Error;
 use std::future::{poll_fn, Future};
 use std::io;
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
@@ -21,23 +20,14 @@ use rustc_hash::FxHashMap;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout, Instant};
 
-use super::calls::Wire;
-use super::http1::OutBody;
+use super::commands::Route;
 use super::io::{Core, Io, Sniffed, Transport};
-use crate::dial::{tls_words, words, Proxy, Target, Tls};
+use super::outflow::OutBody;
+use crate::dial::Target;
+use crate::error_text::{tls_words, words};
 
 const KEPT_MAX: usize = 4;
 const KEPT_TIME: Duration = Duration::from_secs(30);
-
-/// The target of a connection, and how to reach it.
-#[derive(Clone)]
-pub struct Route {
-    pub target: String,
-    pub tls: Option<Arc<Tls>>,
-    /// The source address. If None, the system chooses.
-    pub local: Option<IpAddr>,
-    pub proxy: Option<Proxy>,
-}
 
 type Key = (String, usize);
 
@@ -65,9 +55,14 @@ impl Drop for Link {
 }
 
 impl Link {
-    pub async fn connect(wire: &Rc<Wire>, route: &Route, limit: Option<Duration>) -> Result<Self, String> {
+    pub async fn connect(
+        kept: &Rc<Kept>,
+        route: &Route,
+        header_bytes: usize,
+        limit: Option<Duration>,
+    ) -> Result<Self, String> {
         let target = Target::parse(&route.target).map_err(|what| format!("dial tcp: {what}"))?;
-        let connecting = Self::connect_to(wire, route, &target);
+        let connecting = Self::connect_to(kept, route, header_bytes, &target);
         match limit {
             None => connecting.await,
             Some(limit) => {
@@ -77,7 +72,7 @@ impl Link {
         }
     }
 
-    async fn connect_to(wire: &Rc<Wire>, route: &Route, target: &Target) -> Result<Self, String> {
+    async fn connect_to(kept: &Rc<Kept>, route: &Route, header_bytes: usize, target: &Target) -> Result<Self, String> {
         let socket = target.connect(route.local, route.proxy.as_ref()).await?;
         let name = socket.name();
         let plain = Sniffed { head: BytesMut::new(), socket };
@@ -87,19 +82,18 @@ impl Link {
         };
         let core = Core::new(transport, BytesMut::new()).shared();
         core.borrow_mut().hears_out = true;
-        let header_bytes = wire.limits.header_bytes as usize;
         let mut http = Builder::new();
         // Otherwise hyper's buffer, 400 KiB, would be the limit.
         http.max_header_size(header_bytes).max_buf_size(header_bytes.max(512 << 10)).title_case_headers(true);
         let (sender, connection) = http.handshake(Io(core.clone())).await.map_err(|error| error.to_string())?;
         let idle_since = Rc::new(Cell::new(None));
         let driving = drive(core.clone(), connection, idle_since.clone());
-        let (wire, key) = (Rc::downgrade(wire), route.key());
+        let (kept, key) = (Rc::downgrade(kept), route.key());
         let ended = core.clone();
         let driver = tokio::task::spawn_local(async move {
             driving.await;
-            if let Some(wire) = wire.upgrade() {
-                wire.dials.kept.forget(&key, &ended);
+            if let Some(kept) = kept.upgrade() {
+                kept.forget(&key, &ended);
             }
         });
         Ok(Self { sender, core, route: route.clone(), name, idle_since, driver: driver.abort_handle() })

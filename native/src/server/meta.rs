@@ -11,11 +11,9 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use super::calls::Wire;
-use super::connection::Connection;
-use super::counts::Caller;
-use super::grpc::is_grpc;
+use super::counts::{Caller, Counts};
 use super::http2::head::Head;
+use crate::grpc::is_grpc;
 
 /// Whether a header only concerns the transport of one call. Handlers do not need those.
 fn is_per_call(name: &HeaderName) -> bool {
@@ -103,8 +101,7 @@ impl Slot {
 
     /// The metadata of a request, or None if a header is invalid. `last` caches that of the connection's previous
     /// request.
-    pub fn of(wire: &Wire, connection: &Connection, head: &Head) -> Option<Arc<Self>> {
-        let mut last = connection.slot.borrow_mut();
+    pub fn of(head: &Head, peer: &Arc<Peer>, counts: &Counts, last: &mut Option<Arc<Self>>) -> Option<Arc<Self>> {
         if let Some(slot) = &*last {
             if slot.came_as.1 == head.common && slot.came_as.0 == head.authority {
                 return Some(slot.clone());
@@ -114,8 +111,8 @@ impl Slot {
         let host = headers.get(http::header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();
         let authority = String::from_utf8_lossy(if head.authority.is_empty() { host } else { &head.authority });
         let slot = Arc::new(Self {
-            description: Arc::new(Description::new(connection.peer.clone(), &authority, &headers)),
-            caller: wire.counts.caller(&headers),
+            description: Arc::new(Description::new(peer.clone(), &authority, &headers)),
+            caller: counts.caller(&headers),
             content: Content::of(&headers),
             came_as: (head.authority.clone(), head.common.clone()),
             object: OnceLock::new(),

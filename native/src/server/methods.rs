@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::grpc::{self, Status};
+use crate::grpc::{self, Status};
 
 pub struct Methods {
     by_path: FxHashMap<String, (u32, bool)>,
@@ -11,7 +11,7 @@ pub struct Methods {
 impl Methods {
     pub fn new(methods: Vec<(String, bool)>) -> Self {
         let indexed = methods.into_iter().zip(0u32..);
-        Self { by_path: indexed.map(|((path, streams), index)| (path, (index, streams))).collect() }
+        Self { by_path: indexed.map(|((path, is_streaming), index)| (path, (index, is_streaming))).collect() }
     }
 
     /// Index of a method and whether it streams.

@@ -4,16 +4,19 @@
 //! through the `Queues`, and keep just enough state to return at once.
 
 mod accept;
+mod backlog;
 mod body;
 mod calls;
+mod commands;
 mod connection;
 mod counts;
 mod deadlines;
 mod dials;
-mod grpc;
+mod door;
 mod hello;
 mod http1;
 mod http2;
+mod ids;
 mod inflow;
 mod io;
 mod known;
@@ -21,16 +24,16 @@ mod limits;
 mod links;
 mod meta;
 mod methods;
+mod outflow;
 mod queues;
 mod raw;
 mod refusals;
 mod requests;
 mod revocation_file;
 mod thread;
-pub mod tls;
+mod tls;
 mod turn;
 
-pub use grpc::{percent_decode, Messages, Status};
 pub use limits::Limits;
 pub use meta::{HttpRequest, HttpResponse, Meta};
 pub use queues::{CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, OPEN, REJECTED, RESPONSE, UNARY, WRITABLE};
@@ -50,17 +53,19 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
 
 use crate::dial::{ClientTls, Proxies, Target};
+use crate::grpc::MESSAGE_HEADER_BYTES;
 use crate::wake::Wake;
-use accept::{Door, SocketFile};
-use body::{Body, MESSAGE_HEADER_BYTES, SEND_MESSAGE_BYTES_MAX};
+use backlog::Backlog;
+use body::{Body, SEND_MESSAGE_BYTES_MAX};
+use commands::{Command, Dial, Route};
 use counts::Counts;
-use dials::{is_dialled, Dial};
+use door::{Door, Serves, SocketFile};
+use ids::is_dialled;
 use known::{Known, KnownCalls, Slow, SlowClock};
-use links::Route;
 use methods::Methods;
-use queues::{Backlog, Command, Event, Payload, Queues};
+use queues::{Event, Payload, Queues};
 use refusals::Refusals;
-use requests::{header_map, Serves};
+use requests::header_map;
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Server {
@@ -154,7 +159,7 @@ impl Server {
     ) -> PyResult<Self> {
         let local = local_address.map(str::parse).transpose();
         let local = local.map_err(|_| bad("local_address", local_address.unwrap_or_default()))?;
-        let queues = Arc::new(Queues::new(wake.bell.clone(), limits.max_pending_events));
+        let queues = Arc::new(Queues::new(wake.bell.clone(), limits));
         let counts = Arc::new(Counts::new(methods.len(), counts::bounds(duration_bounds)?, caller_header));
         let slow = limits::optional("slow_seconds", slow_seconds)?;
         let methods = Methods::new(methods);
@@ -394,7 +399,7 @@ impl Server {
             path: path.parse::<Uri>().map_err(|_| bad("path", path))?,
             headers: header_map(headers).map_err(PyValueError::new_err)?,
             body,
-            streams: stream,
+            streams_response: stream,
             upload: backlog.clone(),
             connect_timeout: limits::optional("connect_timeout", connect_timeout)?,
             idle_timeout: limits::optional("idle_timeout", idle_timeout)?,

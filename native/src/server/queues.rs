@@ -13,12 +13,11 @@ use std::time::Instant;
 
 use atomic_waker::AtomicWaker;
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
 use rustc_hash::FxHashSet;
 
-use super::accept::Door;
-use super::body::Body;
-use super::dials::Dial;
+use super::backlog::Backlog;
+use super::commands::Command;
+use super::limits::Limits;
 use super::meta::{Request, Response, Slot};
 use crate::wake::Bell;
 
@@ -79,55 +78,6 @@ impl Event {
     }
 }
 
-/// Unsent bytes of one stream, seen from both threads.
-#[derive(Default)]
-pub struct Backlog {
-    unsent: AtomicUsize,
-    full: AtomicBool,
-    dead: AtomicBool,
-}
-
-impl Backlog {
-    /// Python queued `bytes`. `full` is raised before the command is published, so that the wire, which lowers it, has
-    /// these bytes still to send.
-    pub fn add(&self, bytes: usize, limit: usize) -> usize {
-        let unsent = self.unsent.fetch_add(bytes, Ordering::SeqCst) + bytes;
-        if unsent > limit {
-            self.full.store(true, Ordering::SeqCst);
-        }
-        unsent
-    }
-
-    /// Subtract sent bytes. Returns true if the stream was full and is writable again.
-    pub fn sent(&self, bytes: usize, limit: usize) -> bool {
-        let unsent = self.unsent.fetch_sub(bytes, Ordering::SeqCst) - bytes;
-        unsent < limit && self.full.load(Ordering::SeqCst) && self.full.swap(false, Ordering::SeqCst)
-    }
-
-    pub fn kill(&self) {
-        self.dead.store(true, Ordering::Release);
-    }
-
-    pub fn is_dead(&self) -> bool {
-        self.dead.load(Ordering::Acquire)
-    }
-}
-
-pub enum Command {
-    Reply { call: u64, body: Body },
-    Finish { call: u64, code: u32, message: String },
-    Send { call: u64, body: Body },
-    Fanout { calls: Vec<u64>, body: Body },
-    HttpReply { call: u64, status: StatusCode, headers: HeaderMap, body: Body, end: bool },
-    Consumed { call: u64, bytes: usize },
-    Dial(Box<Dial>),
-    HangUp { call: u64 },
-    Open(Door),
-    StopAccepting,
-    SayGoodbye,
-    Shutdown { grace: std::time::Duration },
-}
-
 #[derive(Default)]
 struct Events {
     queue: VecDeque<Event>,
@@ -161,6 +111,7 @@ pub struct Queues {
     pending: AtomicUsize,
     pending_bytes: AtomicUsize,
     pending_max: usize,
+    backlog_bytes_max: usize,
     /// A connection has stopped reading and must be woken after a drain.
     starved: AtomicBool,
     commands: Mutex<Vec<Command>>,
@@ -171,13 +122,14 @@ pub struct Queues {
 }
 
 impl Queues {
-    pub fn new(bell: Arc<Bell>, pending_max: usize) -> Self {
+    pub fn new(bell: Arc<Bell>, limits: &Limits) -> Self {
         Self {
             bell,
             events: Mutex::default(),
             pending: AtomicUsize::new(0),
             pending_bytes: AtomicUsize::new(0),
-            pending_max,
+            pending_max: limits.max_pending_events,
+            backlog_bytes_max: limits.stream_backlog_bytes,
             starved: AtomicBool::new(false),
             commands: Mutex::default(),
             pump: AtomicWaker::new(),
@@ -212,6 +164,14 @@ impl Queues {
     pub fn push_if_room(&self, event: Event) {
         if self.below(self.pending_max, PENDING_BYTES_MAX) {
             self.push(event);
+        }
+    }
+
+    /// Subtract sent bytes from a call's backlog, and queue WRITABLE if it is no longer full. The loop's side drops that
+    /// event if the call has ended.
+    pub fn note_sent(&self, call: u64, backlog: &Backlog, bytes: usize) {
+        if backlog.sent(bytes, self.backlog_bytes_max) {
+            self.push(Event::more(WRITABLE, call, Payload::None));
         }
     }
 

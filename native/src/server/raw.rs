@@ -13,9 +13,9 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 use super::calls::Wire;
 use super::connection::Connection;
-use super::http1::OutBody;
 use super::inflow::Source;
 use super::io::{Core, Io};
+use super::outflow::OutBody;
 
 /// One read, at most.
 const READ_BYTES: usize = 16 << 10;

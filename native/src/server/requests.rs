@@ -3,10 +3,9 @@
 //! The headers select a `Reader` for the body: unary gRPC, streaming gRPC or plain HTTP. Each DATA frame then goes to
 //! that reader. Most bodies fit into one frame.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -14,23 +13,20 @@ use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, StatusCode, Uri, Version};
 
+use super::backlog::Backlog;
 use super::calls::{Kind, NewCall, Sink, Wire};
 use super::connection::Connection;
-use super::grpc::{self, Messages, Status};
+use super::door::Serves;
 use super::http1;
+use super::http2::frames::Reason;
 use super::http2::head::Head;
-use super::http2::Reason;
+use super::http2::reader::{Opening, Plain, Reader, SharedBody};
 use super::inflow::Source;
 use super::meta::{Content, Slot};
-use super::queues::{Backlog, Event, Payload, MESSAGE, OPEN, UNARY};
+use super::outflow;
+use super::queues::{Event, Payload, MESSAGE, OPEN, UNARY};
 use super::turn;
-
-/// The protocols that a listener serves.
-#[derive(Clone, Copy)]
-pub struct Serves {
-    pub grpc: bool,
-    pub http: bool,
-}
+use crate::grpc::{self, Messages, Status};
 
 /// Where a request came in.
 pub struct Place<'a> {
@@ -62,10 +58,10 @@ pub fn begin(place: &Place<'_>, serves: Serves, head: &Head, ended: bool) {
     let Place { wire, connection, stream } = *place;
     if head.is_too_large() {
         let (status, text) = (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "request header fields too large");
-        let (status, headers, body) = http1::plain(status, text);
-        return connection.answer(|session| session.answer(stream, status, headers, body, wire));
+        let (status, headers, body) = outflow::plain(status, text);
+        return connection.answer(|session| session.answer(stream, status, headers, body, &wire.queues));
     }
-    let Some(slot) = Slot::of(wire, connection, head) else {
+    let Some(slot) = Slot::of(head, &connection.peer, &wire.counts, &mut connection.slot.borrow_mut()) else {
         wire.refusals.note("a malformed header", &connection.peer.address);
         return connection.answer(|session| session.reset(stream, Reason::Protocol));
     };
@@ -110,7 +106,7 @@ fn begin_grpc(place: &Place<'_>, head: &Head, gzip: bool, slot: Arc<Slot>) -> Op
         place.fail(StatusCode::OK, grpc::DEADLINE_EXCEEDED, grpc::TOO_LATE);
         return None;
     }
-    let (method, streams) = match wire.methods.find(&String::from_utf8_lossy(&head.path)) {
+    let (method, is_streaming) = match wire.methods.find(&String::from_utf8_lossy(&head.path)) {
         Ok(found) => found,
         Err(status) => {
             place.fail(StatusCode::OK, status.code, status.message);
@@ -119,7 +115,7 @@ fn begin_grpc(place: &Place<'_>, head: &Head, gzip: bool, slot: Arc<Slot>) -> Op
     };
     let opening = Opening { method, slot, timeout };
     let messages = Messages::new(wire.limits.recv_message_bytes, gzip);
-    if !streams {
+    if !is_streaming {
         return Some(Reader::Unary { opening, messages });
     }
     let call = opening.announce(place, OPEN, Payload::None, Some(Arc::default()));
@@ -128,12 +124,12 @@ fn begin_grpc(place: &Place<'_>, head: &Head, gzip: bool, slot: Arc<Slot>) -> Op
 
 fn begin_plain(place: &Place<'_>, head: &Head) -> Option<Reader> {
     let Some((parts, authority)) = parts(head) else {
-        let (status, headers, body) = http1::plain(StatusCode::BAD_REQUEST, "400 Bad Request");
-        place.connection.answer(|session| session.answer(place.stream, status, headers, body, place.wire));
+        let (status, headers, body) = outflow::plain(StatusCode::BAD_REQUEST, "400 Bad Request");
+        place.connection.answer(|session| session.answer(place.stream, status, headers, body, &place.wire.queues));
         return None;
     };
     let plain = Plain { parts, authority, whole: BytesMut::new() };
-    if !place.wire.streams(&plain.parts) {
+    if !place.wire.streams_body(&plain.parts) {
         return Some(Reader::Plain(Box::new(plain)));
     }
     let call = plain.announce(place);
@@ -154,13 +150,6 @@ fn parts(head: &Head) -> Option<(Parts, String)> {
     Some((parts, authority))
 }
 
-/// The parsed headers of a gRPC call.
-pub struct Opening {
-    method: u32,
-    slot: Arc<Slot>,
-    timeout: Option<Duration>,
-}
-
 impl Opening {
     /// Open the call and queue its first event.
     fn announce(self, place: &Place<'_>, kind: u8, payload: Payload, backlog: Option<Arc<Backlog>>) -> u64 {
@@ -173,11 +162,11 @@ impl Opening {
         let call = wire.open(NewCall {
             kind: Kind::Grpc,
             method: self.method,
-            streams: kind == OPEN,
+            is_unary: kind == UNARY,
             began,
             timeout: self.timeout,
             connection: place.connection.clone(),
-            stream: place.stream,
+            stream_id: place.stream,
             backlog: backlog.clone(),
             sink: Sink::H2,
         });
@@ -196,13 +185,6 @@ impl Opening {
     }
 }
 
-/// A plain request whose body has not yet come.
-pub struct Plain {
-    parts: Parts,
-    authority: String,
-    whole: BytesMut,
-}
-
 impl Plain {
     fn announce(&self, place: &Place<'_>) -> u64 {
         let (body, sink) = (Bytes::copy_from_slice(&self.whole), Sink::H2);
@@ -210,40 +192,7 @@ impl Plain {
     }
 }
 
-/// The state of reading one request body.
-pub enum Reader {
-    /// A unary call. Python learns of it only when its message is complete.
-    Unary {
-        opening: Opening,
-        messages: Messages,
-    },
-    /// The client's half of an open stream.
-    Stream {
-        call: u64,
-        method: u32,
-        messages: Messages,
-    },
-    Plain(Box<Plain>),
-    /// A body that is streamed to Python (see `inflow`).
-    Parts(SharedBody),
-}
-
 impl Reader {
-    /// Whether the reader itself returns bytes to the receive window.
-    pub fn returns(&self) -> bool {
-        matches!(self, Self::Parts(_))
-    }
-
-    /// The size of the incomplete message that the reader holds.
-    pub fn held_bytes(&self) -> usize {
-        match self {
-            Self::Unary { messages, .. } | Self::Stream { messages, .. } => messages.held_bytes(),
-            Self::Plain(plain) => plain.whole.len(),
-            // The client's window bounds it.
-            Self::Parts(_) => 0,
-        }
-    }
-
     /// Consume the next piece of a body. `ended` marks the last one.
     pub fn read(mut self, place: &Place<'_>, data: &[u8], ended: bool) {
         let goes_on = match &mut self {
@@ -306,8 +255,8 @@ fn read_stream(wire: &Rc<Wire>, call: u64, method: u32, messages: &mut Messages,
 /// Returns false if the body is too large.
 fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) -> bool {
     if plain.whole.len() + data.len() > place.wire.limits.http_body_bytes {
-        let (status, headers, body) = http1::plain(StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large");
-        place.connection.answer(|session| session.answer(place.stream, status, headers, body, place.wire));
+        let (status, headers, body) = outflow::plain(StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large");
+        place.connection.answer(|session| session.answer(place.stream, status, headers, body, &place.wire.queues));
         return false;
     }
     plain.whole.extend_from_slice(data);
@@ -315,26 +264,6 @@ fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) ->
         plain.announce(place);
     }
     true
-}
-
-/// Received bytes of a streamed body that `inflow` has not taken yet.
-#[derive(Default)]
-pub struct Body {
-    data: BytesMut,
-    ended: bool,
-    waker: Option<Waker>,
-}
-
-pub type SharedBody = Rc<RefCell<Body>>;
-
-impl Body {
-    fn add(&mut self, data: &[u8], ended: bool) {
-        self.data.extend_from_slice(data);
-        self.ended |= ended;
-        if let Some(waker) = self.waker.take() {
-            waker.wake();
-        }
-    }
 }
 
 /// The other end of a `SharedBody`. When its client resets the stream, the call is cancelled, and the reading with it.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use crate::dial::words;
+use crate::error_text::words;
 use crate::pem;
 use crate::x509::revoked;
 

@@ -14,10 +14,13 @@ use tokio::time::timeout;
 
 use super::accept;
 use super::calls::Wire;
+use super::commands::Command;
 use super::counts::Counts;
+use super::dials::Dials;
+use super::ids::is_dialled;
 use super::limits::Limits;
 use super::methods::Methods;
-use super::queues::{Command, Queues};
+use super::queues::Queues;
 use super::refusals::Refusals;
 use super::turn;
 
@@ -49,6 +52,7 @@ pub fn spawn(
 /// Carry out commands until the shutdown is over.
 async fn run(wire: &Rc<Wire>) {
     tokio::task::spawn_local(wire.clone().end_late_calls());
+    let dials = Rc::<Dials>::default();
     let doors: RefCell<Vec<AbortHandle>> = RefCell::default();
     let close_doors = || doors.borrow_mut().drain(..).for_each(|door| door.abort());
     let mut grace: Option<Duration> = None;
@@ -56,7 +60,7 @@ async fn run(wire: &Rc<Wire>) {
         wire.queues.pump.register(cx.waker());
         wire.wake_waiting();
         for command in wire.queues.take_commands() {
-            match wire.run(command) {
+            match run_call_command(wire, &dials, command) {
                 None => {}
                 Some(Command::Open(door)) => {
                     let task = tokio::task::spawn_local(accept::serve(wire.clone(), door));
@@ -65,18 +69,19 @@ async fn run(wire: &Rc<Wire>) {
                 Some(Command::StopAccepting) => close_doors(),
                 Some(Command::SayGoodbye) => drop(tokio::task::spawn_local(wire.clone().settle())),
                 Some(Command::Shutdown { grace: seconds }) => grace = Some(seconds),
-                Some(_) => unreachable!("run() carries out every other command"),
+                Some(_) => unreachable!("run_call_command() carries out every other command"),
             }
         }
         grace.map_or(Poll::Pending, Poll::Ready)
     });
     let grace = work.await;
     close_doors();
-    wire.stop_all();
+    wire.say_goodbye();
+    dials.stop_all(wire);
     let emptied = poll_fn(|cx| {
         wire.queues.pump.register(cx.waker());
         for command in wire.queues.take_commands() {
-            wire.run(command);
+            run_call_command(wire, &dials, command);
         }
         if wire.is_empty() {
             Poll::Ready(())
@@ -86,4 +91,25 @@ async fn run(wire: &Rc<Wire>) {
     });
     // Connections that outlast the grace period are dropped.
     let _ = timeout(grace, emptied).await;
+}
+
+/// Pass a command to its served or dialled call. Commands for listeners and shutdown are returned.
+fn run_call_command(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Option<Command> {
+    let send = |call, body| if is_dialled(call) { dials.send(call, body) } else { wire.send(call, body) };
+    match command {
+        Command::Reply { call, body } => wire.reply(call, body),
+        Command::Finish { call, code, .. } if is_dialled(call) => dials.finish(call, code),
+        Command::Finish { call, code, message } => wire.finish(call, code, message),
+        Command::Send { call, body } => send(call, body),
+        Command::Fanout { calls, body } => calls.into_iter().for_each(|call| send(call, body.clone())),
+        Command::HttpReply { call, status, headers, body, end } => wire.http_reply(call, status, headers, body, end),
+        Command::Consumed { call, bytes } => wire.consumed(call, bytes),
+        Command::Dial(dial) => dials.begin(wire, *dial),
+        Command::HangUp { call } if is_dialled(call) => dials.hang_up(call),
+        Command::HangUp { call } => wire.hang_up(call),
+        other @ (Command::Open(_) | Command::StopAccepting | Command::SayGoodbye | Command::Shutdown { .. }) => {
+            return Some(other)
+        }
+    }
+    None
 }

@@ -18,40 +18,13 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 
 use super::revocation_file::{Listed, RevocationFile};
 use crate::crypto::{identity, Choice};
-use crate::dial::authorities;
-use crate::x509::{check_handshake, hex, Certificate, Trusted, Usage};
-
-/// Go's text for a certificate none of whose names is allowed.
-pub const NOT_ALLOWED: &str = "client certificate authentication failed";
-
-/// The peer's certificate must have one of these names. If both lists are empty, any name is allowed.
-#[derive(Clone, Debug, Default)]
-pub struct Allowed {
-    pub common_names: Vec<String>,
-    pub hosts: Vec<String>,
-}
-
-impl Allowed {
-    pub fn check(&self, certificate: &Certificate) -> Result<(), Error> {
-        if self.common_names.is_empty() && self.hosts.is_empty() {
-            return Ok(());
-        }
-        let common_name = certificate.common_name();
-        if self.common_names.iter().any(|name| name == common_name)
-            || self.hosts.iter().any(|host| certificate.names(host))
-        {
-            return Ok(());
-        }
-        // This error makes rustls send the alert that Go sends, "bad certificate".
-        Err(CertificateError::NotValidForName.into())
-    }
-}
+use crate::x509::{authorities, check_handshake, hex, Allowed, Certificate, Trusted, Usage};
 
 /// One version of a listener's TLS settings.
 pub struct Secured {

@@ -4,19 +4,16 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::constraints::Constraints;
-use super::der::{Reader, BMP_STRING, INTEGER, OBJECT_ID, OCTETS, SEQUENCE, SET};
+use super::constraints::{Constraints, Names};
+use super::der::{
+    Reader, BMP_STRING, DNS_NAME, EMAIL_NAME, INTEGER, IP_ADDRESS, OBJECT_ID, OCTETS, SEQUENCE, SET, URI_NAME,
+};
 use super::time;
 
 const VERSION: u8 = 0xa0;
 const ISSUER_ID: u8 = 0x81;
 const SUBJECT_ID: u8 = 0x82;
 const EXTENSIONS: u8 = 0xa3;
-
-pub const EMAIL_NAME: u8 = 0x81;
-pub const DNS_NAME: u8 = 0x82;
-pub const URI_NAME: u8 = 0x86;
-pub const IP_ADDRESS: u8 = 0x87;
 
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 /// The OID prefix of the standard extensions (2.5.29). The next byte identifies the extension.
@@ -183,6 +180,11 @@ impl Certificate {
             are_understood = true;
         }
         Some(are_understood)
+    }
+
+    /// The alternative names that an issuer's name constraints apply to.
+    pub fn constrained_names(&self) -> Names<'_> {
+        Names { addresses: &self.addresses, dns_names: &self.dns_names, uris: &self.uris, emails: &self.emails }
     }
 
     /// The subject's common name. Like Go, we take the last one if there are several.

@@ -18,8 +18,8 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, PeerMis
 
 use super::certificate::Certificate;
 use super::hosts::check_host;
+use super::signatures::{check_signature, weakness, BadSignature};
 use super::time::rfc3339;
-use crate::crypto::{check_signature, weakness, BadSignature};
 
 /// The most signatures checked for one leaf, as in Go. Issuer names can match many candidate chains.
 const SIGNATURES_MAX: usize = 100;
@@ -190,7 +190,7 @@ impl<'a> Search<'a> {
         for (place, authority) in chain.iter().enumerate() {
             let Some(constraints) = &authority.constraints else { continue };
             for below in &chain[..place] {
-                if let Err(why) = constraints.check(below) {
+                if let Err(why) = constraints.check(&below.constrained_names()) {
                     let words =
                         format!("a root or intermediate certificate is not authorized to sign for this name: {why}");
                     self.against.get_or_insert(refusal(words));
@@ -288,7 +288,7 @@ pub fn certificate_words(found: &CertificateError) -> String {
         CertificateError::BadSignature => "the handshake is not signed with the certificate's key".to_owned(),
         CertificateError::Other(OtherError(refusal)) => refusal.to_string(),
         CertificateError::NotValidForNameContext { presented, .. } => presented.concat(),
-        other => crate::dial::plain(other),
+        other => crate::variant_name::plain(other),
     }
 }
 

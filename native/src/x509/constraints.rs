@@ -4,8 +4,7 @@
 
 use std::net::IpAddr;
 
-use super::certificate::{Certificate, DNS_NAME, EMAIL_NAME, IP_ADDRESS, URI_NAME};
-use super::der::{Reader, SEQUENCE};
+use super::der::{Reader, DNS_NAME, EMAIL_NAME, IP_ADDRESS, SEQUENCE, URI_NAME};
 
 const PERMITTED: u8 = 0xa0;
 const EXCLUDED: u8 = 0xa1;
@@ -27,6 +26,14 @@ struct Subtrees {
     uri_hosts: Vec<String>,
 }
 
+/// The alternative names of a certificate, by kind.
+pub struct Names<'a> {
+    pub addresses: &'a [IpAddr],
+    pub dns_names: &'a [String],
+    pub uris: &'a [String],
+    pub emails: &'a [String],
+}
+
 impl Constraints {
     /// NameConstraints ::= SEQUENCE { [0] permitted?, [1] excluded? }; None: malformed.
     pub fn read(mut value: Reader<'_>) -> Option<Self> {
@@ -43,21 +50,21 @@ impl Constraints {
     }
 
     /// Return Go's error text for the first name that is not permitted.
-    pub fn check(&self, certificate: &Certificate) -> Result<(), String> {
-        for address in &certificate.addresses {
+    pub fn check(&self, names: &Names<'_>) -> Result<(), String> {
+        for address in names.addresses {
             let within = |subtrees: &Subtrees| subtrees.networks.iter().any(|network| contains(network, *address));
             self.judge("IP address", &address.to_string(), |subtrees| subtrees.networks.is_empty(), within)?;
         }
-        for name in &certificate.dns_names {
+        for name in names.dns_names {
             let host = checked(name).ok_or_else(|| format!("x509: cannot parse dnsName {name:?}"))?;
             self.judge_host("DNS name", name, host, |subtrees| &subtrees.hosts)?;
         }
-        for uri in &certificate.uris {
+        for uri in names.uris {
             let host = uri_host(uri).and_then(checked);
             let host = host.ok_or_else(|| format!("URI {uri:?} cannot be matched against constraints"))?;
             self.judge_host("URI", uri, host, |subtrees| &subtrees.uri_hosts)?;
         }
-        for email in &certificate.emails {
+        for email in names.emails {
             let unread = || format!("cannot parse rfc822Name {email:?}");
             let host = email.rsplit_once('@').and_then(|(_, host)| checked(host)).ok_or_else(unread)?;
             let within = |subtrees: &Subtrees| {

@@ -11,6 +11,12 @@ pub const BMP_STRING: u8 = 0x1e;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 
+// The tags of GeneralName.
+pub const EMAIL_NAME: u8 = 0x81;
+pub const DNS_NAME: u8 = 0x82;
+pub const URI_NAME: u8 = 0x86;
+pub const IP_ADDRESS: u8 = 0x87;
+
 /// The unread rest of some DER. Each method consumes one element, and returns None if it is missing or malformed.
 #[derive(Clone, Copy)]
 pub struct Reader<'a>(pub &'a [u8]);

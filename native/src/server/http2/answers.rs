@@ -5,20 +5,20 @@
 //!
 //! The caller must wake the connection afterwards (`Connection::answer` does). Every method ignores closed streams.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes};
+use bytes::BufMut;
 use http::header::{HeaderMap, CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::StatusCode;
 
+use super::flow::{End, Flow};
 use super::frames::{self, Reason, END_HEADERS, END_STREAM, HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use super::hpack::Encoder;
 use super::session::Session;
+use crate::grpc::{percent_encode, Status};
+use crate::server::backlog::Backlog;
 use crate::server::body::Body;
-use crate::server::calls::Wire;
-use crate::server::grpc::{percent_encode, Status};
-use crate::server::queues::Backlog;
+use crate::server::queues::Queues;
 use crate::server::turn;
 
 /// When the write buffer holds this much, responses wait in their flows.
@@ -28,43 +28,9 @@ const FRAME_BYTES_MAX: usize = 64 << 10;
 /// The WINDOW_UPDATE frames that each DATA frame of ours adds to the client's budget.
 const UPDATES_PER_FRAME: u32 = 4;
 
-/// How an answer ends once all of it is sent.
-pub enum End {
-    Status(Status),
-    Data,
-    Reset,
-}
-
-/// The unsent part of one stream's response.
-#[derive(Default)]
-pub struct Flow {
-    chunk: Bytes,
-    queue: VecDeque<Body>,
-    end: Option<End>,
-    pub unsent_bytes: usize,
-    /// The stream is in `Session::waiting`.
-    is_queued: bool,
-    /// The call that gets the WRITABLE event.
-    call: u64,
-    backlog: Option<Arc<Backlog>>,
-}
-
-impl Flow {
-    fn next_chunk(&mut self) -> bool {
-        while self.chunk.is_empty() {
-            let Some(body) = self.queue.front_mut() else { return false };
-            match body.next_chunk() {
-                Some(chunk) => self.chunk = chunk,
-                None => drop(self.queue.pop_front()),
-            }
-        }
-        true
-    }
-}
-
 impl Session {
     /// Answer a unary call with its message.
-    pub fn reply(&mut self, id: u32, body: Body, wire: &Wire) {
+    pub fn reply(&mut self, id: u32, body: Body, queues: &Queues) {
         if !self.streams.contains_key(&id) {
             return;
         }
@@ -73,8 +39,8 @@ impl Session {
             encoder.grpc_content(out);
         });
         self.begin_flow(id, 0, None);
-        self.push(id, body, wire);
-        self.end(id, End::Status(Status::new(0, "")), wire);
+        self.push(id, body, queues);
+        self.end(id, End::Status(Status::new(0, "")), queues);
     }
 
     /// End a call with a trailers-only response.
@@ -109,7 +75,7 @@ impl Session {
     }
 
     /// Send a complete plain HTTP response.
-    pub fn answer(&mut self, id: u32, status: StatusCode, mut headers: HeaderMap, body: Body, wire: &Wire) {
+    pub fn answer(&mut self, id: u32, status: StatusCode, mut headers: HeaderMap, body: Body, queues: &Queues) {
         let Some(stream) = self.streams.get(&id) else { return };
         headers.entry(CONTENT_LENGTH).or_insert_with(|| body.len().into());
         let is_whole = stream.is_bodiless || body.len() == 0;
@@ -118,12 +84,12 @@ impl Session {
             return self.finish(id);
         }
         self.begin_flow(id, 0, None);
-        self.push(id, body, wire);
-        self.end(id, End::Data, wire);
+        self.push(id, body, queues);
+        self.end(id, End::Data, queues);
     }
 
     /// Send more of an answer, or queue it.
-    pub fn push(&mut self, id: u32, body: Body, wire: &Wire) {
+    pub fn push(&mut self, id: u32, body: Body, queues: &Queues) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(flow) = &mut stream.flow else { return };
         if stream.is_bodiless {
@@ -136,35 +102,19 @@ impl Session {
         flow.unsent_bytes += body.len();
         self.unsent_bytes += body.len();
         flow.queue.push_back(body);
-        self.advance(id, wire);
+        self.advance(id, queues);
     }
 
-    pub fn end(&mut self, id: u32, end: End, wire: &Wire) {
+    pub fn end(&mut self, id: u32, end: End, queues: &Queues) {
         let flow = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut());
         if let Some(flow) = flow {
             flow.end = Some(end);
-            self.advance(id, wire);
-        }
-    }
-
-    /// Reset a stream and drop its unsent data.
-    pub fn reset(&mut self, id: u32, reason: Reason) {
-        if self.forget(id).is_some() {
-            self.put(frames::RST_STREAM, 0, id, &(reason as u32).to_be_bytes());
-        }
-    }
-
-    /// Schedule a stream for the next `pump`.
-    pub fn queue(&mut self, id: u32) {
-        let flow = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut());
-        if let Some(flow) = flow.filter(|flow| !flow.is_queued) {
-            flow.is_queued = true;
-            self.waiting.push_back(id);
+            self.advance(id, queues);
         }
     }
 
     /// Serve the waiting streams in turn while there is room. Returns whether anything was written.
-    pub fn pump(&mut self, wire: &Wire) -> bool {
+    pub fn pump(&mut self, queues: &Queues) -> bool {
         let before = self.core.unwritten_bytes();
         for _ in 0..self.waiting.len() {
             if !self.has_room() {
@@ -173,7 +123,7 @@ impl Session {
             let Some(id) = self.waiting.pop_front() else { break };
             if let Some(flow) = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut()) {
                 flow.is_queued = false;
-                self.advance(id, wire);
+                self.advance(id, queues);
             }
         }
         self.core.unwritten_bytes() > before
@@ -190,7 +140,7 @@ impl Session {
     }
 
     /// Send as much of a stream as flow control allows, and end the stream if its response is complete.
-    fn advance(&mut self, id: u32, wire: &Wire) {
+    fn advance(&mut self, id: u32, queues: &Queues) {
         loop {
             let has_room = self.has_room();
             let Some(stream) = self.streams.get_mut(&id) else { return };
@@ -221,9 +171,7 @@ impl Session {
             self.spoke = true;
             self.idle_frames.earn(UPDATES_PER_FRAME);
             if let Some(backlog) = &flow.backlog {
-                if backlog.sent(length, wire.limits.stream_backlog_bytes) {
-                    wire.writable(flow.call);
-                }
+                queues.note_sent(flow.call, backlog, length);
             }
         }
         let end = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut()?.end.take());

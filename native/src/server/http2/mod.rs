@@ -5,15 +5,15 @@
 
 mod answers;
 mod budget;
+pub mod flow;
 pub mod frames;
 pub mod head;
 mod hpack;
 mod huffman;
-mod session;
+pub mod reader;
+pub mod session;
 
-pub use answers::End;
-pub use frames::{Reason, PREFACE};
-pub use session::Session;
+pub use frames::PREFACE;
 
 use std::cell::{RefCell, RefMut};
 use std::future::{poll_fn, Future};
@@ -26,11 +26,12 @@ use tokio::time::{sleep_until, Instant, Sleep};
 
 use super::calls::Wire;
 use super::connection::Connection;
+use super::door::Serves;
 use super::io::{linger, Core, READ_BYTES};
-use super::requests::{self, Place, Serves};
-use frames::{Fault, Frame, HEADER_BYTES, PAYLOAD_BYTES_MAX};
+use super::requests::{self, Place};
+use frames::{Fault, Frame, Reason, HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use head::Head;
-use session::News;
+use session::{News, Session};
 
 /// The bytes one connection may read before it yields to the others.
 const READ_BYTES_PER_TURN: usize = 256 << 10;
@@ -194,7 +195,7 @@ impl Driver {
                 // Reading had stopped only because the buffer was full.
                 cx.waker().wake_by_ref();
             }
-            if session.core.has_unwritten() || !session.pump(&self.wire) {
+            if session.core.has_unwritten() || !session.pump(&self.wire.queues) {
                 return session.has_left() && !session.core.has_unwritten();
             }
         }

@@ -15,14 +15,14 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
-use super::answers::Flow;
 use super::budget::Budget;
+use super::flow::Flow;
 use super::frames::{self, Fault, Frame, Reason, ACK, END_HEADERS, END_STREAM};
 use super::head::Head;
 use super::hpack::{Decoder, Encoder};
+use super::reader::Reader;
 use crate::server::io::Core;
 use crate::server::limits::Limits;
-use crate::server::requests::Reader;
 
 /// Our receive windows for one stream and for the connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -283,6 +283,22 @@ impl Session {
         self.forget(stream);
         self.idle()?;
         Ok(News::Gone { stream, refused: Some(text) })
+    }
+
+    /// Reset a stream and drop its unsent data.
+    pub fn reset(&mut self, id: u32, reason: Reason) {
+        if self.forget(id).is_some() {
+            self.put(frames::RST_STREAM, 0, id, &(reason as u32).to_be_bytes());
+        }
+    }
+
+    /// Schedule a stream for the next `pump`.
+    pub fn queue(&mut self, id: u32) {
+        let flow = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut());
+        if let Some(flow) = flow.filter(|flow| !flow.is_queued) {
+            flow.is_queued = true;
+            self.waiting.push_back(id);
+        }
     }
 
     /// Remove a stream and release its bytes from the totals.

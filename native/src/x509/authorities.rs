@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use super::certificate::Certificate;
 use crate::pem::certificates;
-use crate::x509::Certificate;
 
 /// The CA bundles of the distributions. The first readable one is used.
 const FILES: [&str; 6] = [

@@ -1,4 +1,4 @@
-//! gRPC on top of HTTP/2, as far as a server needs it: messages in a byte stream, timeouts, statuses.
+//! The parts of gRPC that server and client share: message framing, timeouts and statuses.
 //!
 //! Source of the rules: the gRPC project's PROTOCOL-HTTP2 document; texts are those grpc-go answers with.
 
@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::read::MultiGzDecoder;
 
-use super::body::MESSAGE_HEADER_BYTES;
+/// One byte of flags and four of length in front of every gRPC message.
+pub const MESSAGE_HEADER_BYTES: usize = 5;
 
 pub const OK: u32 = 0;
 pub const CANCELLED: u32 = 1;

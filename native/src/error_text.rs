@@ -1,12 +1,37 @@
 //! Translates I/O and TLS errors into Go's texts.
 
+use std::io;
+
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
-use crate::server::tls::NOT_ALLOWED;
+use crate::variant_name::plain;
 use crate::x509::certificate_words;
 
+/// Go's text for a certificate none of whose names is allowed.
+const NOT_ALLOWED: &str = "client certificate authentication failed";
+
+/// Go's text for an I/O error. System errors are in lower case and without the error number.
+pub fn words(error: &io::Error) -> String {
+    if let Some(text) = tls_words(error) {
+        return text;
+    }
+    if error.kind() == io::ErrorKind::UnexpectedEof {
+        return "unexpected EOF".to_owned();
+    }
+    let text = error.to_string();
+    match error.raw_os_error() {
+        Some(_) => text.split(" (os error").next().unwrap_or(&text).to_lowercase(),
+        None => text,
+    }
+}
+
+/// Go's text for an I/O error that wraps a TLS error.
+pub fn tls_words(error: &io::Error) -> Option<String> {
+    error.get_ref()?.downcast_ref().map(rustls_words)
+}
+
 /// Go's text for a TLS error, or our own where Go has none.
-pub fn words(error: &Error) -> String {
+fn rustls_words(error: &Error) -> String {
     match error {
         Error::AlertReceived(alert) => remote_alert(*alert),
         Error::DecryptError => "local error: tls: bad record MAC".to_owned(),
@@ -30,19 +55,6 @@ pub fn words(error: &Error) -> String {
         }
         other => format!("tls: {other}"),
     }
-}
-
-/// Spell out a variant's name: `NoKxGroupsInCommon` becomes `no kx groups in common`.
-pub fn plain(name: &impl std::fmt::Debug) -> String {
-    let mut words = String::new();
-    for char in format!("{name:?}").chars() {
-        if char.is_ascii_uppercase() && words.ends_with(|last: char| last.is_ascii_lowercase() || last.is_ascii_digit())
-        {
-            words.push(' ');
-        }
-        words.push(char.to_ascii_lowercase());
-    }
-    words
 }
 
 /// Go's text for an alert from the peer.

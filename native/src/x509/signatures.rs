@@ -2,7 +2,8 @@
 
 use rustls::pki_types::SignatureVerificationAlgorithm;
 
-use crate::x509::{Certificate, Reader, INTEGER, SEQUENCE};
+use super::certificate::Certificate;
+use super::der::{Reader, INTEGER, SEQUENCE};
 
 /// Shorter keys are insecure. Go accepts 1024 bits, but ring and most OpenSSL installations do not.
 pub const RSA_BITS_MIN: usize = 2048;

@@ -1,0 +1,54 @@
+//! The commands that the loop's thread sends to the wire's thread.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderMap, Method, StatusCode, Uri};
+
+use super::backlog::Backlog;
+use super::body::Body;
+use super::door::Door;
+use crate::dial::{Proxy, Tls};
+
+pub enum Command {
+    Reply { call: u64, body: Body },
+    Finish { call: u64, code: u32, message: String },
+    Send { call: u64, body: Body },
+    Fanout { calls: Vec<u64>, body: Body },
+    HttpReply { call: u64, status: StatusCode, headers: HeaderMap, body: Body, end: bool },
+    Consumed { call: u64, bytes: usize },
+    Dial(Box<Dial>),
+    HangUp { call: u64 },
+    Open(Door),
+    StopAccepting,
+    SayGoodbye,
+    Shutdown { grace: Duration },
+}
+
+/// A request to be made.
+pub struct Dial {
+    pub call: u64,
+    pub route: Route,
+    pub method: Method,
+    pub path: Uri,
+    pub headers: HeaderMap,
+    pub body: Body,
+    /// The response body is streamed to Python.
+    pub streams_response: bool,
+    /// Set if the request body is streamed. It counts the unsent bytes.
+    pub upload: Option<Arc<Backlog>>,
+    pub connect_timeout: Option<Duration>,
+    pub idle_timeout: Option<Duration>,
+    pub timeout: Option<Duration>,
+}
+
+/// The target of a connection, and how to reach it.
+#[derive(Clone)]
+pub struct Route {
+    pub target: String,
+    pub tls: Option<Arc<Tls>>,
+    /// The source address. If None, the system chooses.
+    pub local: Option<IpAddr>,
+    pub proxy: Option<Proxy>,
+}

@@ -1,0 +1,44 @@
+//! Holds the unsent part of a response while flow control or a full socket delays it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::grpc::Status;
+use crate::server::backlog::Backlog;
+use crate::server::body::Body;
+
+/// How an answer ends once all of it is sent.
+pub enum End {
+    Status(Status),
+    Data,
+    Reset,
+}
+
+/// The unsent part of one stream's response.
+#[derive(Default)]
+pub struct Flow {
+    pub chunk: Bytes,
+    pub queue: VecDeque<Body>,
+    pub end: Option<End>,
+    pub unsent_bytes: usize,
+    /// The stream is in `Session::waiting`.
+    pub is_queued: bool,
+    /// The call that gets the WRITABLE event.
+    pub call: u64,
+    pub backlog: Option<Arc<Backlog>>,
+}
+
+impl Flow {
+    pub fn next_chunk(&mut self) -> bool {
+        while self.chunk.is_empty() {
+            let Some(body) = self.queue.front_mut() else { return false };
+            match body.next_chunk() {
+                Some(chunk) => self.chunk = chunk,
+                None => drop(self.queue.pop_front()),
+            }
+        }
+        true
+    }
+}

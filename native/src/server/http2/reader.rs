@@ -1,0 +1,82 @@
+//! The state that a stream keeps between the DATA frames of its request. `requests` advances it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use http::request::Parts;
+
+use crate::grpc::Messages;
+use crate::server::meta::Slot;
+
+/// The state of reading one request body.
+pub enum Reader {
+    /// A unary call. Python learns of it only when its message is complete.
+    Unary {
+        opening: Opening,
+        messages: Messages,
+    },
+    /// The client's half of an open stream.
+    Stream {
+        call: u64,
+        method: u32,
+        messages: Messages,
+    },
+    Plain(Box<Plain>),
+    /// A body that is streamed to Python (see `inflow`).
+    Parts(SharedBody),
+}
+
+impl Reader {
+    /// Whether the reader itself returns bytes to the receive window.
+    pub fn returns(&self) -> bool {
+        matches!(self, Self::Parts(_))
+    }
+
+    /// The size of the incomplete message that the reader holds.
+    pub fn held_bytes(&self) -> usize {
+        match self {
+            Self::Unary { messages, .. } | Self::Stream { messages, .. } => messages.held_bytes(),
+            Self::Plain(plain) => plain.whole.len(),
+            // The client's window bounds it.
+            Self::Parts(_) => 0,
+        }
+    }
+}
+
+/// The parsed headers of a gRPC call.
+pub struct Opening {
+    pub method: u32,
+    pub slot: Arc<Slot>,
+    pub timeout: Option<Duration>,
+}
+
+/// A plain request whose body has not yet come.
+pub struct Plain {
+    pub parts: Parts,
+    pub authority: String,
+    pub whole: BytesMut,
+}
+
+/// Received bytes of a streamed body that `inflow` has not taken yet.
+#[derive(Default)]
+pub struct Body {
+    pub data: BytesMut,
+    pub ended: bool,
+    pub waker: Option<Waker>,
+}
+
+pub type SharedBody = Rc<RefCell<Body>>;
+
+impl Body {
+    pub fn add(&mut self, data: &[u8], ended: bool) {
+        self.data.extend_from_slice(data);
+        self.ended |= ended;
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}
