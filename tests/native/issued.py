@@ -1,8 +1,9 @@
-"""Certificates in the forms in which programs make them, each with its chain and key."""
+"""Issues test certificates in the forms that common tools produce, each with its chain and key."""
 
 from __future__ import annotations
 
 import ipaddress
+import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -20,7 +21,7 @@ HOSTS = ("localhost", "127.0.0.1")
 
 @dataclass(frozen=True)
 class Issued:
-    """A certificate and its key. `chain`: those between it and the root, without the root."""
+    """A certificate, its key and its intermediates (`chain`, which excludes the root)."""
 
     certificate: x509.Certificate
     key: Any
@@ -28,7 +29,7 @@ class Issued:
 
     @property
     def pem(self) -> bytes:
-        """As a server's file has it: the chain follows."""
+        """The certificate followed by its chain, as in a server's file."""
         return b"".join(
             each.public_bytes(serialization.Encoding.PEM) for each in (self.certificate, *self.chain)
         )
@@ -43,7 +44,7 @@ class Issued:
 
 @dataclass(frozen=True)
 class Form:
-    """What a certificate says. `authority` None: not whether it is one; `usages` empty: for everything."""
+    """A certificate's contents. `authority=None` omits the basic constraints; no `usages` permit any use."""
 
     name: str = "leaf"
     key: Any = field(default_factory=lambda: ec.generate_private_key(ec.SECP256R1()))
@@ -59,7 +60,7 @@ class Form:
 
 
 def issue(form: Form, by: Issued | None = None) -> Issued:
-    """Signed by another, or by itself."""
+    """Issue a certificate signed by `by`, or a self-signed one."""
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, form.name)])
     issuer, signer = (subject, form.key) if by is None else (by.certificate.subject, by.key)
     now = datetime.now(UTC)
@@ -101,17 +102,30 @@ def names(hosts: Sequence[str]) -> x509.SubjectAlternativeName:
 
 
 def _of_version_1(certificate: x509.Certificate, signer: Any) -> x509.Certificate:
-    """The same without its version and extensions, signed again: what `openssl x509 -req` makes by itself."""
+    """Strip the version and extensions and sign again, which gives the default of `openssl x509 -req`."""
     fields = elements(elements(certificate.tbs_certificate_bytes)[0][1])
     kept = [element(tag, content) for tag, content in fields if tag not in (0xA0, 0xA3)]
-    signed = element(0x30, b"".join(kept))
+    return x509.load_der_x509_certificate(_signed(element(0x30, b"".join(kept)), signer))
+
+
+def named_in(tag: int, name: bytes, by: Issued) -> tuple[bytes, bytes]:
+    """Return a certificate and its key as PEM. The common name has exactly this string type and content."""
+    stand_in = "x" * len(name)
+    leaf = issue(Form(stand_in), by)
+    signed = leaf.certificate.tbs_certificate_bytes.replace(element(0x0C, stand_in.encode()), element(tag, name))
+    return ssl.DER_cert_to_PEM_cert(_signed(signed, by.key)).encode(), leaf.key_pem
+
+
+def _signed(signed: bytes, signer: Any) -> bytes:
+    """Sign a TBSCertificate and return the certificate as DER."""
+    fields = elements(elements(signed)[0][1])
     algorithm = next(content for tag, content in fields if tag == 0x30)
     if isinstance(signer, rsa.RSAPrivateKey):
         signature = signer.sign(signed, padding.PKCS1v15(), hashes.SHA256())
     else:
         signature = signer.sign(signed, ec.ECDSA(hashes.SHA256()))
     whole = signed + element(0x30, algorithm) + element(0x03, b"\0" + signature)
-    return x509.load_der_x509_certificate(element(0x30, whole))
+    return element(0x30, whole)
 
 
 def elements(der: bytes) -> list[tuple[int, bytes]]:

@@ -1,7 +1,6 @@
-"""Certificates as openssl, cfssl, step, cert-manager, kubeadm and easy-rsa make them, taken where Go does.
+"""We accept certificates from openssl, cfssl, step, cert-manager, kubeadm and easy-rsa wherever Go does.
 
-Both sides of a connection show a certificate of the same form: each test is one of servers, of clients and of
-members that dial each other.
+In `meet`, both sides present the same certificate, so one test covers servers, clients and peers.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from issued import BOTH, DAY, HOSTS, Form, Issued, element, elements, issue, names
+from issued import BOTH, DAY, HOSTS, Form, Issued, element, elements, issue, named_in, names
 from wire_harness import Harness, Seen, eventually, listen_tcp, serving
 
 from pyetcd._native import ClientTls, Tls
@@ -354,3 +353,19 @@ def test_the_systems_authorities_are_those_of_a_file_and_of_directories(
     (directories[1] / "root.pem").write_bytes(ROOT.pem)
     client.server.dial(f"localhost:{port}", "GET", "/", [], tls=ClientTls())
     assert client.wait("RESPONSE")
+
+@pytest.mark.parametrize(("tag", "encoding"), [(0x0C, "utf-8"), (0x14, "latin-1"), (0x1E, "utf-16-be")])
+def test_a_common_name_is_the_same_in_every_string_type(server: Harness, client: Harness, tag: int, encoding: str) -> None:
+    own = issue(Form(hosts=HOSTS), ROOT)
+    port = listen_tcp(server.server, 0, Tls(own.pem, own.key_pem, ROOT.pem))
+    cert, key = named_in(tag, "müller".encode(encoding), ROOT)
+    client.server.dial(f"127.0.0.1:{port}", "GET", "/", [], tls=ClientTls(ca=ROOT.pem, cert=cert, key=key))
+    meta = server.wait("HTTP")[0].meta
+    assert meta is not None
+    assert list(meta.certificate_names) == ["müller"]
+
+
+@pytest.mark.parametrize(("tag", "name"), [(0x0C, b"m\xfcller"), (0x1E, b"\0r\0o\0o\0t!"), (0x1E, b"\0a\xd8\0")])
+def test_a_common_name_that_cannot_be_decoded_is_refused(tag: int, name: bytes) -> None:
+    with pytest.raises(ValueError, match="x509: malformed certificate"):
+        Tls(*named_in(tag, name, ROOT))

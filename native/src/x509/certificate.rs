@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::constraints::{Constraints, Names};
 use super::der::{
-    Reader, BMP_STRING, DNS_NAME, EMAIL_NAME, INTEGER, IP_ADDRESS, OBJECT_ID, OCTETS, SEQUENCE, SET, URI_NAME,
+    Reader, BMP_STRING, DNS_NAME, EMAIL_NAME, INTEGER, IP_ADDRESS, OBJECT_ID, OCTETS, SEQUENCE, SET, T61_STRING,
+    URI_NAME,
 };
 use super::time;
 
@@ -210,17 +211,21 @@ fn common_names(mut subject: Reader<'_>) -> Option<Vec<String>> {
             let kind = attribute.content(OBJECT_ID)?;
             let value = attribute.any()?;
             if kind == COMMON_NAME {
-                names.push(text(value.tag, value.content));
+                names.push(text(value.tag, value.content)?);
             }
         }
     }
     Some(names)
 }
 
-fn text(encoding: u8, value: &[u8]) -> String {
-    if encoding == BMP_STRING {
-        let units: Vec<u16> = value.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect();
-        return String::from_utf16_lossy(&units);
+/// Decode a common name, or return None if it is malformed. It names a user, so decoding must never be lossy.
+fn text(encoding: u8, value: &[u8]) -> Option<String> {
+    match encoding {
+        // Go and OpenSSL read T.61 as Latin-1.
+        T61_STRING => Some(value.iter().copied().map(char::from).collect()),
+        BMP_STRING => {
+            value.chunks(2).map(|unit| char::from_u32(u16::from_be_bytes(unit.try_into().ok()?).into())).collect()
+        }
+        _ => String::from_utf8(value.to_vec()).ok(),
     }
-    String::from_utf8_lossy(value).into_owned()
 }

@@ -5,6 +5,7 @@ pub const INTEGER: u8 = 0x02;
 pub const BITS: u8 = 0x03;
 pub const OCTETS: u8 = 0x04;
 pub const OBJECT_ID: u8 = 0x06;
+pub const T61_STRING: u8 = 0x14;
 pub const UTC_TIME: u8 = 0x17;
 pub const GENERAL_TIME: u8 = 0x18;
 pub const BMP_STRING: u8 = 0x1e;

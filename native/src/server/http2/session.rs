@@ -43,6 +43,9 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 const BLOCK_FRAMES_MAX: u32 = 256;
 /// Burst and rate per second of unproductive frames: empty DATA, SETTINGS, PING, PRIORITY and frames on closed streams.
 const IDLE_FRAMES: (u32, u32) = (10_000, 1000);
+/// Enlarging all windows visits every stream, and is charged as one unproductive frame for this many of them. gRPC
+/// clients do it several times as they measure the bandwidth, so it must stay affordable with `STREAMS_MAX` streams.
+const STREAMS_PER_IDLE_FRAME: usize = 256;
 /// Burst and rate per second of requests that are reset within `HASTE`, before any response.
 const HASTY_RESETS: (u32, u32) = (4096, 1000);
 const HASTE: Duration = Duration::from_secs(1);
@@ -362,8 +365,10 @@ impl Session {
         } else {
             self.idle_frames.earn(1);
         }
-        if !ended && !reader.as_ref().is_some_and(Reader::returns) {
-            self.give_back(frame.stream, frame.payload.len());
+        if !ended {
+            // Padding counts against the window too, and no reader ever sees it.
+            let later = if reader.as_ref().is_some_and(Reader::returns) { data.len() } else { 0 };
+            self.give_back(frame.stream, frame.payload.len() - later);
         }
         Ok(News::Body { stream: frame.stream, reader, data, ended })
     }
@@ -524,11 +529,26 @@ impl Session {
         if frame.has(ACK) {
             return Ok(());
         }
+        let window_before = self.initial_window;
         for entry in frame.payload.chunks_exact(6) {
             let [a, b, value @ ..] = *entry.first_chunk::<6>().expect("six bytes");
             self.setting(u16::from_be_bytes([a, b]), u32::from_be_bytes(value))?;
         }
+        if self.initial_window > window_before {
+            self.resume_flows()?;
+        }
         self.put(frames::SETTINGS, ACK, 0, &[]);
+        Ok(())
+    }
+
+    /// Queue every stream that has unsent data, after the client has enlarged all their windows.
+    fn resume_flows(&mut self) -> Result<(), Fault> {
+        for _ in 0..self.streams.len() / STREAMS_PER_IDLE_FRAME {
+            self.idle()?;
+        }
+        let has_unsent = |stream: &Stream| stream.flow.as_ref().is_some_and(|flow| flow.unsent_bytes > 0);
+        let held: Vec<u32> = self.streams.iter().filter(|(_, stream)| has_unsent(stream)).map(|(id, _)| *id).collect();
+        held.into_iter().for_each(|id| self.queue(id));
         Ok(())
     }
 
@@ -536,21 +556,10 @@ impl Session {
         match name {
             setting::HEADER_TABLE_SIZE => self.encoder.limit(value),
             setting::ENABLE_PUSH if value > 1 => return Err(Fault(Reason::Protocol, "ENABLE_PUSH")),
-            setting::INITIAL_WINDOW_SIZE => {
-                let (before, window) = (self.initial_window, i64::from(value));
-                if window > WINDOW_BYTES_MAX {
-                    return Err(Fault(Reason::FlowControl, "INITIAL_WINDOW_SIZE"));
-                }
-                self.initial_window = window;
-                if window > before {
-                    let held: Vec<u32> =
-                        self.streams.iter().filter(|(_, s)| s.flow.is_some()).map(|(id, _)| *id).collect();
-                    for stream in held {
-                        self.idle()?;
-                        self.queue(stream);
-                    }
-                }
+            setting::INITIAL_WINDOW_SIZE if i64::from(value) > WINDOW_BYTES_MAX => {
+                return Err(Fault(Reason::FlowControl, "INITIAL_WINDOW_SIZE"));
             }
+            setting::INITIAL_WINDOW_SIZE => self.initial_window = i64::from(value),
             setting::MAX_FRAME_SIZE if !(1 << 14..1 << 24).contains(&value) => {
                 return Err(Fault(Reason::Protocol, "MAX_FRAME_SIZE"));
             }
