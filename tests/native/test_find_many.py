@@ -1,4 +1,4 @@
-"""Lookups in pages: right where the pages are right, and harmless whatever they are."""
+"""Page lookups are correct on valid pages and safe on corrupt ones."""
 
 from __future__ import annotations
 

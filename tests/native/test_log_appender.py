@@ -1,4 +1,4 @@
-"""The log thread: order, shared fsyncs, errors that stay, and the wake-up."""
+"""The log thread: ordering, shared fsyncs, permanent errors and the wake-up."""
 
 import os
 import select

@@ -1,4 +1,4 @@
-"""The map of a file: what Python's own cannot do."""
+"""The features of the native memory map that Python's `mmap` lacks."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Clients of every age say in `:authority` whom they mean, each in its own way. Whatever they say, they are
-served, over TCP, TLS and Unix sockets.
-"""
+"""Clients fill `:authority` in many ways. All of them are served, over TCP, TLS and Unix sockets."""
 
 from __future__ import annotations
 

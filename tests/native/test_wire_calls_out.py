@@ -1,4 +1,4 @@
-"""Calls that a loop makes: begun at once, their answers drained."""
+"""The non-blocking gRPC client, `Calls`."""
 
 from __future__ import annotations
 

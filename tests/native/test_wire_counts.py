@@ -1,4 +1,4 @@
-"""What the wire counts of calls, and which of them it names as slow."""
+"""The wire's call counters and its reports of slow calls."""
 
 import time
 

@@ -1,4 +1,4 @@
-"""Requests the wire makes itself over HTTP/1.1: whole or streamed, on kept connections or their own."""
+"""Outgoing HTTP/1.1 requests: complete or streamed, on pooled or dedicated connections."""
 
 import socket
 import ssl
@@ -7,6 +7,7 @@ import time
 from contextlib import contextmanager, suppress
 
 import pytest
+from scripted_servers import OK, closing_after_each_answer, scripted
 from wire_harness import CERTS, Harness, eventually, listen_tcp, listen_unix, pem, serving
 
 from pyetcd._native import ClientTls, HttpResponse, Limits, Server, Tls, Wake
@@ -75,69 +76,7 @@ def long_answers(peer):
     return calls
 
 
-@contextmanager
-def scripted(*scripts, close=True):
-    """A peer that reads the head of a request and says what the script tells it, one script a connection."""
-    listener = socket.create_server(("127.0.0.1", 0))
-    heads, kept = [], []
-
-    def run():
-        for script in scripts:
-            connection, _ = listener.accept()
-            connection.settimeout(10)
-            kept.append(connection)
-            for words in script if isinstance(script, list) else [script]:
-                head = b""
-                while not head.endswith(b"\r\n\r\n"):
-                    head += connection.recv(1)
-                heads.append(head)
-                with suppress(OSError):  # the wire need not hear it out
-                    connection.sendall(words)
-            if close:
-                connection.close()
-
-    def serve():
-        with suppress(OSError):  # the test is over
-            run()
-
-    thread = threading.Thread(target=serve, daemon=True)
-    thread.start()
-    yield f"127.0.0.1:{listener.getsockname()[1]}", heads
-    for used in (listener, *kept):
-        with suppress(OSError):
-            used.shutdown(socket.SHUT_RDWR)
-        used.close()
-    thread.join()
-
-
-@contextmanager
-def closing_after_each_answer(count, secure):
-    """A peer that answers one request on each connection and closes it, as it may; says when it has."""
-    listener = socket.create_server(("127.0.0.1", 0))
-    closed = threading.Semaphore(0)
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    context.load_cert_chain(CERTS / "server.pem", CERTS / "server.key")
-
-    def serve():
-        for _ in range(count):
-            connection, _ = listener.accept()
-            if secure:
-                connection = context.wrap_socket(connection, server_side=True)
-            while not connection.recv(4096).endswith(b"\r\n\r\n"):
-                pass
-            connection.sendall(OK)
-            connection.close()
-            closed.release()
-
-    thread = threading.Thread(target=serve, daemon=True)
-    thread.start()
-    yield listener.getsockname()[1], closed
-    thread.join(10)
-    listener.close()
-
-
 AHEAD = (1 << 20) + (512 << 10)  # what is read ahead of what was consumed, and the last event of it
-OK = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"
 
 
 def test_a_whole_answer_comes_with_its_status_headers_and_body(harness, peer):

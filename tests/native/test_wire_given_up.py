@@ -1,4 +1,4 @@
-"""What its client has given up is not begun, however long the loop has had no time for it."""
+"""A call that its client cancelled while the loop was busy never starts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A server that is about to stop says so first, and serves what clients have sent by then."""
+"""A stopping server announces the shutdown first, and serves the requests already in flight."""
 
 from __future__ import annotations
 

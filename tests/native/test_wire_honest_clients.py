@@ -1,4 +1,4 @@
-"""What honest clients do, and other HTTP/2 servers have taken for an attack, or never answered."""
+"""Legitimate client behaviour that other HTTP/2 servers have mistaken for an attack or left unanswered."""
 
 from __future__ import annotations
 

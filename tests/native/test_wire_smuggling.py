@@ -1,4 +1,4 @@
-"""A request whose length can be read in two ways never brings a second one with it."""
+"""A request with an ambiguous length cannot smuggle in a second request."""
 
 from __future__ import annotations
 

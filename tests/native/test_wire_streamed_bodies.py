@@ -1,4 +1,4 @@
-"""Request bodies that come in parts, and long answers: what the server's side of a member's streams needs."""
+"""Streamed request and response bodies, which the peer transport needs from the server."""
 
 import contextlib
 import http.client

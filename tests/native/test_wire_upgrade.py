@@ -1,4 +1,4 @@
-"""A connection that leaves HTTP behind: raw bytes both ways after a 101. And descriptions made by hand."""
+"""Raw traffic after an HTTP upgrade (status 101), and `Meta` objects constructed from Python."""
 
 import socket
 

@@ -170,7 +170,7 @@ class Harness:
             return [event for event in self.seen if event.kind == kind]
 
     def wait(self, kind: str, count: int = 1, timeout: float = 10) -> list[Seen]:
-        """The events of a kind, once there are so many."""
+        """Wait for `count` events of a kind, and return all events of that kind."""
         deadline = time.monotonic() + timeout
         with self._news:
             while True:
@@ -189,7 +189,7 @@ class Harness:
 
 @contextmanager
 def serving(limits: Limits | None = None, **options: Any) -> Iterator[Harness]:
-    """`options`: those of Server."""
+    """Run a listening Harness. `options` are passed to Server."""
     harness = Harness(limits, **options)
     try:
         harness.listen()
@@ -199,7 +199,7 @@ def serving(limits: Limits | None = None, **options: Any) -> Iterator[Harness]:
 
 
 def eventually(condition: Callable[[], bool], timeout: float = 10) -> None:
-    """Wait for what no event announces."""
+    """Poll for a condition that no event announces."""
     deadline = time.monotonic() + timeout
     while not condition():
         assert time.monotonic() < deadline, "the condition never came true"
@@ -236,12 +236,12 @@ class Frame:
 
 
 class Raw:
-    """A client that sends what it is told, well formed or not."""
+    """A client that sends arbitrary frames, including malformed ones."""
 
     def __init__(
         self, port: int, hello: bool = True, tls: ssl.SSLContext | None = None, path: str | None = None
     ) -> None:
-        """`path`: of a Unix socket, instead of the port."""
+        """Connect to `port`, or to the Unix socket at `path` if given."""
         if path is None:
             self.socket = socket.create_connection(("127.0.0.1", port), timeout=10)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

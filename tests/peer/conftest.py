@@ -1,4 +1,4 @@
-"""What several tests here share: a network in memory in the place of the native wire."""
+"""Shared fixtures: an in-memory network that replaces the native wire, and the captured log."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ def net(monkeypatch: pytest.MonkeyPatch) -> Net:
 
 @pytest.fixture
 def printed(capfd: pytest.CaptureFixture[str]) -> Callable[[], str]:
-    """What has been logged since the test began. Lines that other tests have repeated are not thinned."""
+    """Capture this test's log lines, unaffected by the sampling of lines that earlier tests repeated."""
     logs._output._seen.clear()
     return lambda: capfd.readouterr().err

@@ -1,4 +1,4 @@
-"""Members that are asked without a wire between them."""
+"""Fakes for testing peer requests and endpoints without a network."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ URL = parse_url("http://127.0.0.1:2380")
 
 @dataclass
 class Request:
-    """As the wire hands it over."""
+    """A stand-in for the native HttpRequest."""
 
     method: str
     target: str
@@ -28,7 +28,7 @@ class Request:
 
 @dataclass
 class Answer:
-    """As the wire hands it over."""
+    """A stand-in for the native HttpResponse."""
 
     status: int
     headers: Sequence[tuple[str, str]]
@@ -40,7 +40,7 @@ class Meta:
 
 
 class Wire:
-    """Requests that are answered by a function; what was asked is kept in `asked`."""
+    """Answers requests with a function, and records them in `asked`."""
 
     def __init__(self, answer: Callable[[Url, Request], Answer | Exception]) -> None:
         self._answer = answer
@@ -65,7 +65,7 @@ class Wire:
 
 
 def says(status: int, body: bytes, *headers: tuple[str, str]) -> Wire:
-    """A wire on which everybody says the same."""
+    """A wire that gives the same response to every request."""
     return Wire(lambda url, request: Answer(status, headers, body))
 
 
@@ -97,7 +97,7 @@ class Straight:
 
 
 class FakeMember:
-    """A member that serves what its attributes say; `error` is raised instead."""
+    """A member that answers from its attributes, or raises `error` if that is set."""
 
     def __init__(self) -> None:
         self.cluster_id = 0xC1

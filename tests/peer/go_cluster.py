@@ -1,4 +1,4 @@
-"""Real etcd's members as processes, in a cluster of which the test itself is a member."""
+"""Runs real etcd processes in a cluster in which the test itself is a member."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ STOP_SECONDS = 20.0
 
 
 class GoMember:
-    """One process. Started when made; `stop` it."""
+    """One etcd process. It starts on construction, and the caller must `stop` it."""
 
     def __init__(
         self, etcd: Path, directory: Path, name: str, initial: Mapping[str, str], **flags: object
@@ -56,7 +56,7 @@ class GoMember:
         self.call("KV/Put", PutRequest(key=key, value=value), PutResponse)
 
     def call(self, path: str, request: Message, response: type[Answer]) -> Answer:
-        """`path` without its package, as "KV/Range". Tried again for as long as a member may be starting."""
+        """Call a method such as "KV/Range", and retry while the member may still be starting."""
         method = self.channel.unary_unary(
             f"/etcdserverpb.{path}",
             request_serializer=lambda message: message.SerializeToString(),

@@ -34,7 +34,7 @@ CLUSTER_ID = 0xCDF818194E3A8C32
 
 
 class _Jumping(selectors.DefaultSelector):  # type: ignore[misc, valid-type]
-    """Never waits: what it would have waited has passed."""
+    """Advances virtual time instead of waiting."""
 
     now = 0.0
 
@@ -141,7 +141,7 @@ class FakeServer:
         return [self.events.popleft() for _ in range(min(count, len(self.events)))]
 
     def request(self, request: FakeRequest) -> int:
-        """A request out of nowhere; the call."""
+        """Inject a request that has no sending server, and return its call ID."""
         self._calls += 1
         self.push(HTTP, self._calls, request)
         return self._calls
@@ -259,7 +259,7 @@ class FakeServer:
         self.credit[call] = self.credit.get(call, 0) + count
 
     def tear(self, call: int) -> None:
-        """The connection of a call breaks: both sides hear of it."""
+        """Break a call's connection and notify both sides."""
         other, theirs = self._other[call]
         self._forget(call)
         for server, its_call in ((self, call), (other, theirs)):
@@ -361,7 +361,7 @@ class Sink:
 
 
 class Data:
-    """A database that is so many bytes of its own."""
+    """A fake database with generated content."""
 
     def __init__(self, size: int, short: bool = False) -> None:
         self.size = size
@@ -376,7 +376,7 @@ class Data:
         return self.content(offset, count)
 
     def content(self, offset: int, count: int) -> bytes:
-        """The number of its 256-byte block, in every byte."""
+        """Each byte holds the number of its 256-byte block."""
         first = offset % len(_PATTERN)
         return (_PATTERN * ((first + count) // len(_PATTERN) + 1))[first : first + count]
 
@@ -386,7 +386,7 @@ class Data:
 
 
 class FakeRaft:
-    """What was asked of a member."""
+    """Records the transport's calls to the member."""
 
     def __init__(self) -> None:
         self.got: list[Message] = []

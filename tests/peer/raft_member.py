@@ -1,6 +1,6 @@
 """A member that keeps its log in memory and applies nothing: raft and the transport, wired as a server does.
 
-It answers a leader truthfully but for one thing: nothing of it survives it. Good enough to be a third member.
+It follows the protocol but stores nothing durably, which is enough for the third member of a test cluster.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ async def _version(request: HttpRequest, meta: Meta) -> tuple[int, Sequence[tupl
 
 
 class RaftMember:
-    """`start` it, `close` it. `applied` holds what was committed, `snapshots` what leaders sent."""
+    """Needs `start` and `close`. `applied` holds the committed entries and `snapshots` the received ones."""
 
     def __init__(
         self, id: int, cluster_id: int, urls: Sequence[Url], loop: asyncio.AbstractEventLoop

@@ -1,5 +1,4 @@
-"""How much of a request's body the peers' port takes, and of whom: who is refused by the head is not read,
-and nobody can make a member keep what has no end."""
+"""The peer port limits request bodies by sender, and does not read the bodies of refused requests."""
 
 from __future__ import annotations
 

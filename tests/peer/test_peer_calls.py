@@ -1,4 +1,4 @@
-"""Members ask each other, believe nothing, and fail in one way only."""
+"""Requests to other members validate every response, and report a bad one as CallFailed."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Messages on streams: the bytes are etcd's, chunks may be cut anywhere, and nothing a peer sends raises but
-`BadStream`."""
+"""The stream codecs match etcd's bytes, accept chunks split anywhere, and raise only `BadStream`."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""What other members may ask. `tests/interop/test_same_peer_endpoints.py` compares most of it with real etcd;
-here is what a member alone in its cluster never says.
+"""The peer endpoints' responses that a single-member cluster never gives.
+
+`tests/interop/test_same_peer_endpoints.py` compares the others with real etcd.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What is answered to requests under `/raft` and beside it: etcd's statuses, headers and texts."""
+"""The peer port responds with etcd's statuses, headers and texts."""
 
 from __future__ import annotations
 

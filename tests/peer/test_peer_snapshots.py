@@ -1,4 +1,4 @@
-"""Snapshots from one member to the other: the whole of it or nothing, in bounded memory, and raft is told."""
+"""A snapshot arrives completely or not at all, uses bounded memory, and is reported to raft."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two members over a network in memory: which way messages take, and what happens when the way is gone."""
+"""How two members on an in-memory network route messages and handle lost streams."""
 
 from __future__ import annotations
 

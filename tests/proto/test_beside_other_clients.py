@@ -1,4 +1,4 @@
-"""Other clients of etcd, with generated messages of the same names, in one process with the package."""
+"""The package can share a process with other etcd clients whose generated messages have the same names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is committed is what the `.proto` files say, and the `.proto` files say what etcd's wire says."""
+"""The committed code matches the `.proto` files, and those match etcd's wire format."""
 
 import importlib.util
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Puts read without protobuf: what is read is what protobuf reads, and whatever else is left to protobuf."""
+"""The fast decoder for puts agrees with protobuf, and declines anything unusual."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options of our own `.proto` files: with which version something began."""
+"""The custom options in our `.proto` files, which record the version that introduced a feature."""
 
 from pyetcd.proto.pool import option
 from pyetcd.proto.rpc_pb2 import RangeRequest, WatchProgressRequest

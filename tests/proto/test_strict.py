@@ -1,4 +1,4 @@
-"""What Go's protobuf library takes and refuses, we take and refuse; as found by asking real etcd 3.7.4."""
+"""We accept and reject the same messages as Go's protobuf library, as observed on real etcd 3.7.4."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ TRANSITIONS = {
 
 
 class Failure(Exception):
-    """What a command answers when it cannot be done."""
+    """A command failed. The text becomes its output."""
 
 
 def parse_changes(text: str) -> list[ConfChangeSingle]:
@@ -71,9 +71,7 @@ def parse_changes(text: str) -> list[ConfChangeSingle]:
 
 
 class Output:
-    """What is printed; also the nodes' logger. Level NONE silences the commands as well, but not their
-    failures.
-    """
+    """Collects the transcript's output and the nodes' logs. Level NONE silences everything but failures."""
 
     def __init__(self) -> None:
         self.parts: list[str] = []
@@ -114,7 +112,7 @@ class Output:
 
 
 class HistoryStorage:
-    """Offers the state machine's latest state as its snapshot. The rest is the log's."""
+    """Storage whose snapshot is the state machine's latest state. Other calls go to the log."""
 
     def __init__(self, first: Snapshot) -> None:
         self.log = MemoryStorage()
@@ -192,7 +190,7 @@ def storage_messages(member: Member, ready: Ready) -> list[Message]:
 
 
 def is_local(message: Message) -> bool:
-    """Such messages never get lost."""
+    """Local messages are never lost."""
     storage = (APPEND_THREAD, APPLY_THREAD)
     return message.from_ == message.to or message.from_ in storage or message.to in storage
 
@@ -352,7 +350,7 @@ class Cluster:
     # Messages
 
     def take(self, to: int, type: MessageType | None, drop: bool) -> list[Message]:
-        """Out of the list of those under way, in order."""
+        """Remove and return the matching messages in flight, in order."""
         taken, rest = [], []
         for message in self.messages:
             wanted = message.to == to and not (drop and is_local(message)) and type in (None, message.type)
@@ -452,7 +450,7 @@ class Cluster:
             self.out.level = before
 
     def progress(self, members: Sequence[Member]) -> bool:
-        """One round of all there is to do. False if there was nothing."""
+        """Run one round of pending work. Return False if there was none."""
         busy = False
         for member in members:
             if member.node.has_ready():

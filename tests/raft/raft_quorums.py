@@ -1,4 +1,4 @@
-"""The quorum transcripts: what a majority, or two, make of acknowledged indexes and votes."""
+"""Runs the quorum transcripts, which give indexes and votes to simple and joint majorities."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def draw(voters: Majority, indexes: Mapping[int, int]) -> str:
 
 
 def counted(voters: Majority, indexes: Mapping[int, int]) -> int:
-    """The committed index in another way: the highest one that enough voters have reached."""
+    """Compute the commit index independently, as the highest one that enough voters have reached."""
     if not voters:
         return EVERYTHING
     known = [indexes[id] for id in voters if id in indexes]

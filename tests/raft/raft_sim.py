@@ -1,10 +1,9 @@
-"""A cluster under a random schedule, watched for everything Raft promises (Raft paper, figure 3).
+"""Runs a cluster under a random schedule and checks Raft's safety properties (Raft paper, figure 3).
 
-One seed makes one schedule: members tick, take and lose messages, write, apply, crash and come back, are
-cut off, compact their logs, and change who is a member, in any order. Each has a disk that knows only what
-had become durable when it crashed (and perhaps some of what was on its way). Messages pass through the
-codec. `Watch` sees every entry appended, every leader and everything applied, and raises `Violation` at
-once.
+A seed determines the schedule. In any order, members tick, receive and lose messages, write, apply, crash,
+restart, get partitioned, compact their logs and change the membership. A crash keeps the durable writes and
+perhaps some pending ones. Messages pass through the codec. `Watch` sees every append, leader and applied
+entry, and raises `Violation` at once.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ FIRST_INDEX = 1  # of the snapshot that founders start from
 
 
 class Violation(AssertionError):
-    """Raft broke a promise."""
+    """A safety property was violated."""
 
 
 class Watch:
@@ -94,7 +93,7 @@ class Watch:
 
 
 class Disk:
-    """What survives a crash."""
+    """The state that survives a crash."""
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
@@ -124,9 +123,8 @@ class Disk:
 
 
 class CurrentStorage:
-    """Offers the state as it is now for a snapshot, as a server does: an older one may not know its
-    receiver. The rest is the log's.
-    """
+    """Storage whose snapshot is the current state, as in a server, because an older one may not include its
+    receiver. Other calls go to the log."""
 
     def __init__(self, member: Member) -> None:
         self.log = MemoryStorage()
@@ -181,7 +179,7 @@ class Member:
         )
 
     def crash(self) -> None:
-        """Some of what was being written may have got there."""
+        """Crash the member. Some of its pending writes may reach the disk."""
         for _ in range(self.world.random.randint(0, len(self.writing))):
             self.disk.write(self.writing.popleft())
         self.node = None
@@ -233,7 +231,7 @@ class Member:
             self.writing.append(ready)
 
     def say(self, ready: Ready) -> None:
-        """Send what need not wait for the disk."""
+        """Send the messages that need not wait for the disk."""
         ready.hold_vote_requests()
         self.world.network += ready.messages
 
@@ -269,14 +267,14 @@ class Member:
         self.node.applied(self.applied)
 
     def rest(self) -> None:
-        """Do all there is to do."""
+        """Finish all pending work."""
         while self.node is not None and (self.writing or self.applying or self.node.has_ready()):
             self.work()
             self.write()
             self.apply(len(self.applying))
 
     def compact(self) -> None:
-        """Keep the state as a snapshot, on disk first, and forget the log up to somewhere before it."""
+        """Store a snapshot, then drop the log up to some earlier index."""
         if self.applied <= self.disk.snapshot.index or self.writing:
             return
         self.disk.compact(self.storage.create_snapshot(self.applied, self.members, self.state))
@@ -285,7 +283,7 @@ class Member:
 
 
 class World:
-    """All members and what is between them. `random` decides everything."""
+    """All members and their network. `random` makes every choice."""
 
     def __init__(self, seed: int) -> None:
         self.random = random = Random(seed)
@@ -416,7 +414,7 @@ class World:
             pass
 
     def read(self) -> None:
-        """What anybody has applied, a client may have seen; so a read that starts now must see it."""
+        """Start a read. It must see every entry that any member has applied, because a client may have."""
         if (member := self.somebody()) and member.node is not None:
             context = b"read %d" % len(self.reads)
             self.reads[context] = self.watch.highest
@@ -463,9 +461,7 @@ class World:
     # The end
 
     def settle(self, rounds: int = 300) -> bool:
-        """Everybody comes back, nothing is lost any more. True once all current members have applied a new
-        entry.
-        """
+        """Heal all faults. Return True once all current members have applied a new entry."""
         self.heal()
         for member in self.members.values():
             if member.node is None:
@@ -499,15 +495,16 @@ class World:
         return False
 
     def stuck(self) -> bool:
-        """Nobody can ever be elected again, which etcd's raft allows in one case: its members live by the
-        configurations they have applied, not by those in their logs. So one who still counts the others needs
-        their votes and does not get them, as they have more in their logs; and they do not stand, since they
-        have applied that they are no voters any more. It takes joint configurations, which etcd does not use.
+        """Whether no member can ever be elected, which etcd's raft allows in one case.
+
+        Members use their applied configuration, not the one in their log. A lagging member may need the votes
+        of others, which refuse because their logs are longer. They do not campaign either, because they have
+        applied their own removal as voters. This needs joint configurations, which etcd does not use.
         """
         return not any(self.electable(member) for member in self.members.values())
 
     def electable(self, candidate: Member) -> bool:
-        """Whether everybody who is not ahead of it would be enough."""
+        """Whether the members whose logs are not ahead of this one's form a quorum."""
         node = candidate.node
         if node is None or node.id not in node.config.voters:
             return False
@@ -515,7 +512,7 @@ class World:
         return node.config.voters.vote(votes) is Vote.WON
 
     def quiet(self) -> None:
-        """Until there is nothing left to do but wait."""
+        """Run until no work is left."""
         for _ in range(1000):
             for member in self.members.values():
                 member.rest()
@@ -527,7 +524,7 @@ class World:
         raise Violation("messages go round for ever")
 
     def leader(self) -> Member | None:
-        """Of the latest term."""
+        """Return the leader of the latest term."""
         leading = [
             (m.node.term, m.id) for m in self.members.values() if m.node is not None and m.node.is_leader
         ]

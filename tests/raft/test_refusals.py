@@ -1,4 +1,4 @@
-"""What no correct member sends changes nothing, and never stops a member."""
+"""An invalid message changes no state and never stops a member."""
 
 from __future__ import annotations
 

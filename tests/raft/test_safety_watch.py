@@ -1,4 +1,4 @@
-"""The simulator's watch sees what it is there for: a cluster that is made to break a promise is caught."""
+"""The simulator's checks catch a cluster that is forced to violate a safety property."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""What one member asks another beside raft's messages: members, versions, a promotion, leases, hashes.
+"""Sends the non-raft requests to other members: member lists, versions, promotions, leases and hashes.
 
 Rules that hold here:
 
-* What comes back is untrusted: it is bounded, read strictly, and what does not fit is a CallFailed. Beside
-  that only the errors named are raised, which the asked member meant.
-* A member is asked at one of its URLs after another until one answers; only what all of them said counts.
-* A CallFailed may be answered by asking again: all questions but a promotion change nothing, or the same once
-  more (a renewal). A promotion of which nobody knows whether it has been carried out is a timeout instead.
+* Responses are untrusted. They are limited in size and parsed strictly, and a bad one raises CallFailed. The
+  other documented errors are those that the remote member reported.
+* A member's URLs are tried in order, and the call fails only if all of them fail.
+* It is safe to retry after CallFailed, because every request except a promotion is read-only or idempotent. A
+  promotion with an unknown outcome raises a timeout error instead.
 * Paths, bodies, statuses and texts are etcd's (server/etcdserver/cluster_util.go and corrupt.go,
   server/lease/leasehttp).
 """
@@ -64,22 +64,22 @@ _log = logs.get("peer")
 
 
 class CallFailed(Exception):
-    """Another member did not answer, or not as it should. The text is for the log line."""
+    """A member sent no response, or an invalid one. The text is for the log."""
 
 
 class Unanswered(CallFailed):
-    """The question has left, and no answer has come."""
+    """The request may have been sent, but no response arrived."""
 
 
 class LeaseBehind(CallFailed):
-    """The asked member has not applied what is committed yet: ask again."""
+    """The remote member has not applied all committed entries yet. The caller should retry."""
 
     def __init__(self) -> None:
         super().__init__(LEASE_BEHIND)
 
 
 class OtherCluster(CallFailed):
-    """The asked member is of another cluster."""
+    """The remote member belongs to another cluster."""
 
     def __init__(self) -> None:
         super().__init__(MISMATCH)
@@ -94,7 +94,7 @@ class BadClusterId(CallFailed):
 
 
 class Response(Protocol):
-    """What the wire gives. Header names are in lower case."""
+    """An HTTP response from the wire. Header names are in lower case."""
 
     @property
     def status(self) -> int: ...
@@ -117,11 +117,11 @@ class Requests(Protocol):
         *,
         timeout_seconds: float,
     ) -> Response:
-        """The whole answer, whatever its status. Raises peer.wire.Unreachable."""
+        """Return the complete response, whatever its status. Raises peer.wire.Unreachable."""
 
 
 class Versions(NamedTuple):
-    """What a member says of versions. `cluster` is "not_decided", `storage` "unknown" where there is none."""
+    """A member's versions. Until they are set, `cluster` is "not_decided" and `storage` is "unknown"."""
 
     server: str
     cluster: str
@@ -136,7 +136,7 @@ class ClusterInfo(NamedTuple):
 
 
 class PeerHash(NamedTuple):
-    """The hash of a member's keys up to `hash_revision`. `revision` is where the member was then."""
+    """The hash of a member's keys up to `hash_revision`. `revision` is the member's revision at the time."""
 
     member_id: int
     revision: int
@@ -146,7 +146,7 @@ class PeerHash(NamedTuple):
 
 
 class Calls:
-    """Questions to other members, over `requests`. `timeout_seconds` is for each request."""
+    """A client for other members. `timeout_seconds` applies to each single request."""
 
     def __init__(self, requests: Requests) -> None:
         self._requests = requests
@@ -154,14 +154,14 @@ class Calls:
     # The cluster
 
     async def members(self, url: Url, timeout_seconds: float) -> ClusterInfo:
-        """The cluster that the member at `url` is in; without members where it has none yet. CallFailed."""
+        """Fetch the cluster ID and the member list, which may still be empty. Raises CallFailed."""
         response = await self._ask(url, "GET", MEMBERS, timeout_seconds=timeout_seconds)
         members = _members(_json(response.body, ANSWER_BYTES_MAX))
         return ClusterInfo(_cluster_id(response), members)
 
     async def is_known(self, urls: Iterable[Url], member_id: int, timeout_seconds: float) -> bool | None:
-        """Whether any member at these URLs, asked all at once, knows this one as one that has served clients;
-        None where nobody answers."""
+        """Ask all URLs at once whether `member_id` has ever served clients. Return True if any says so, and
+        None if none responds."""
 
         async def ask(url: Url) -> bool | None:
             try:
@@ -174,13 +174,13 @@ class Calls:
         return True in answers if answers else None
 
     async def version(self, url: Url, timeout_seconds: float) -> Versions:
-        """CallFailed."""
+        """Fetch a member's versions. Raises CallFailed."""
         response = await self._ask(url, "GET", VERSION, timeout_seconds=timeout_seconds)
         found = _fields(_json(response.body, SHORT_ANSWER_BYTES_MAX))
         return Versions(_text(found, "etcdserver"), _text(found, "etcdcluster"), _text(found, "storage"))
 
     async def downgrade_enabled(self, url: Url, timeout_seconds: float) -> bool:
-        """CallFailed."""
+        """Ask whether a downgrade is enabled. Raises CallFailed."""
         response = await self._ask(url, "GET", DOWNGRADE_ENABLED, timeout_seconds=timeout_seconds)
         text = response.body[:SHORT_ANSWER_BYTES_MAX].decode("utf-8", "replace")
         if text in _TRUE or text in _FALSE:
@@ -190,10 +190,10 @@ class Calls:
     async def promote(
         self, url: Url, member_id: int, timeout_seconds: float, token: str | None = None
     ) -> Sequence[Member]:
-        """Ask the leader to promote a learner. The members as they are then.
+        """Ask the leader to promote a learner, and return the resulting members.
 
-        CallFailed where it has not been promoted, or what the leader says: MEMBER_NOT_FOUND,
-        MEMBER_NOT_LEARNER, LEARNER_NOT_READY. TIMEOUT, TIMEOUT_CONNECTION_LOST: it may have been.
+        CallFailed, MEMBER_NOT_FOUND, MEMBER_NOT_LEARNER and LEARNER_NOT_READY mean that it was not promoted.
+        After TIMEOUT or TIMEOUT_CONNECTION_LOST the outcome is unknown.
         """
         headers = (("Authorization", token),) if token else ()
         try:
@@ -212,7 +212,7 @@ class Calls:
             ):
                 if said in text:
                     raise error
-        if response.status == 503:  # it is not serving yet, or too busy to look at it
+        if response.status == 503:  # the member is not serving yet, or is overloaded
             raise CallFailed(f"member promote: unknown error({text})")
         if response.status != 200:
             raise errors.TIMEOUT
@@ -224,9 +224,10 @@ class Calls:
     # Leases
 
     async def renew(self, url: Url, lease_id: int, timeout_seconds: float) -> int:
-        """Ask the leader to keep a lease alive. Its time to live in seconds.
+        """Ask the leader to renew a lease, and return its TTL in seconds.
 
-        CallFailed, LeaseBehind, LEASE_NOT_FOUND."""
+        Raises CallFailed, LeaseBehind or LEASE_NOT_FOUND.
+        """
         request = LeaseKeepAliveRequest(ID=lease_id)
         body = await self._ask_lessor(url, LEASES, request.SerializeToString(), timeout_seconds)
         answer = _message(LeaseKeepAliveResponse, body)
@@ -237,9 +238,10 @@ class Calls:
     async def time_to_live(
         self, url: Url, lease_id: int, keys: bool, timeout_seconds: float
     ) -> LeaseTimeToLiveResponse:
-        """Ask the leader how long a lease lives, and with `keys` what hangs on it; the header is empty.
+        """Ask the leader for a lease's remaining TTL, and optionally its keys. The header is empty.
 
-        CallFailed, LeaseBehind, LEASE_NOT_FOUND."""
+        Raises CallFailed, LeaseBehind or LEASE_NOT_FOUND.
+        """
         request = LeaseInternalRequest(LeaseTimeToLiveRequest=LeaseTimeToLiveRequest(ID=lease_id, keys=keys))
         body = await self._ask_lessor(url, LEASES_INTERNAL, request.SerializeToString(), timeout_seconds)
         answer = _message(LeaseInternalResponse, body).LeaseTimeToLiveResponse
@@ -262,9 +264,10 @@ class Calls:
     # Hashes
 
     async def hash_kv(self, url: Url, cluster_id: int, revision: int, timeout_seconds: float) -> PeerHash:
-        """The hash of a member's keys at `revision`, 0 for its newest.
+        """Fetch the hash of a member's keys at `revision`, where 0 means the latest.
 
-        CallFailed, OtherCluster, COMPACTED, FUTURE_REVISION."""
+        Raises CallFailed, OtherCluster, COMPACTED or FUTURE_REVISION.
+        """
         body = json.dumps({"revision": revision} if revision else {}, separators=(",", ":")).encode()
         headers = (_JSON, (CLUSTER_ID, f"{cluster_id:x}"))
         response = await self._ask(url, "GET", HASH_KV, headers, body, timeout_seconds=timeout_seconds)
@@ -287,14 +290,14 @@ class Calls:
             _integer(found, "hash_revision", _INT64),
         )
 
-    # One member, at whichever of its URLs
+    # Requests that try each URL of a member
 
     async def version_of(self, member: Member, timeout_seconds: float) -> Versions:
-        """CallFailed with what the last of its URLs said."""
+        """If every URL fails, raise the last CallFailed."""
         return await self._anywhere(member, VERSION, lambda url: self.version(url, timeout_seconds))
 
     async def downgrade_enabled_of(self, member: Member, timeout_seconds: float) -> bool:
-        """CallFailed with what the last of its URLs said."""
+        """If every URL fails, raise the last CallFailed."""
         return await self._anywhere(
             member, DOWNGRADE_ENABLED, lambda url: self.downgrade_enabled(url, timeout_seconds)
         )
@@ -302,7 +305,7 @@ class Calls:
     async def versions_of(
         self, members: Iterable[Member], timeout_seconds: float
     ) -> Mapping[int, Versions | None]:
-        """By ID; None for those that did not answer."""
+        """Return the versions by member ID, with None for members that did not respond."""
         found: dict[int, Versions | None] = {}
         for member in members:
             try:
@@ -354,11 +357,11 @@ class Calls:
             raise failed(f"{method.capitalize()} {logs.quote(url.text + path)}: {error}") from None
 
 
-# Reading what came back
+# Parsing responses
 
 
 def _shown(body: bytes) -> str:
-    """As much of an answer as fits an error's text."""
+    """Truncate a response body for use in an error text."""
     return body[:1000].decode("utf-8", "replace")
 
 
@@ -373,7 +376,7 @@ def _json(body: bytes, bytes_max: int) -> object:
 
 
 def _fields(found: object) -> Mapping[str, object]:
-    """An object's fields as Go takes them: names in any case, null for nothing."""
+    """Return an object's fields as Go reads them: names ignore case, and null counts as absent."""
     if not isinstance(found, dict):
         raise CallFailed(f"the answer is a JSON {type(found).__name__}, not an object")
     return {str(name).lower(): value for name, value in found.items() if value is not None}
@@ -413,7 +416,7 @@ def _cluster_id(response: Response) -> int:
 
 
 def parse_id(text: str) -> int:
-    """An ID in hexadecimal, as Go's strconv takes it. ValueError with its text."""
+    """Parse a hexadecimal ID as Go's strconv does, or raise ValueError with Go's text."""
     if not text or not _HEX.issuperset(text):
         raise ValueError(f"strconv.ParseUint: parsing {logs.quote(text)}: invalid syntax")
     id = int(text, 16)

@@ -1,4 +1,4 @@
-"""The wall clock, as members tell it to each other. It is that of log lines: nothing is decided by it."""
+"""Reads and parses the wall-clock times that probes exchange. They are only logged and affect no decision."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def wall_time() -> datetime:
 
 
 def parse_time(text: str) -> datetime | None:
-    """A moment as Go writes it, to the nanosecond; None when it cannot be read."""
+    """Parse a Go timestamp, which may have nanoseconds. Return None if it is invalid."""
     try:
         moment = datetime.fromisoformat(_FRACTION.sub(lambda found: "." + found[1].ljust(6, "0"), text))
     except ValueError:

@@ -1,4 +1,4 @@
-"""What the parts that serve one other member have in common."""
+"""Bundles the dependencies that all components of one peer share."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
 
 class Timeouts(NamedTuple):
-    """How long a stream may be silent, and may take nothing, until it is given up. A beat comes three times
-    in the former. etcd never goes below 5 s."""
+    """How long a stream may go without reading or writing before it is dropped. Three link heartbeats are
+    sent per read timeout. etcd never goes below 5 s."""
 
     read_seconds: float = 5.0
     write_seconds: float = 5.0
 
 
 class Link(NamedTuple):
-    """Between this member and the one called `id`: everything it takes to talk to that one."""
+    """Everything needed to communicate with the member `id`."""
 
     identity: Identity
     id: int

@@ -1,7 +1,6 @@
-"""What is counted of the traffic with each other member, in plain attributes; metrics are made of them
-elsewhere.
+"""Counts the traffic with each peer in plain attributes, from which the metrics are built.
 
-Lists hold observations since somebody took them away, and never more than `OBSERVATIONS_MAX`.
+The lists hold the observations since they were last collected, up to `OBSERVATIONS_MAX`.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ def observe(into: list[float], seconds: float) -> None:
 
 @dataclass(slots=True)
 class Counters:
-    """Of one member. Bytes are those of messages and databases as they went over the wire."""
+    """The counters for one peer. Byte counts cover encoded messages and snapshot databases."""
 
     sent_bytes: int = 0
     received_bytes: int = 0

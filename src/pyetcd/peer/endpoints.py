@@ -1,13 +1,12 @@
-"""What other members may ask beside raft's messages: members, versions, a promotion, leases, hashes.
+"""Serves the non-raft requests of other members: member lists, versions, promotions, leases and hashes.
 
 Rules that hold here:
 
 * Methods, statuses, headers and bodies are etcd's, byte for byte (server/etcdserver/api/etcdhttp/peer.go,
-  corrupt.go, server/lease/leasehttp). Paths are looked up as Go's ServeMux does for those that need no
-  cleaning; an unclean path is found nowhere.
-* Requests are untrusted. They are read strictly and no handler raises for what one says.
-* Nobody is asked for a password here: who may connect to the peers' port is a matter of its certificates.
-  The token of a promotion is passed on to the member, which checks it.
+  corrupt.go, server/lease/leasehttp). Clean paths are routed as by Go's ServeMux; unclean ones get 404.
+* Requests are untrusted. They are parsed strictly, and a bad one gets an error response.
+* There is no password check here, because TLS certificates control access to the peer port. A promotion's
+  token is passed on to the member, which checks it.
 """
 
 from __future__ import annotations
@@ -74,11 +73,11 @@ _log = logs.get("peer")
 
 
 class NotPrimary(Exception):
-    """This member does not lead, so it does not know how long leases live."""
+    """This member is not the leader, so it does not know the remaining TTL of leases."""
 
 
 class LeaseLife(NamedTuple):
-    """What the leader knows of a lease. Times in whole seconds; `keys` where they were asked for."""
+    """The leader's view of a lease. Times are whole seconds, and `keys` is filled only on request."""
 
     ttl: int
     granted_ttl: int
@@ -86,34 +85,35 @@ class LeaseLife(NamedTuple):
 
 
 class Serving(Protocol):
-    """The member, as its peers may ask it. Called from the loop."""
+    """The operations that a member offers to its peers. All are called from the loop."""
 
     @property
     def cluster_id(self) -> int: ...
 
     def members(self) -> Sequence[Member]:
-        """All members there are now, by ID."""
+        """Return the current members, sorted by ID."""
 
     def versions(self) -> Versions:
-        """`cluster` "not_decided" and `storage` "unknown" as long as there is none."""
+        """Return this member's server, cluster and storage versions."""
 
     async def promote(self, member_id: int, token: str | None) -> Sequence[Member]:
-        """Promote a learner, here or at the leader; `token` is the client's. The members then. EtcdError."""
+        """Promote a learner with the client's token, here or at the leader. Return the resulting members, or
+        raise EtcdError."""
 
     async def catch_up(self) -> None:
-        """Until what is committed now is applied. Cancelled, or a TimeoutError, when that takes too long."""
+        """Wait until the current commit index is applied. May be cancelled or raise TimeoutError."""
 
     async def renew(self, lease_id: int) -> int:
-        """Keep a lease alive; its time to live in seconds. LEASE_NOT_FOUND, NotPrimary."""
+        """Renew a lease and return its TTL in seconds. Raises LEASE_NOT_FOUND or NotPrimary."""
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
-        """LEASE_NOT_FOUND, NotPrimary."""
+        """Look up a lease. Raises LEASE_NOT_FOUND or NotPrimary."""
 
     async def hash_kv(self, revision: int) -> PeerHash:
-        """The hash of the keys at `revision`, 0 for now. COMPACTED, FUTURE_REVISION."""
+        """Hash the keys at `revision`, where 0 means the latest. Raises COMPACTED or FUTURE_REVISION."""
 
     async def downgrade_enabled(self) -> bool:
-        """As of a read that is linearizable. EtcdError."""
+        """Return the downgrade state after a linearizable read. Raises EtcdError."""
 
 
 class Endpoints:
@@ -131,7 +131,7 @@ class Endpoints:
         }
 
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
-        """Answer any request that is not raft's: status, headers beside the wire's own, body."""
+        """Route a non-raft request, and return its status, extra headers and body."""
         path = path_of(request)
         handler = self._paths.get(path)
         if handler is not None:
@@ -143,7 +143,7 @@ class Endpoints:
     async def members(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "GET":
             return _not_allowed("GET")
-        # Who has lost its data asks whether it is known: one that starts knows that from its log only.
+        # A member that lost its data asks whether we know it. After a restart we must apply the log to tell.
         if not await self._has_caught_up():
             return _error(503, MEMBERS_BEHIND)
         return 200, (self._cluster(), _JSON), _members_json(self._serving.members())
@@ -217,14 +217,14 @@ class Endpoints:
             return _error(500, error.message)
         response = LeaseInternalResponse()
         answer = response.LeaseTimeToLiveResponse
-        answer.header.SetInParent()  # there, and empty
+        answer.header.SetInParent()  # present but empty
         answer.ID, answer.TTL, answer.grantedTTL = question.ID, life.ttl, life.granted_ttl
         if question.keys:
             answer.keys.extend(life.keys)
         return 200, (_PROTOBUF,), response.SerializeToString()
 
     async def _asked_of_lessor(self, request: HttpRequest, kind: type[M]) -> M | Response:
-        """The question to the lessor, once it may be answered; or the refusal."""
+        """Parse a lease request and wait for the log to be applied. Return it, or an error response."""
         if request.method != "POST":
             return _error(405, "Method Not Allowed")
         if len(request.body) > LEASE_REQUEST_BYTES_MAX:
@@ -236,7 +236,7 @@ class Endpoints:
         return asked if await self._has_caught_up() else _error(408, LEASE_BEHIND)
 
     async def _has_caught_up(self) -> bool:
-        """Whether what was committed when this was asked is applied, after a wait where it takes one."""
+        """Wait until the current commit index is applied. Return False on timeout."""
         try:
             async with asyncio.timeout(APPLY_TIMEOUT_SECONDS):
                 await self._serving.catch_up()
@@ -284,7 +284,7 @@ class Endpoints:
 
 
 def path_of(request: HttpRequest) -> str:
-    """The path a request is for, without query, decoded."""
+    """Return a request's decoded path, without the query."""
     return unquote(request.target.partition("?")[0])
 
 
@@ -293,7 +293,7 @@ def _header(request: HttpRequest, name: str) -> str | None:
 
 
 def _error(status: int, text: str, *headers: tuple[str, str]) -> Response:
-    """As Go's http.Error: a text for people, and a newline."""
+    """Build a plain-text error response, like Go's http.Error."""
     return status, (*headers, *_TEXT), text.encode() + b"\n"
 
 
@@ -308,7 +308,7 @@ def _members_json(members: Sequence[Member]) -> bytes:
 
 
 def _revision(body: bytes) -> int:
-    """What an encoded HashKVRequest asks for. ValueError."""
+    """Return the revision in a JSON HashKVRequest, or raise ValueError."""
     try:
         found = json.loads(body.decode("utf-8", "replace"))
     except RecursionError:

@@ -1,8 +1,8 @@
-"""Log entries to and from bytes, fast: the hot path of replication, once per entry and follower.
+"""Encodes and decodes log entries on the hot path of replication, which runs per entry and follower.
 
-What is written is what `raft.codec` writes, head and data. What is read is what `raft.codec.decode_entry`
-reads: the short reader here knows the forms etcd writes and leaves everything else to that one. Measured for
-300-byte entries: writing 0.5 us (codec 1.2), reading 1.2 us (codec 1.8).
+The results equal those of `raft.codec`. The decoder handles the forms that etcd writes, with its varint loops
+inlined, and falls back to `raft.codec.decode_entry` for the rest. Measured for 300-byte entries: writing
+takes 0.5 us (codec 1.2) and reading 1.2 us (codec 1.8).
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from pyetcd.raft.codec import decode_entry
 
 _LENGTH_BYTES: Final = 8
 _CONTINUED: Final = [bytes((low | 0x80,)) for low in range(128)]
-_SHORT_TYPES: Final = 2  # entry types that etcd knows; others are left to protobuf
+_SHORT_TYPES: Final = 2  # the highest entry type that etcd knows; others are left to protobuf
 
 
 def add_framed(parts: list[bytes], entries: Sequence[Entry]) -> None:
-    """Append each entry's length (8 bytes, big-endian) and encoding to `parts`, its data as it is."""
+    """Append each entry's length (8 bytes, big-endian) and encoding to `parts`, without copying its data."""
     term = high = -1
     before = after = b""
     for entry in entries:
@@ -53,8 +53,8 @@ def read_entry(data: bytes, start: int, end: int) -> Entry:
 
 
 def _read_short(data: bytes, start: int, end: int) -> Entry | None:
-    """None: it is not of the usual form. A number written longer than need be is not, since an entry's size
-    is that of our own encoding of it."""
+    """Return None for an unusual encoding. That includes overlong varints, because an entry's size must equal
+    that of our own encoding."""
     size = end - start
     position = start
     kind = 0

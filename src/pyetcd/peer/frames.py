@@ -1,7 +1,7 @@
-"""Messages on a stream: 8 bytes of length, big-endian, and a `raftpb.Message`. Chunks may be cut anywhere.
+"""Frames raft messages on a stream: an 8-byte big-endian length, then a `raftpb.Message`.
 
-A reader here never gives back half a message and never waits for a length that cannot be: it raises
-`BadStream`, after which its stream is of no use. Each byte is copied at most twice on its way.
+Chunks may be split anywhere, and the decoder returns only complete messages. An excessive length raises
+`BadStream` at once, and the stream is then unusable. Each byte is copied at most twice.
 """
 
 from __future__ import annotations
@@ -19,28 +19,28 @@ MESSAGE_BYTES_MAX: Final = 512 << 20  # as etcd
 JOIN_BYTES_MAX: Final = 64 << 10  # up to here one copy is cheaper than handing over many parts
 LIMIT_EXCEEDED: Final = "rafthttp: error limit exceeded"
 
-# A message on a stream that says only that the stream is alive: no message of raft lacks `from` and `to`.
+# The stream's keepalive. It has neither `from` nor `to`, unlike every real raft message.
 LINK_HEARTBEAT: Final = b"\x00\x00\x00\x00\x00\x00\x00\x02\x08\x08"
 
 
 class BadStream(Exception):
-    """What arrived is no stream of messages; the text says why."""
+    """The stream's data is malformed. The text says how."""
 
 
 def joined(parts: list[bytes], size: int) -> Body:
-    """The parts as they are handed to the wire: one piece where that is cheaper."""
+    """Prepare parts for the wire, joining them if that is cheaper."""
     return b"".join(parts) if size <= JOIN_BYTES_MAX else parts
 
 
 def encode_framed(message: Message) -> tuple[list[bytes], int]:
-    """The message with its length before it, and the bytes of all that."""
+    """Return the parts of a length-prefixed message and their total size."""
     parts = encode_message_parts(message)
     size = sum([len(part) for part in parts])
     return [size.to_bytes(LENGTH_BYTES, "big"), *parts], LENGTH_BYTES + size
 
 
 class Pieces:
-    """Chunks of a stream until there are enough of them."""
+    """Buffers the chunks of a stream until the decoder has enough bytes to continue."""
 
     __slots__ = ("_chunks", "_have", "_need")
 
@@ -50,7 +50,7 @@ class Pieces:
         self._need = 1
 
     def add(self, chunk: bytes) -> bytes | None:
-        """All there is, or None when that is less than what was asked for."""
+        """Add a chunk. Return all buffered bytes, or None if there are still too few."""
         self._chunks.append(chunk)
         self._have += len(chunk)
         if self._have < self._need:
@@ -59,7 +59,7 @@ class Pieces:
         return chunks[0] if len(chunks) == 1 else b"".join(chunks)
 
     def keep(self, data: bytes, position: int, need: int) -> None:
-        """What is left of `data` from `position` on; `add` returns once there are `need` bytes from there."""
+        """Buffer `data[position:]`. `add` returns None until `need` bytes are buffered."""
         self._need = need
         self._have = len(data) - position
         if self._have:
@@ -78,7 +78,7 @@ class MessageDecoder:
         self._limit_bytes = limit_bytes
 
     def feed(self, chunk: bytes) -> list[Message]:
-        """The messages that `chunk` has made whole, link heartbeats left out. Raises BadStream."""
+        """Return the messages that `chunk` completes, without link heartbeats. Raises BadStream."""
         data = self._pieces.add(chunk)
         found: list[Message] = []
         if data is None:
@@ -114,6 +114,6 @@ class MessageEncoder:
     heartbeat: Final = LINK_HEARTBEAT
 
     def encode(self, message: Message) -> tuple[Body, int]:
-        """What goes on the stream, and how many bytes that is."""
+        """Return the encoded message and its size."""
         parts, size = encode_framed(message)
         return joined(parts, size), size

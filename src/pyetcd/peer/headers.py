@@ -1,11 +1,10 @@
-"""Who is talking, in HTTP headers, and whether the two may talk to each other.
+"""Builds and checks the HTTP headers by which members identify themselves.
 
-Every request of a member names its ID, its cluster, its version, the lowest cluster version it can serve in,
-and its peer URLs, by which a member that does not know it yet may answer. Rules that hold here:
+Every request carries the sender's ID, cluster ID, version, minimum cluster version and peer URLs. The URLs
+let a member reply to a sender that it does not know yet. Rules that hold here:
 
-* A request from another cluster, or of a version ours cannot work with, is refused with 412 and etcd's text.
-* IDs and versions come from outside: what cannot be read is refused like what does not fit. (A version that
-  is none crashes the handler in Go.)
+* A request from another cluster or an incompatible version is refused with 412 and etcd's text.
+* A malformed ID or version is refused like a mismatched one. (A malformed version crashes Go's handler.)
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ Headers = Sequence[tuple[str, str]]
 
 INCOMPATIBLE_VERSION: Final = "incompatible version"
 CLUSTER_ID_MISMATCH: Final = "cluster ID mismatch"
-_OLDEST: Final = "2.0.0"  # what etcd 2.0, which sends no versions, is taken for
+_OLDEST: Final = "2.0.0"  # assumed if the headers are missing, because etcd 2.0 sends none
 _VERSION: Final = re.compile(
     r"([+-]?[0-9]+)\.([+-]?[0-9]+)\.([+-]?[0-9]+)(-[0-9A-Za-z.-]*)?(\+[0-9A-Za-z.-]*)?"
 )
@@ -35,7 +34,7 @@ def hex_id(id: int) -> str:
 
 
 def parse_id(text: str) -> int | None:
-    """An ID in hexadecimal, None when it is none."""
+    """Parse a hexadecimal ID, or return None if it is invalid."""
     if not _ID.fullmatch(text) or len(text.lstrip("0")) > 16:
         return None
     return int(text, 16)
@@ -50,7 +49,7 @@ def header(headers: Headers, name: str) -> str:
 
 
 def parse_version(text: str) -> tuple[int, int] | None:
-    """Major and minor number; no text stands for etcd 2.0. None when it cannot be read."""
+    """Return the major and minor version, or None if invalid. An empty text means etcd 2.0."""
     match = _VERSION.fullmatch(text or _OLDEST) if len(text) < 256 else None
     return None if match is None else (int(match[1]), int(match[2]))
 
@@ -67,11 +66,11 @@ class Identity(NamedTuple):
     advertised: tuple[str, ...]
 
     def stream_headers(self, to: int) -> Headers:
-        """Of a request for a stream of what `to` has to say."""
+        """Return the headers for requesting a stream from member `to`."""
         return (*self._common(), ("X-Raft-To", hex_id(to)), *self._urls())
 
     def post_headers(self, content_type: str) -> Headers:
-        """Of a request that brings a message."""
+        """Return the headers for posting a message or snapshot."""
         return (("Content-Type", content_type), *self._common(), *self._urls())
 
     def _common(self) -> Headers:
@@ -86,7 +85,7 @@ class Identity(NamedTuple):
         return (("X-PeerURLs", ",".join(self.advertised)),) if self.advertised else ()
 
     def refusal(self, headers: Headers) -> str | None:
-        """Why the sender of these headers is not served, in etcd's words, or None."""
+        """Return etcd's error text if the sender of these headers must be refused, and None otherwise."""
         name = header(headers, "x-server-from")
         server = header(headers, "x-server-version") or _OLDEST
         lowest = header(headers, "x-min-cluster-version") or _OLDEST

@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 
 
 class StreamKind(NamedTuple):
-    """`text` is how log lines call it, `path` the path under which it is asked for (our ID follows), `picked`
-    how it is called as a way for a message."""
+    """`text` names the stream in log lines, and `picked` in the line about a dropped message. A request for
+    the stream goes to `path` followed by the requester's ID."""
 
     text: str
     path: str

@@ -1,10 +1,11 @@
-"""The bodies of `POST /raft`, which come in pieces: one message each.
+"""Collects the streamed bodies of `POST /raft`, each of which holds one message.
 
-The head has been judged by then, so that nobody is read who is refused anyway. Rules that hold here:
+The headers are checked first, so the body of a refused request is never collected. Rules that hold here:
 
-* A member's message has `MESSAGE_BYTES_MAX` at most, that of a sender not known yet `STRANGER_BYTES_MAX`: it
-  has little to say but that it is there. All that are under way hold `GATHERED_BYTES_MAX` at most; who comes
-  beyond that is answered 503, and raft sends again.
+* A member may send `MESSAGE_BYTES_MAX`. An unknown sender only needs to announce itself, and may send
+  `STRANGER_BYTES_MAX`.
+* All incomplete bodies together may hold `GATHERED_BYTES_MAX`. Beyond that the response is 503, and raft
+  retries.
 * A body has `BODY_SECONDS` to arrive.
 """
 
@@ -28,7 +29,7 @@ Arrived = Callable[[bytes], None]  # answers the call
 
 
 class MessageReceiver:
-    """The one place where such bodies gather."""
+    """Tracks all incomplete bodies and their total size."""
 
     def __init__(self, wire: PeerWire, loop: asyncio.AbstractEventLoop) -> None:
         self.wire = wire
@@ -37,7 +38,7 @@ class MessageReceiver:
         self._coming: set[_Body] = set()
 
     def receive(self, call: int, known: bool, headers: Headers, arrived: Arrived) -> None:
-        """Gather the body of `call`; `headers`: of the answer where it is refused."""
+        """Collect the body of `call` and pass it to `arrived`. `headers` go into an error response."""
         body = _Body(self, call, MESSAGE_BYTES_MAX if known else STRANGER_BYTES_MAX, headers, arrived)
         self._coming.add(body)
         self.wire.own(call, body)
@@ -46,13 +47,13 @@ class MessageReceiver:
         self._coming.discard(body)
 
     def stop(self) -> None:
-        """Wait for none of them any more."""
+        """Abort all incomplete requests."""
         for body in list(self._coming):
             body.give_up()
 
 
 class _Body:
-    """Owns one request until it is whole."""
+    """Handles one request's events until its body is complete."""
 
     def __init__(
         self, receiver: MessageReceiver, call: int, bytes_max: int, headers: Headers, arrived: Arrived
@@ -77,7 +78,7 @@ class _Body:
             self._end()
 
     def give_up(self) -> None:
-        """It has not come in time."""
+        """Abort the request, after a timeout or at shutdown."""
         self._end()
         self._receiver.wire.hang_up(self._call)
 

@@ -1,4 +1,4 @@
-"""The stream that carries appends: `msgappv2`, which leaves out what both sides know.
+"""Encodes and decodes `msgappv2`, the stream format for appends. It omits fields that both sides know.
 
     0x00                                              a link heartbeat
     0x01 count (length entry)... commit               entries that follow the ones before, of the same term
@@ -40,7 +40,7 @@ _MESSAGE: Final = 2
 
 
 class Batches:
-    """The short form of the batch encoded last, in case it goes to another follower, too."""
+    """Caches the last batch's short form, so that it is encoded once for all followers."""
 
     def __init__(self) -> None:
         self._entries: Sequence[Entry] = ()
@@ -49,7 +49,7 @@ class Batches:
         self._size = 0
 
     def encode(self, entries: Sequence[Entry], commit: int) -> tuple[Body, int]:
-        """Entries are shared objects, so the same batch has the same ends."""
+        """Entries are shared objects, so a batch is recognized by the identity of its first and last."""
         known = self._entries
         if not (
             commit == self._commit
@@ -65,12 +65,12 @@ class Batches:
         return self._body, self._size
 
     def forget(self) -> None:
-        """Let go of what was encoded last."""
+        """Release the cached batch."""
         self._entries, self._commit, self._body = (), -1, b""
 
 
 class MsgAppV2Encoder:
-    """One stream's writer. Messages other than MsgApp have no place on it."""
+    """Encodes the messages of one stream. It accepts only MsgApp."""
 
     heartbeat: Final = b"\x00"
 
@@ -80,7 +80,7 @@ class MsgAppV2Encoder:
         self._index = 0
 
     def encode(self, message: Message) -> tuple[Body, int]:
-        """What goes on the stream, and how many bytes that is."""
+        """Return the encoded message and its size."""
         assert message.type == MessageType.MsgApp, message.type
         entries = message.entries
         if self._index == message.index and self._term == message.log_term == message.term:
@@ -93,8 +93,7 @@ class MsgAppV2Encoder:
 
 
 class MsgAppV2Decoder:
-    """One stream's reader, at `local`, of what `remote` sends. `limit_bytes` bounds a batch and a
-    message."""
+    """Decodes one stream from `remote` to `local`. `limit_bytes` bounds each batch and message."""
 
     def __init__(self, local: int, remote: int, *, limit_bytes: int = MESSAGE_BYTES_MAX) -> None:
         self._local = local
@@ -104,11 +103,11 @@ class MsgAppV2Decoder:
         self._term = 0
         self._index = 0
         self._entries: list[Entry] = []  # of the batch that is being read
-        self._left = -1  # entries of it that are still to come; -1: no batch has begun
+        self._left = -1  # the entries still missing from that batch, or -1 between batches
         self._bytes = 0
 
     def feed(self, chunk: bytes) -> list[Message]:
-        """The messages that `chunk` has made whole, link heartbeats left out. Raises BadStream."""
+        """Return the messages that `chunk` completes, without link heartbeats. Raises BadStream."""
         found: list[Message] = []
         data = self._pieces.add(chunk)
         if data is None:
@@ -124,7 +123,7 @@ class MsgAppV2Decoder:
                 return found
 
     def _read_head(self, data: bytes, position: int, found: list[Message]) -> tuple[int, int]:
-        """Where reading goes on, and the bytes that must be there for it (0: enough of them are)."""
+        """Return the next position, and the bytes needed from there (0 if decoding can continue now)."""
         end = len(data)
         while position < end and data[position] == _HEARTBEAT:
             position += 1

@@ -1,12 +1,11 @@
-"""One other member of the cluster: two streams each way, single requests beside them, snapshots, a prober.
+"""Manages the traffic with one peer: two streams each way, a pipeline of POSTs, snapshots and a prober.
 
-Which way a message takes, as in etcd: a MsgSnap is a single request, a MsgApp goes on the stream for appends
-if the other side has asked for one, everything else (and a MsgApp else) on the stream for messages, and where
-there is no stream, as a single request.
+Messages are routed as in etcd. A MsgApp uses the append stream if the peer has opened one. Otherwise messages
+use the general stream. A MsgSnap, and any message without an open stream, goes out as a POST.
 
-What arrives is processed at once and in order. A message must come from the member whose stream it is on;
-only what members forward for others (proposals, read indexes, leader transfers) may carry another's name. A
-MsgSnap that comes without its database, which etcd would end at, is not for raft either.
+Incoming messages are processed at once and in order. Their sender must be the stream's peer, except for
+forwarded proposals, read indexes and leader transfers. A MsgSnap without its database is dropped; it would
+crash etcd.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ _log = logs.get("peer")
 
 
 def unfit(message: Message, sender: int) -> str | None:
-    """Why a message that came from `sender`, not as a snapshot, is not for raft; None when it is."""
+    """Return the reason to drop a message that arrived outside a snapshot request, or None to accept it."""
     if message.from_ != sender and message.type not in FORWARDED:
         return "from field mismatch"
     if message.type == MessageType.MsgSnap:
@@ -79,11 +78,11 @@ class Peer:
             self._dropped(message)
 
     def attach(self, call: int, kind: StreamKind) -> None:
-        """The other side has asked for a stream, and its request has been answered."""
+        """Attach the peer's request for a stream. Its response headers have already been sent."""
         (self._appends if kind is kinds.MSGAPP else self._messages).attach(call)
 
     def receive(self, message: Message) -> None:
-        """A message that came on a stream of this peer."""
+        """Check a message from one of this peer's streams and pass it to raft."""
         link = self.link
         reason = unfit(message, link.id)
         if reason is not None:
@@ -94,11 +93,11 @@ class Peer:
             link.raft.process(message)
         except (Refused, InvalidMessage, ProposalDropped) as error:
             _log.warn("failed to process Raft message", {"error": error})
-        except Exception as error:  # a bug, of which those who sent the message know nothing
+        except Exception as error:  # our own bug, which must not break the peer's stream
             _log.error("failed to process Raft message", exc=error)
 
     def stop(self) -> list[asyncio.Task[None]]:
-        """Nothing more is sent or heard; the tasks are to be awaited."""
+        """Stop all traffic, and return the tasks that the caller must await."""
         who = {"remote-peer-id": hex_id(self.link.id)}
         _log.info("stopping remote peer", who)
         self._appends.stop()
@@ -112,7 +111,7 @@ class Peer:
         return tasks
 
     def _dropped(self, message: Message) -> None:
-        """There was no room for it."""
+        """Log and report a message that did not fit into the pipeline's queue."""
         link = self.link
         _log.warn(
             "dropped internal Raft message since sending buffer is full",

@@ -1,4 +1,4 @@
-"""Which of a member's URLs to dial: one until it fails, then the next."""
+"""Picks which of a member's URLs to dial. It keeps one until it fails, then moves to the next."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class UrlPicker:
         self._picked = 0
 
     def update(self, urls: Sequence[Url]) -> None:
-        """From now on these, from the first."""
+        """Replace the URLs and start again with the first."""
         assert urls, "a member has at least one peer URL"
         self._urls = tuple(urls)
         self._picked = 0

@@ -1,7 +1,7 @@
-"""Messages as single requests, `POST /raft`: for when there is no stream, and for those who get none.
+"""Sends raft messages as single `POST /raft` requests when no stream is available.
 
-At most `POSTS_MAX` requests are under way and `QUEUE_MAX` messages wait; what is more is refused, which is
-the caller's to report. Requests overtake each other: raft does not mind.
+At most `POSTS_MAX` requests are in flight and `QUEUE_MAX` messages wait. Further messages are refused, and
+the caller reports that. Requests may be reordered, which raft tolerates.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from pyetcd.raft.codec import encode_message
 NAME: Final = "pipeline"
 POSTS_MAX: Final = 4
 QUEUE_MAX: Final = 64
-# etcd waits for as long as the connection seems to live; a member that is cut off without a word would keep
-# all requests for minutes.
+# etcd waits as long as the connection seems alive. A silent partition would then block every slot for
+# minutes.
 TIMEOUT_SECONDS: Final = 10.0
 BYTES_PER_SECOND_MIN: Final = 1 << 20
 
@@ -40,9 +40,9 @@ class Pipeline:
         _log.info("started HTTP pipelining with remote peer", _fields(link))
 
     def put(self, message: Message) -> bool:
-        """False: there is no room for it."""
+        """Send or queue a message. Return False if the queue is full."""
         if self._stopped:
-            return True  # nobody is to hear of it any more
+            return True  # after a stop, messages are dropped without a report
         if len(self._posts) < POSTS_MAX:
             self._post(message)
         elif len(self._waiting) < QUEUE_MAX:
@@ -52,7 +52,7 @@ class Pipeline:
         return True
 
     def stop(self) -> None:
-        """Drop what waits and give up what is under way."""
+        """Drop the queued messages and abort the requests in flight."""
         self._stopped = True
         self._waiting.clear()
         for post in self._posts:
@@ -77,7 +77,7 @@ class Pipeline:
         )
 
     def ended(self, post: _Post, error: PostFailed | None) -> None:
-        """A request is over."""
+        """Record a request's outcome and start the next one."""
         self._posts.discard(post)
         link, to = self._link, post.message.to
         is_snapshot = post.message.type == MessageType.MsgSnap
@@ -100,7 +100,7 @@ class Pipeline:
 
 
 class _Post:
-    """Owns one request."""
+    """Handles the events of one request."""
 
     __slots__ = ("_pipeline", "call", "message", "size", "url")
 

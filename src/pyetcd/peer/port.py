@@ -1,8 +1,8 @@
-"""The sockets of `--listen-peer-urls`, and who answers which path there.
+"""Listens on `--listen-peer-urls` and routes each request to its handler.
 
-Paths under `/raft` are the transport's, the others are looked up: whole paths first, then prefixes, the
-longest first; what nobody serves is 404. Handlers are coroutines and may take their time, `TASKS_MAX` of them
-at once; whatever one raises finishes its own request alone, and a request whose sender has gone is given up.
+The transport handles the paths under `/raft`. Other paths are matched exactly, then by longest prefix, and
+otherwise get 404. Handlers are coroutines, and up to `TASKS_MAX` run at once. An exception fails only its own
+request. A handler is cancelled if its client disconnects.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _log = logs.get("peer")
 
 
 class PeerPort:
-    """`handlers`: by whole path; `prefixes`: by the beginning of the path. Serves once it is made."""
+    """Routes the wire's requests from construction on. `handlers` match exactly, `prefixes` by prefix."""
 
     def __init__(
         self,
@@ -48,13 +48,13 @@ class PeerPort:
         wire.on_request = self._request
 
     def listen(self, entrances: Sequence[Entrance]) -> None:
-        """Accept; requests wait until the wire is started."""
+        """Start accepting connections. Requests wait until the wire is started."""
         for entrance in entrances:
             entrance.open(self._wire.server)
             _log.info("serving peer traffic", {"address": entrance.address})
 
     async def close(self) -> None:
-        """Cancel what is still being answered."""
+        """Cancel the running handlers."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -98,7 +98,7 @@ class PeerPort:
 
 
 class _Asked:
-    """Owns a request that is being answered."""
+    """Cancels a handler when its client disconnects."""
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task

@@ -1,4 +1,4 @@
-"""What the answer to a POSTed message means."""
+"""Interprets the response to a posted raft message or snapshot."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyetcd.peer.headers import CLUSTER_ID_MISMATCH, INCOMPATIBLE_VERSION, heade
 if TYPE_CHECKING:
     from pyetcd._native import HttpResponse
 
-# Who answers here has the URL of somebody else. etcd takes that for its removal and ends.
+# This 403 means that another member now has the URL. etcd mistakes it for its own removal and exits.
 MISMATCH: Final = b"to mismatch member"
 REMOVED: Final = "the member has been permanently removed from the cluster"
 
@@ -20,7 +20,7 @@ _log = logs.get("peer")
 
 
 class PostFailed(Exception):
-    """The message has not been taken; the text is etcd's. `removed`: because we are no member any more."""
+    """A POST failed, with etcd's text. `removed` means that we have been removed from the cluster."""
 
     def __init__(self, text: str, removed: bool = False) -> None:
         super().__init__(text)
@@ -28,7 +28,7 @@ class PostFailed(Exception):
 
 
 def check_post_response(response: HttpResponse, url: str, to: int, cluster_id: int) -> None:
-    """Returns when the message has been processed. Raises PostFailed."""
+    """Raise PostFailed unless the peer has processed the message."""
     status = response.status
     if status == HTTPStatus.NO_CONTENT:
         return
@@ -55,7 +55,7 @@ def check_post_response(response: HttpResponse, url: str, to: int, cluster_id: i
 
 
 def status_text(status: int) -> str:
-    """The status in words; empty for one nobody knows."""
+    """Return the reason phrase, which is empty for an unknown status."""
     try:
         return HTTPStatus(status).phrase
     except ValueError:

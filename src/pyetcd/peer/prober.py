@@ -1,7 +1,7 @@
-"""`GET /raft/probing` to each peer every four seconds: how far away it is, and how its clock differs.
+"""Measures a peer's round-trip time and clock drift with `GET /raft/probing` every four seconds.
 
-etcd has two probers, one for each of its HTTP clients; here one stands for both, and what it finds is logged
-under both names, since people look for either. Nothing is decided by it.
+etcd runs two probers, one for each of its HTTP clients. We run one and log under both names, because
+operators search for either. The results affect no decision.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ REPORT_ERROR_SECONDS: Final = 5.0
 REPORT_SECONDS: Final = 30.0
 DRIFT_SECONDS_MAX: Final = 1.0
 NAMES: Final = ("ROUND_TRIPPER_SNAPSHOT", "ROUND_TRIPPER_RAFT_MESSAGE")
-_WEIGHT: Final = 0.125  # of the newest round trip in their mean
+_WEIGHT: Final = 0.125  # of the newest sample in the moving average
 
 _log = logs.get("peer")
 
 
 class Prober:
-    """Of one peer, at these URLs, until `stop`."""
+    """Probes one peer from construction until `stop`."""
 
     def __init__(self, link: Link, urls: tuple[Url, ...]) -> None:
         self._link = link
@@ -51,7 +51,7 @@ class Prober:
         self._timer = link.loop.call_later(REPORT_ERROR_SECONDS, self._report)
 
     def stop(self) -> asyncio.Task[None]:
-        """The task is to be awaited."""
+        """Stop probing, and return the task that the caller must await."""
         self._timer.cancel()
         self._task.cancel()
         return self._task
@@ -69,7 +69,7 @@ class Prober:
                 self._pinned = (self._pinned + 1) % len(self._urls)
 
     async def _probe(self, started: float) -> str | None:
-        """Why it has failed, None when it has not."""
+        """Probe once. Return an error text, or None on success."""
         url = self._urls[self._pinned]
         try:
             response = await self._link.wire.request(
@@ -106,7 +106,7 @@ class Prober:
 
 
 def _their_time(response: HttpResponse) -> datetime | str:
-    """What the other side's clock says, or why that cannot be told."""
+    """Return the peer's time, or an error text."""
     try:
         answer = json.loads(response.body)
     except (ValueError, RecursionError) as error:
@@ -118,5 +118,5 @@ def _their_time(response: HttpResponse) -> datetime | str:
 
 
 def probing_answer() -> bytes:
-    """What we tell who probes us."""
+    """Build the body of our response to a probe."""
     return json.dumps({"OK": True, "Now": wall_time().isoformat()}, separators=(",", ":")).encode() + b"\n"

@@ -1,6 +1,6 @@
-"""A sender that is no peer yet: we have not applied the change that made it one, and so need to hear from it.
+"""Sends to a member whose addition we have not applied yet. We may need that member in order to catch up.
 
-Answers go to it as single requests, until it becomes a peer or the member stops.
+Messages go to it through a pipeline, until it becomes a peer or we stop.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Answers to other members over HTTP, in the forms of Go's `http.Error` and etcd's `HTTPError`."""
+"""Sends HTTP errors to other members, in the formats of Go's `http.Error` and etcd's `HTTPError`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ JSON: Final[Headers] = (("Content-Type", "application/json"),)
 
 
 def error(server: Server, call: int, status: int, text: str, headers: Headers = ()) -> None:
-    """A text for people; a newline follows it."""
+    """Respond with a plain-text error and a trailing newline."""
     server.http_reply(call, status, (*headers, *TEXT), text.encode("utf-8", "replace") + b"\n")
 
 
@@ -34,7 +34,7 @@ def not_found(server: Server, call: int) -> None:
 
 
 def refused(server: Server, call: int, why: Refused, headers: Headers = ()) -> None:
-    """What the member has refused."""
+    """Respond with the member's refusal as JSON."""
     server.http_reply(call, why.status, (*headers, *JSON), refusal_body(why))
 
 

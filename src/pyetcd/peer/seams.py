@@ -1,7 +1,7 @@
-"""What this room asks of the member, and how a member says no to another one.
+"""Defines the interfaces that the transport needs from the member.
 
-Every method is called from the loop. `process` gets messages in the order in which they came on a stream;
-it may be called in the middle of a turn, so what it sends goes out with the turn's `flush`.
+Every method is called from the loop. `process` receives each stream's messages in order. It may run in the
+middle of a turn, and the messages it sends then go out with that turn's `flush`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyetcd.raft import Message
 
 
 class Refused(Exception):
-    """A message or request is refused over HTTP with this status. `text` is what the other side reads."""
+    """Refuses a peer's request with this HTTP status and error text."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -22,8 +22,8 @@ class Refused(Exception):
 
 
 class SnapshotSink(Protocol):
-    """Where a snapshot's database goes. `finish`: it is whole and durable. `abort`: forget it; after an error
-    too, and perhaps while a `write` is under way (which has been cancelled then)."""
+    """Stores an incoming snapshot's database. `finish` makes it durable, and `abort` discards it. `abort` may
+    follow an error or a cancelled `write` that is still running."""
 
     async def write(self, chunk: bytes) -> None: ...
     async def finish(self) -> None: ...
@@ -31,35 +31,35 @@ class SnapshotSink(Protocol):
 
 
 class Raft(Protocol):
-    """The member, as its peers' traffic needs it."""
+    """The member's side of the transport."""
 
     def process(self, message: Message) -> None:
         """Take one message. Raises Refused, InvalidMessage or ProposalDropped."""
 
     def is_removed(self, id: int) -> bool:
-        """Whether `id` was a member once and never will be again."""
+        """Whether `id` has been permanently removed from the cluster."""
 
     def hears(self, id: int) -> bool:
-        """Whether the messages of `id` are taken now."""
+        """Whether messages from `id` are currently accepted."""
 
     def leads(self, id: int) -> bool:
         """Whether `id` is the leader, as far as is known here."""
 
     def stranger(self, id: int, urls: Sequence[str]) -> None:
-        """A sender that is no peer has shown up with these peer URLs (unchecked text): the member decides
-        whether to believe it, and may call `Transport.add_remote`."""
+        """Report an unknown sender and its unvalidated peer URLs. If the member trusts it, it calls
+        `Transport.add_remote`."""
 
     def report_unreachable(self, id: int) -> None:
-        """A message to `id` was lost."""
+        """Report that a message to `id` was lost."""
 
     def report_snapshot(self, id: int, ok: bool) -> None:
-        """The snapshot sent to `id` has arrived, or has not."""
+        """Report whether a snapshot reached `id`."""
 
     def receive_snapshot(self, message: Message) -> SnapshotSink:
-        """A snapshot is about to arrive; `message` is processed once it is there. Raises Refused."""
+        """Return a sink for the database, or raise Refused. `message` is processed after it is stored."""
 
     def member_removed(self) -> None:
-        """A peer has told us that we are removed for good."""
+        """Report that a peer says we have been permanently removed."""
 
 
 class Database(Protocol):

@@ -1,9 +1,10 @@
-"""What other members ask of us under `/raft`: to take a message, to take a snapshot, to talk on a stream.
+"""Serves the paths under `/raft`: single messages, snapshots, streams and probes.
 
-Statuses, texts and log lines are etcd's. Two rules are not: a message must come from the member whose request
-it is in (etcd takes anybody's), and 400 says that it does not; and what may come in another's name, or take
-long to arrive, is taken only of senders that are known. Those that are not yet are answered 503: at 403 a
-member takes itself for removed, and ends.
+Statuses, texts and log lines are etcd's. Two rules are stricter than etcd's:
+
+* A message's sender must match the request's sender, or the response is 400.
+* Only known senders may forward messages or send snapshots. Others get 503, because 403 would make them
+  believe that they were removed, and exit.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _log = logs.get("peer")
 
 
 class Members(Protocol):
-    """What is needed of the transport."""
+    """The part of the transport that this module uses."""
 
     identity: Identity
     unknown: Counters
@@ -156,7 +157,7 @@ class Served:
         self._snapshots.accept(call, sender, self._members.counters_of(sender), self._cluster)
 
     def _stream_request(self, call: int, request: HttpRequest, path: str) -> None:
-        """`GET /raft/stream/<kind>/<ID of who asks>`."""
+        """`GET /raft/stream/<kind>/<requester's ID>`."""
         if request.method != "GET":
             replies.not_allowed(self._server, call, "GET")
             return

@@ -1,15 +1,14 @@
-"""A snapshot from another member: `POST /raft/snapshot`, whose body comes in pieces.
+"""Receives snapshots from other members through `POST /raft/snapshot`.
 
-First a framed MsgSnap, then the database up to the end of the body. Rules that hold here:
+The streamed body holds a framed MsgSnap followed by the database. Rules that hold here:
 
-* One snapshot is received at a time: a second sender is answered 503 and tries again later. But the leader's
-  takes the place of anybody else's, whoever that was and however long it would go on: a leader that has gone
-  in the middle of sending, say. And a second attempt of the same sender replaces its first, which that one
-  has given up.
-* Nothing is kept but the message (at most `MESSAGE_BYTES_MAX`) and what the wire reads ahead: bytes are
-  credited back once the sink has taken them. How large a database may be is the sink's to say.
-* A sender that is silent for `SILENCE_SECONDS` is given up; the sink is aborted however it ends early.
-* The message is processed when the database is there and durable, and only then is it answered 204.
+* One snapshot is received at a time, and a second sender gets 503 and retries. The leader preempts any other
+  sender, such as a former leader that vanished mid-transfer. A sender's retry replaces its own earlier
+  attempt.
+* Memory holds only the message (up to `MESSAGE_BYTES_MAX`) and the wire's read-ahead, because bytes are
+  acknowledged after the sink has taken them. The sink limits the database's size.
+* A transfer is dropped after `SILENCE_SECONDS` without data. Any early end aborts the sink.
+* Raft gets the message once the database is durable. Only then is the response, 204, sent.
 """
 
 from __future__ import annotations
@@ -37,11 +36,11 @@ _log = logs.get("peer")
 
 
 class _Torn(Exception):
-    """The body has ended before its time."""
+    """The body ended early or timed out."""
 
 
 class SnapshotReceiver:
-    """The one place where snapshots arrive."""
+    """Admits one incoming snapshot at a time."""
 
     def __init__(
         self,
@@ -58,7 +57,7 @@ class SnapshotReceiver:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def accept(self, call: int, sender: int, counters: Counters, headers: Headers) -> None:
-        """Receive what comes on `call` from `sender`, as its headers name it. `headers`: of our answer."""
+        """Start receiving from `sender`, the ID in the request's headers. `headers` go into our response."""
         current = self._current
         if current is not None:
             if current.sender != sender and not self.raft.leads(sender):
@@ -76,7 +75,7 @@ class SnapshotReceiver:
             self._current = None
 
     def stop(self) -> list[asyncio.Task[None]]:
-        """Cancel what is under way; the tasks are to be awaited."""
+        """Cancel all transfers, and return the tasks that the caller must await."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -84,7 +83,7 @@ class SnapshotReceiver:
 
 
 class _Reception:
-    """Owns one request."""
+    """Handles one incoming snapshot request."""
 
     def __init__(
         self, receiver: SnapshotReceiver, call: int, sender: int, counters: Counters, headers: Headers
@@ -98,7 +97,7 @@ class _Reception:
         self._chunks: deque[bytes] = deque()
         self._ended = False
         self._torn = False
-        self._writing = False  # the sink is at work
+        self._writing = False  # a write to the sink is in progress
         self._news: asyncio.Future[None] | None = None
         self._fields: dict[str, object] = {
             "local-member-id": hex_id(receiver.local_id),
@@ -114,7 +113,7 @@ class _Reception:
         elif kind == CANCEL:
             self._torn = True
             if self._writing and not self._ended:
-                self.task.cancel()  # however long the sink would take: it is for nothing
+                self.task.cancel()  # the transfer has failed, so do not wait for the sink
         if self._news is not None and not self._news.done():
             self._news.set_result(None)
 
@@ -124,7 +123,7 @@ class _Reception:
         except asyncio.CancelledError:
             self._receiver.wire.hang_up(self._call)
             raise
-        except Exception as error:  # what nobody foresaw ends this request and nothing else
+        except Exception as error:  # an unexpected error fails only this request
             _log.warn("failed to receive snapshot", {**self._fields, "error": repr(error)}, exc=error)
             self._fail(500, f"failed to process raft message ({error!r})")
         finally:
@@ -164,7 +163,7 @@ class _Reception:
             self._counters.snapshot_receive_inflights -= 1
 
     async def _message(self) -> tuple[Message, bytes, int]:
-        """The message, what has come behind it, and its size. Raises _Torn or BadStream."""
+        """Return the message, the bytes read past it, and its size. Raises _Torn or BadStream."""
         gathered = bytearray()
         need = LENGTH_BYTES
         while len(gathered) < need:
@@ -182,7 +181,7 @@ class _Reception:
         return message, bytes(gathered[need:]), need - LENGTH_BYTES
 
     async def _save(self, message: Message, rest: bytes) -> bool:
-        """The database to the sink. False: it has failed, and been answered."""
+        """Write the database to the sink. On failure, send the error response and return False."""
         try:
             sink = self._receiver.raft.receive_snapshot(message)
         except Refused as error:
@@ -236,7 +235,7 @@ class _Reception:
         return total
 
     async def _write(self, sink: SnapshotSink, chunk: bytes) -> None:
-        """Raises _Torn when the sender has gone meanwhile, and what the sink raises."""
+        """Write to the sink. Raise _Torn if the sender disconnects meanwhile."""
         self._writing = True
         try:
             await sink.write(chunk)

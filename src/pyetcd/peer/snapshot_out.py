@@ -1,13 +1,12 @@
-"""A snapshot to one other member: `POST /raft/snapshot`, a framed MsgSnap and the database behind it.
+"""Sends snapshots through `POST /raft/snapshot`, as a framed MsgSnap followed by the database.
 
 Rules that hold here:
 
-* Memory is bounded: a piece of the database is read when the one before is nearly sent, never more than
-  `CHUNK_BYTES` beyond the wire's backlog bound. At most `BYTES_PER_SECOND_MAX` are sent, so that a snapshot
-  leaves some of the network to everybody else.
-* A receiver that takes nothing for `STALL_SECONDS` is given up. It may answer as late as its disk needs to
-  make so much durable.
-* However it ends, raft is told, and the database is closed.
+* The database is read only as fast as it is sent, at most `CHUNK_BYTES` beyond the wire's backlog limit.
+* The rate is capped at `BYTES_PER_SECOND_MAX`, which leaves bandwidth for other traffic.
+* A transfer fails if the receiver reads nothing for `STALL_SECONDS`. The timeout for its response grows with
+  the size, because it must first make the data durable.
+* Success and failure are reported to raft, and the database is always closed.
 """
 
 from __future__ import annotations
@@ -35,22 +34,22 @@ SOURCE: Final = "sendMsgSnap"
 CHUNK_BYTES: Final = 256 << 10
 BYTES_PER_SECOND_MAX: Final = 200 << 20
 STALL_SECONDS: Final = 60.0
-ANSWER_SECONDS: Final = 60.0  # beside a second for each ...
-ANSWER_BYTES_PER_SECOND: Final = 10 << 20  # ... of these, which the receiver has to make durable
+ANSWER_SECONDS: Final = 60.0  # the base timeout for the response
+ANSWER_BYTES_PER_SECOND: Final = 10 << 20  # the receiver's assumed disk speed, which extends the timeout
 PROGRESS_SECONDS: Final = 5.0
 
 _log = logs.get("peer")
 
 
 class SnapshotSender:
-    """All snapshots to one member."""
+    """Sends snapshots to one member."""
 
     def __init__(self, link: Link) -> None:
         self._link = link
         self._tasks: set[asyncio.Task[None]] = set()
 
     def send(self, message: Message, database: Database) -> None:
-        """Returns at once; raft hears of the end."""
+        """Start a transfer in the background. Its outcome is reported to raft."""
 
         def ended(task: asyncio.Task[None]) -> None:
             self._tasks.discard(task)
@@ -61,7 +60,7 @@ class SnapshotSender:
         task.add_done_callback(ended)
 
     def stop(self) -> list[asyncio.Task[None]]:
-        """Cancel what is under way; the tasks are to be awaited."""
+        """Cancel all transfers, and return the tasks that the caller must await."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -142,7 +141,7 @@ class SnapshotSender:
 
 
 class _Upload:
-    """Owns one request with a long body. Its methods raise PostFailed."""
+    """One request with a streamed body. Its methods raise PostFailed."""
 
     def __init__(self, link: Link, url: Url) -> None:
         self._wire = link.wire
@@ -156,7 +155,7 @@ class _Upload:
 
     @property
     def answered(self) -> bool:
-        """The other side has heard enough."""
+        """Whether the receiver has responded, possibly before the end of the body."""
         return self._answer is not None
 
     async def write(self, parts: list[bytes]) -> None:
@@ -181,7 +180,7 @@ class _Upload:
         return self._answer
 
     def close(self) -> None:
-        """Whatever the state."""
+        """Abort the request if it is still open."""
         if self._answer is None and self._failure is None:
             self._wire.hang_up(self._call)
 

@@ -1,4 +1,4 @@
-"""Whether another member can be talked to, as far as traffic has shown, and since when."""
+"""Tracks whether a peer is reachable, and since when, from the outcome of its traffic."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class PeerStatus:
         return self.since is not None
 
     def activate(self) -> None:
-        """Something has gone well."""
+        """Record a successful exchange."""
         if self.since is not None:
             return
         _log.info("peer became active", {"peer-id": hex_id(self._id)})
@@ -32,7 +32,7 @@ class PeerStatus:
         self._counters.activations += 1
 
     def deactivate(self, source: str, action: str, reason: str) -> None:
-        """`action` on `source` has failed for `reason`."""
+        """Record that `action` on `source` has failed for `reason`."""
         fields = {
             "peer-id": hex_id(self._id),
             "error": f"failed to {action} {hex_id(self._id)} on {source} ({reason})",
@@ -46,6 +46,6 @@ class PeerStatus:
         self._counters.disconnected += 1
 
     def forget(self) -> None:
-        """The peer is taken out: it is not active any more, and nobody has failed."""
+        """Mark a stopped peer inactive without counting a disconnect."""
         self.since = None
         self._counters.active = 0

@@ -1,10 +1,10 @@
-"""What another member says on streams: we ask for one, read until it ends, and ask again.
+"""Reads a peer's messages from a long-lived HTTP response, and reconnects when it ends.
 
 Rules that hold here:
 
-* A new attempt is made at most every `RETRY_SECONDS`, with the URL that works; silence for the timeout of
-  reads ends a stream, since the other side sends link heartbeats.
-* Whatever arrives that is no stream of messages ends this stream, is logged, and does no more.
+* Attempts are at least `RETRY_SECONDS` apart, and move to the next URL after a failed dial.
+* The peer sends link heartbeats, so a stream that is silent for the read timeout is dropped.
+* Malformed data is logged and closes only this stream.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from pyetcd._native import HttpResponse
 
 RETRY_SECONDS: Final = 0.1
-REFUSAL_BYTES_MAX: Final = 4096  # of an answer that is no stream, as much as is read
+REFUSAL_BYTES_MAX: Final = 4096  # the most that is read of an error response
 
 _log = logs.get("peer")
 
@@ -42,7 +42,7 @@ class Decoder(Protocol):
 
 
 class IncomingStream:
-    """One kind of stream from one other member. Starts by itself; `receive` is called with each message."""
+    """One kind of stream from one peer. It connects on construction and passes each message to `receive`."""
 
     def __init__(self, link: Link, kind: StreamKind, receive: Callable[[Message], None]) -> None:
         self._link = link
@@ -86,20 +86,20 @@ class IncomingStream:
         )
 
     def _again(self) -> None:
-        """This attempt is over: make another, but not too soon."""
+        """Schedule the next attempt."""
         self._attempt = None
         if not self._stopped:
             wait = self._dialled_at + RETRY_SECONDS - self._link.loop.time()
             self._timer = self._link.loop.call_later(max(wait, 0), self._dial)
 
     def decoder(self) -> Decoder:
-        """For a new stream."""
+        """Create the decoder for a new connection."""
         if self._kind is kinds.MSGAPP:
             return MsgAppV2Decoder(self._link.identity.local_id, self._link.id)
         return MessageDecoder()
 
     def hang_up(self, attempt: _Attempt) -> None:
-        """Nothing more is wanted of this answer."""
+        """Abort an attempt's request."""
         self._link.wire.hang_up(attempt.call)
 
     def established(self) -> None:
@@ -107,7 +107,7 @@ class IncomingStream:
         _log.info("established TCP streaming connection with remote peer", self._fields())
 
     def received(self, attempt: _Attempt, chunk: bytes, decoder: Decoder) -> None:
-        """A piece of the stream."""
+        """Decode a chunk and deliver its messages."""
         link = self._link
         link.counters.received_bytes += len(chunk)
         try:
@@ -122,21 +122,21 @@ class IncomingStream:
             self._receive(message)
 
     def lost(self, reason: str) -> None:
-        """The stream has ended for a reason in Go's words, `EOF` when the other side has ended it."""
+        """Reconnect after a stream has ended. `reason` is Go's text, `EOF` if the peer closed it."""
         _log.warn("lost TCP streaming connection with remote peer", {**self._fields(), "error": reason})
         if reason != "EOF" and "closed" not in reason:
             self._link.status.deactivate(self._kind.text, "read", reason)
         self._again()
 
     def not_dialled(self, url: Url, reason: str | None) -> None:
-        """There is no stream to be had. `reason` None: the other side is too old to have one."""
+        """Retry after a failed attempt. `reason` is None if the peer is too old to support streams."""
         self._link.picker.unreachable(url)
         if reason is not None:
             self._link.status.deactivate(self._kind.text, "dial", reason)
         self._again()
 
     def refused(self, url: Url, response: HttpResponse, body: bytes) -> None:
-        """The whole of an answer that is no stream."""
+        """Handle an error response."""
         link = self._link
         local, remote = hex_id(link.identity.local_id), hex_id(link.id)
         status = response.status
@@ -183,7 +183,7 @@ class IncomingStream:
 
 
 class _Attempt:
-    """Owns one request for the stream, from the dial to its end."""
+    """Handles the events of one stream request."""
 
     __slots__ = ("_body", "_decoder", "_response", "_stream", "_url", "call")
 
@@ -191,7 +191,7 @@ class _Attempt:
         self._stream = stream
         self._url = url
         self.call = 0
-        self._response: HttpResponse | None = None  # of an answer that is no stream
+        self._response: HttpResponse | None = None  # an error response whose body is being read
         self._body = b""
         self._decoder: Decoder | None = None
 
@@ -208,7 +208,7 @@ class _Attempt:
         elif kind == FAILED:
             if self._decoder is not None:
                 self._stream.lost(reason_of(payload))
-            elif self._response is not None:  # what it says has been cut, its status has not
+            elif self._response is not None:  # the body is truncated, but the status is still usable
                 self._stream.refused(self._url, self._response, self._body)
             else:
                 self._stream.not_dialled(self._url, reason_of(payload))
@@ -234,6 +234,6 @@ class _Attempt:
             self._stream.received(self, chunk, self._decoder)
         elif self._response is not None:
             self._body = (self._body + chunk)[:REFUSAL_BYTES_MAX]
-            if len(self._body) == REFUSAL_BYTES_MAX:  # nobody has so much to say
+            if len(self._body) == REFUSAL_BYTES_MAX:  # no real error text is this long
                 self._stream.hang_up(self)
                 self._stream.refused(self._url, self._response, self._body)

@@ -1,13 +1,12 @@
-"""What we say on streams: endless answers to requests that the other member made.
+"""Writes our messages to a peer's streams, which are endless responses to its requests.
 
 Rules that hold here:
 
-* Messages are encoded when they are sent, and go to the wire with the turn's `flush`, all streams at once.
-* A stream never makes memory grow: when more than `BACKLOG_BYTES_MAX` bytes before a message, or more than
-  `BACKLOG_MESSAGES_MAX` messages, have not left, and when nothing has left for the timeout of writes, the
-  stream is dropped and raft told.
-* Whether anything has left is known at each flush; the link heartbeat sees to it that there is one.
-* A second request for the same stream replaces the first: the other side has lost that one.
+* `send` encodes a message at once. The turn's `flush` hands the output of all streams to the wire together.
+* A stream is dropped, and reported to raft, if more than `BACKLOG_BYTES_MAX` are unsent ahead of a message,
+  if more than `BACKLOG_MESSAGES_MAX` messages are unsent, or if it makes no progress for the write timeout.
+* Progress is checked at each flush. Link heartbeats ensure that flushes keep happening.
+* A second request for the same stream replaces the first, which the peer has lost.
 """
 
 from __future__ import annotations
@@ -29,10 +28,10 @@ from pyetcd.raft import Message
 if TYPE_CHECKING:
     from pyetcd._native import Server
 
-BEATS_PER_TIMEOUT: Final = 3  # of reads at the other side
+BEATS_PER_TIMEOUT: Final = 3  # link heartbeats per read timeout
 BACKLOG_BYTES_MAX: Final = 64 << 20
 BACKLOG_MESSAGES_MAX: Final = 4096
-FAREWELL_BYTES_MAX: Final = 1 << 20  # a stream with more unsent is torn rather than ended
+FAREWELL_BYTES_MAX: Final = 1 << 20  # with more unsent bytes, a stream is aborted instead of ended cleanly
 
 _log = logs.get("peer")
 
@@ -44,15 +43,15 @@ class Encoder(Protocol):
 
 
 class Outbox:
-    """What all streams have to say in this turn. Flushed at its end, and soon by itself when filled outside
-    of one; `begin_turn` says that a turn has begun, whose end will come."""
+    """Collects the output of all streams for one flush at the end of the turn. Outside a turn it schedules
+    its own flush."""
 
     def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self._server = server
         self._loop = loop
         self._bodies: list[tuple[int, Body]] = []
         self._from: list[tuple[OutgoingStream, int]] = []
-        self._scheduled = False  # or held: a flush will come
+        self._scheduled = False  # a flush is scheduled, or a turn will end with one
         self.batches = Batches()
 
     def begin_turn(self) -> None:
@@ -78,7 +77,7 @@ class Outbox:
 
 
 class OutgoingStream:
-    """One kind of stream to one other member, whether somebody listens at the moment or not."""
+    """One kind of stream to one peer. It outlives the connections that attach to it."""
 
     def __init__(self, link: Link, kind: StreamKind, outbox: Outbox) -> None:
         self._link = link
@@ -98,7 +97,7 @@ class OutgoingStream:
         return self._call is not None
 
     def attach(self, call: int) -> None:
-        """`call` is answered with this stream from now on; its headers have been sent."""
+        """Send this stream as the response body of `call`, whose headers have been sent."""
         unsent = bool(self._unsent_ends)
         replaced = self._end()
         if self._kind is kinds.MSGAPP:
@@ -125,13 +124,13 @@ class OutgoingStream:
         self._timer = self._link.loop.call_later(self._beat_seconds, self._beat)
 
     def send(self, message: Message) -> None:
-        """Only while attached."""
+        """Encode and queue a message. The stream must be attached."""
         assert self._call is not None, "only an attached stream is picked"
         body, size = self._encoder.encode(message)
         self._outbox.queue(self, self._call, body, size)
 
     def flushed(self, call: int, size: int, unsent: int) -> None:
-        """The wire has taken `size` bytes of ours; `unsent` have not left yet (-1: nobody listens)."""
+        """Check the limits after the wire took `size` bytes. `unsent` is its backlog, -1 if it is closed."""
         if call != self._call:
             return
         if unsent < 0:
@@ -177,7 +176,7 @@ class OutgoingStream:
 
     def _begin_accounts(self) -> None:
         self._queued = 0  # bytes handed to the wire
-        self._left = 0  # and those of them that have left it
+        self._left = 0  # bytes that the wire has sent
         self._unsent_bytes = 0
         self._unsent_ends: deque[int] = deque()  # where, in bytes queued, each unsent message ends
         self._moved_at = self._link.loop.time()
@@ -190,7 +189,7 @@ class OutgoingStream:
         self._timer = self._link.loop.call_later(self._beat_seconds, self._beat)
 
     def _lost(self, action: str, reason: str) -> None:
-        """Nothing more can be said on this stream."""
+        """Abort the connection and record the failure."""
         link = self._link
         unsent = bool(self._unsent_ends)
         assert self._call is not None
@@ -204,7 +203,7 @@ class OutgoingStream:
             link.raft.report_unreachable(link.id)
 
     def _end(self) -> bool:
-        """End it in good order, so that the other side sees an end and not a failure."""
+        """End the response cleanly if possible, so that the peer sees EOF. Return whether one was open."""
         if self._call is None:
             return False
         call, self._call = self._call, None

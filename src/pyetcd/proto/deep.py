@@ -1,19 +1,18 @@
-"""Transactions within transactions, deeper than protobuf's parser goes by itself.
+"""Parses transactions that are nested more deeply than protobuf allows by default.
 
-upb stops at 100 messages within each other, that is 50 transactions; etcd takes as many as it takes
-operations, 128 by default, and a log may hold such an entry. So where parsing fails for depth, the nesting is
-measured without recursion, and the parser is asked again with its other bound, 65,535. That one would
-overrun the stack, which is why it is lifted for measured messages only.
+upb stops at 100 nested messages, which is 50 transactions. etcd allows as many levels as operations, 128 by
+default, so a log may hold deeper ones. When parsing fails on depth, we measure the nesting without recursion
+and retry with upb's other limit, 65,535. That depth would overflow the stack, so only measured messages get
+it.
 
 Rules that hold here:
 
-* Up to `MAX_LEVELS` transactions are parsed; what walks a transaction recursively stays far from Python's
-  recursion limit.
-* More are too many operations, as they are to etcd unless it runs with a higher `--max-txn-ops`; more than
-  `GO_LEVELS` are what Go's parser refuses. An entry of the log with more is one that others have applied and
-  this member cannot.
-* Measuring looks at `MAX_FIELDS` fields of a request at most (about 10 ms): none may hold up the loop. An
-  entry is measured whatever it takes.
+* Up to `MAX_LEVELS` levels are parsed, which keeps recursive code far below Python's recursion limit.
+* A deeper request fails with TOO_MANY_OPS, as in etcd unless `--max-txn-ops` is raised. Beyond `GO_LEVELS` it
+  gets the error of Go's parser. A log entry between the two raises TooDeep: others can apply it, but we
+  cannot.
+* Measuring a request stops after `MAX_FIELDS` fields (about 10 ms), so it cannot stall the loop. Log entries
+  are always measured in full.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ from pyetcd.proto.splice import BYTES, Malformed, fields
 
 MAX_LEVELS: Final = 300
 MAX_FIELDS: Final = 20_000
-GO_LEVELS: Final = 4999  # of transactions, in 10,000 messages within each other
+GO_LEVELS: Final = 4999  # the transactions that fit into Go's limit of 10,000 nested messages
 TOO_DEEP: Final = "grpc: error unmarshalling request: proto: exceeded maximum recursion depth"
 
 Parsed = TypeVar("Parsed", bound=Message)
@@ -45,7 +44,7 @@ _REASON: Final = "MaxDepth"  # in upb's text
 
 
 class TooDeep(Exception):
-    """An entry's transactions lie deeper within each other than this version can apply."""
+    """An entry's transactions are nested more deeply than this version can apply."""
 
 
 _lift: Final[Callable[[bool], None] | None] = getattr(
@@ -54,7 +53,7 @@ _lift: Final[Callable[[bool], None] | None] = getattr(
 
 
 def txn_request(data: bytes) -> TxnRequest:
-    """Parse. DecodeError when it is no message, EtcdError when its transactions lie too deep."""
+    """Parse a request. Raise DecodeError if it is malformed, or EtcdError if it is nested too deeply."""
     try:
         return TxnRequest.FromString(data)
     except DecodeError as error:
@@ -62,11 +61,11 @@ def txn_request(data: bytes) -> TxnRequest:
 
 
 def raft_request(data: bytes) -> InternalRaftRequest:
-    """Parse the data of an entry. DecodeError or EtcdError when no member can; TooDeep when others may."""
+    """Parse an entry's data. Raise DecodeError or EtcdError if no member can, TooDeep if only we cannot."""
     try:
         return InternalRaftRequest.FromString(data)
     except DecodeError as error:
-        fields_max = len(data)  # there are fewer
+        fields_max = len(data)  # in effect no limit
         if _REASON not in str(error):  # a Go member may have taken what upb refuses
             return strict.again(InternalRaftRequest, data, fields_max)
         try:
@@ -91,13 +90,11 @@ def _parse(kind: type[Parsed], data: bytes, error: DecodeError, fields_max: int)
 
 
 def _levels(kind: type[Message], data: bytes, fields_max: int) -> int:
-    """How many transactions lie within each other, counted to `GO_LEVELS` + 1. TOO_MANY_OPS when it takes
-    too long to tell.
-    """
+    """Count the levels of nesting, up to `GO_LEVELS` + 1. Raise TOO_MANY_OPS after `fields_max` fields."""
     fields_left = fields_max
 
     def within(spans: list[Span], numbers: tuple[int, ...]) -> list[Span]:
-        """Where the embedded messages of these field numbers lie."""
+        """Return the spans of the embedded messages with these field numbers."""
         nonlocal fields_left
         found = []
         for start, end in spans:

@@ -1,12 +1,15 @@
-"""Every error a client can meet, with the gRPC code and the text etcd 3.7 gives it (`api/v3rpc/rpctypes`).
+"""Defines etcd 3.7's standard errors (`api/v3rpc/rpctypes`), each with its gRPC code and text.
 
-Rooms raise these where the rule is broken; the dispatcher finishes the call with their code and message.
-There is no second table anywhere.
+Code raises them where it detects the problem, and the dispatcher finishes the call with their status. To find
+the origin of a text in this file, search for its constant, such as `errors.COMPACTED`.
 
-Each constant is a class, not an instance: `raise errors.COMPACTED` makes a fresh exception (0.3 us), whereas
-an instance raised twice would drag the frames of its first raise along for ever. So `except errors.COMPACTED`
-works, as do `errors.COMPACTED.code` and `errors.COMPACTED.message`; where an instance is needed,
-`errors.COMPACTED()`. An error whose text is made up on the spot is a plain `EtcdError(code, message)`.
+Other texts are built where they occur. Python raises them as `EtcdError(code, message)`, and the native crate
+sends transport errors as `Status`. Search `src/pyetcd` and `native/src` for a few fixed words of the text,
+without IDs or numbers.
+
+Each constant is a class, so `raise errors.COMPACTED` creates a fresh exception (0.3 us). A shared instance
+would keep the frames of its first raise alive. `except errors.COMPACTED`, `errors.COMPACTED.code` and
+`errors.COMPACTED.message` all work, and `errors.COMPACTED()` gives an instance.
 """
 
 from __future__ import annotations
@@ -85,7 +88,7 @@ INVALID_CLIENT_API_VERSION = _known(
 )
 INVALID_SORT_OPTION = _known("INVALID_SORT_OPTION", INVALID_ARGUMENT, "etcdserver: invalid sort option")
 REQUEST_TOO_LARGE = _known("REQUEST_TOO_LARGE", INVALID_ARGUMENT, "etcdserver: request is too large")
-# rpctypes says ResourceExhausted, but the 3.7.4 server looks up the client's twin of it and so sends Unknown.
+# rpctypes says ResourceExhausted, but the 3.7.4 server looks up the client-side error and so sends Unknown.
 TOO_MANY_REQUESTS = _known("TOO_MANY_REQUESTS", UNKNOWN, "etcdserver: too many requests")
 
 # The store.

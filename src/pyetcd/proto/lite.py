@@ -1,12 +1,10 @@
-"""A small protobuf codec for command-line programs, which start too often to load the big one.
+"""A small protobuf codec for command-line programs, which must start quickly.
 
-protobuf with etcd's descriptors costs about 90 ms to import; this and its tables cost 1 ms, because a
-message's table is read only when the message is first met. It is driven by the field tables of `lite_tables`,
-which also give the printers the names, types and order of all fields.
+Importing protobuf with etcd's descriptors costs about 90 ms. This module costs 1 ms, because it parses each
+message's table in `lite_tables` on first use. The printers also take field names, types and order from there.
 
-Rules: proto3 only. A field that was never set reads as its type's zero; a message field as an empty message.
-`encode` writes what Go writes: zero values left out, fields by number, those of a oneof last. Fields the
-tables do not know are dropped.
+Only proto3 is supported. An unset field reads as zero or as an empty message, and unknown fields are dropped.
+`encode` matches Go: it omits zero values and writes fields by number, with oneof fields last.
 """
 
 from __future__ import annotations
@@ -118,7 +116,7 @@ class Message:
         return value
 
     def child(self, field: str) -> Message:
-        """A message field; an empty one, not kept, where it is unset."""
+        """Return a message field. If it is unset, return an empty message that is not attached."""
         value = self.values.get(field)
         if value is None:
             value = Message(next(f.target for f in fields(self.type) if f.name == field))
@@ -140,7 +138,7 @@ class Message:
         return value
 
     def merge(self, other: Message) -> None:
-        """As protobuf merges: lists are joined, messages merged, the rest replaced by what `other` has."""
+        """Merge `other` as protobuf does: join lists, merge messages and replace scalars."""
         for name, value in other.values.items():
             mine = self.values.get(name)
             if isinstance(mine, list) and isinstance(value, list):
@@ -151,7 +149,7 @@ class Message:
                 self.values[name] = value
 
     def encode(self) -> bytes:
-        """UnicodeEncodeError where a text is none (an argument of the command line may be any bytes)."""
+        """Raises UnicodeEncodeError if a string is not valid Unicode, as a command-line argument may be."""
         out: list[bytes] = []
         for field in sorted(fields(self.type), key=lambda field: (field.of_oneof, field.number)):
             value = self.values.get(field.name)
@@ -191,7 +189,7 @@ def _encode_list(out: list[bytes], field: Field, values: Items) -> None:
 
 
 def decode(message_type: str, data: bytes) -> Message:
-    """Read a message. Malformed if it is none."""
+    """Decode a message, or raise Malformed."""
     fields(message_type)
     known = _by_number[message_type]
     message = Message(message_type)
@@ -258,8 +256,8 @@ def _packed(data: bytes) -> list[int]:
 
 
 def scan(data: bytes) -> Iterator[tuple[int, int, int, int, int]]:
-    """Every field: `(number, wire type, start, end, n)`. `n` is a varint's value, the others have a start and
-    an end. Malformed."""
+    """Yield `(number, wire type, start, end, n)` for each field, or raise Malformed. A varint has its value
+    in `n`; other types have their payload in `data[start:end]`."""
     at = 0
     stop = len(data)
     while at < stop:

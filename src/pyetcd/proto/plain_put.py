@@ -1,9 +1,9 @@
-"""Puts as most clients write them, read without protobuf: key, value and lease, nothing else.
+"""Decodes the common put, which has only key, value and lease, without protobuf.
 
-Reading one takes a compiled build a quarter of what upb and its attributes take, and every put is read on
-every member. Whoever gets None reads the message in the ordinary way: what is out of order, comes twice, is
-longer than it needs to be, carries a flag, an unknown field or a negative lease, or is no message at all. So
-what is read here is what Go's parser and ours read alike (see `strict`).
+Every member decodes every put, and a compiled build does it here in a quarter of upb's time. Anything unusual
+returns None, and the caller falls back to protobuf: reordered, repeated or unknown fields, overlong varints,
+flags, a negative lease or malformed data. Go's parser and ours agree on everything accepted here (see
+`strict`).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _NONE: Final = -1
 
 
 class PlainPut:
-    """A PutRequest with nothing but these."""
+    """A PutRequest that has only a key, a value and a lease."""
 
     __slots__ = ("key", "lease", "value")
 
@@ -41,7 +41,7 @@ class PlainPut:
 
 
 Request: TypeAlias = Message | PlainPut
-"""What goes through the log, read."""
+"""A decoded request from the log."""
 
 
 def plain_put(data: bytes, at: int, end: int) -> PlainPut | None:
@@ -74,8 +74,8 @@ def plain_put(data: bytes, at: int, end: int) -> PlainPut | None:
 
 
 def plain_put_of_entry(data: bytes) -> PlainPut | None:
-    """The put in an InternalRaftRequest that has nothing else but a header with an ID and perhaps a caller:
-    of ours, whose header comes first, or of Go's, where it comes last."""
+    """Decode an InternalRaftRequest that holds only a plain put and a header with an ID and optional caller.
+    We write the header first and Go writes it last; both orders are accepted."""
     end = len(data)
     at = 0
     if data[:2] == _HEADER:
@@ -97,7 +97,7 @@ def plain_put_of_entry(data: bytes) -> PlainPut | None:
 
 
 def _header_end(data: bytes, at: int, end: int) -> int:
-    """Behind the header at `at`; negative if there is none, or one out of the ordinary."""
+    """Return the end of the header at `at`, or a negative number if it is missing or unusual."""
     start = at + 3
     if start > end or data[at : at + 2] != _HEADER or data[at + 2] >= 0x80:
         return _NONE
@@ -116,7 +116,7 @@ def _header_end(data: bytes, at: int, end: int) -> int:
 
 
 def _caller_end(data: bytes, at: int, stop: int) -> int:
-    """`stop`, where a header's caller ends that begins at `at`; negative if something else is there."""
+    """Return `stop` if `data[at:stop]` holds only the caller's fields, and a negative number otherwise."""
     if data[at] == _USERNAME:
         behind = _shortest_end(data, at + 1, stop)
         if behind < 0:
@@ -130,6 +130,6 @@ def _caller_end(data: bytes, at: int, stop: int) -> int:
 
 
 def _shortest_end(data: bytes, at: int, end: int) -> int:
-    """`varint_end`, negative also if the varint is longer than it needs to be."""
+    """Like `varint_end`, but return a negative number for an invalid or overlong varint."""
     behind = varint_end(data, at, end)
     return behind if behind > 0 and (behind == at + 1 or data[behind - 1]) else _NONE

@@ -1,5 +1,8 @@
-"""Where the package's messages live. Other clients of etcd bring messages of the same names, and protobuf's
-default pool takes each name once: whichever package came second could not be imported."""
+"""Keeps our protobuf messages in a private descriptor pool.
+
+Other etcd clients define messages with the same names, and the default pool accepts each name only once. If
+we shared it, the second package would fail to import.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message_factory import GetMessageClass
 
 POOL = DescriptorPool()
-POOL.AddSerializedFile(descriptor_pb2.DESCRIPTOR.serialized_pb)  # what options of etcd's own extend
+POOL.AddSerializedFile(descriptor_pb2.DESCRIPTOR.serialized_pb)  # etcd's custom options extend these
 
 
 class Described(Protocol):
@@ -23,8 +26,8 @@ class Described(Protocol):
 
 
 def option(what: Described, extension: FieldDescriptor) -> str:
-    """What a `.proto` file says of it by an option of our own. Protobuf gives options as a message of the
-    default pool, which does not know them."""
+    """Return the value of a custom option. Protobuf returns options as a message of the default pool, which
+    lacks our extensions, so they are parsed again."""
     owner = extension.containing_type
     assert owner is not None, "an extension extends something"
     options = GetMessageClass(owner).FromString(what.GetOptions().SerializeToString())

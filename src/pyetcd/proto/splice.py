@@ -1,9 +1,9 @@
-"""Protobuf by hand, for the few messages that are encoded or read on every request.
+"""Encodes and decodes by hand the few protobuf messages that every request needs.
 
-An answer is never built as objects: a stored `mvccpb.KeyValue` goes out as it lies in the backend, with a tag
-and a length in front. What is written here is byte for byte what Go's marshaller writes: fields in ascending
-order, zero values left out, negative numbers as ten-byte varints. Field numbers are facts of the `.proto`
-files beside this one; the tests hold everything here against the generated codec.
+Responses are never built as objects: a stored `mvccpb.KeyValue` is sent unchanged behind a tag and a length.
+The output matches Go's byte for byte, with fields in ascending order, zero values omitted and negative
+numbers as ten-byte varints. Field numbers come from the `.proto` files, and the tests compare everything with
+the generated codec.
 
 Measured, everything included: `varint` 0.1 us (0.2 above 2**14), `key_value` 0.6, `event` 0.2, `view` 1.2,
 `internal_request` 1.3 with a 64-bit id, `response_header` 1.9 (hence `ResponseHeaders`).
@@ -22,8 +22,8 @@ FIXED64: Final = 1
 BYTES: Final = 2
 FIXED32: Final = 5
 
-# Every number below 2**14 encoded, and every 14 bits of which more follows. A length or revision below 2**28
-# is then one or two look-ups (0.1 to 0.2 us); the loop took 0.6 us.
+# SMALL holds the varints below 2**14, and MORE every 14-bit group with its continuation bits. A number below
+# 2**28 then takes one or two look-ups (0.1 to 0.2 us), where a loop takes 0.6 us.
 _ONE: Final = [bytes((n,)) for n in range(0x80)]
 _ONE_OF_MORE: Final = [bytes((n | 0x80,)) for n in range(0x80)]
 SMALL: Final = _ONE + [low + high for high in _ONE[1:] for low in _ONE_OF_MORE]
@@ -46,7 +46,7 @@ def varint(n: int) -> bytes:
 
 
 class AscendingVarint:
-    """The varint of numbers that ascend: all but the two low bytes is kept, 0.15 us instead of up to 0.8."""
+    """Encodes ascending numbers in 0.15 us instead of up to 0.8, by caching all but the two low bytes."""
 
     __slots__ = ("_high", "_tail")
 
@@ -71,12 +71,12 @@ def field_bytes(number: int, payload: bytes) -> bytes:
 
 
 def field_head(number: int, length: int) -> bytes:
-    """Tag and length of a bytes, string or message field whose payload follows by itself."""
+    """The tag and length of a bytes, string or message field. The caller appends the payload."""
     return varint(number << 3 | BYTES) + varint(length)
 
 
 def field_varint(number: int, n: int) -> bytes:
-    """An integer, bool or enum field; nothing when it is zero, as proto3 has it."""
+    """An integer, bool or enum field. Zero is omitted, as in proto3."""
     return varint(number << 3) + varint(n) if n else b""
 
 
@@ -168,7 +168,7 @@ def event(deleted: bool, kv: bytes, prev_kv: bytes | None = None) -> bytes:
 def internal_request(request_id: int, field_number: int, payload: bytes) -> bytes:
     """An InternalRaftRequest with header `ID` (no user) and one request, already encoded, as `field_number`.
 
-    Fields come in ascending order as from Go: the header (100) before the auth requests, behind the others.
+    Fields are in ascending order, as in Go: the header (100) precedes auth requests and follows the others.
     """
     inner = b"\x08" + varint(request_id) if request_id else b""
     header = b"\xa2\x06" + SMALL[len(inner)] + inner
@@ -181,7 +181,7 @@ class Malformed(ValueError):
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    """The unsigned varint at `at` and the position behind it. Malformed when it is cut off or too long."""
+    """Return the unsigned varint at `at` and its end. Raise Malformed if it is truncated or too long."""
     result = 0
     shift = 0
     try:
@@ -199,7 +199,7 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def varint_end(data: bytes, at: int, end: int) -> int:
-    """Behind the varint at `at`, at most up to `end`; 0 if it is cut off or longer than nine bytes."""
+    """Return the end of the varint at `at`, or 0 if it runs past `end` or exceeds nine bytes."""
     stop = min(end, at + 9)
     while at < stop:
         at += 1
@@ -209,7 +209,7 @@ def varint_end(data: bytes, at: int, end: int) -> int:
 
 
 def varint_of(data: bytes, at: int, end: int) -> int:
-    """The number that `data[at:end]` is the varint of."""
+    """Decode the varint that occupies exactly `data[at:end]`."""
     number = data[end - 1]
     for i in range(end - 2, at - 1, -1):
         number = number << 7 | data[i] & 0x7F
@@ -255,7 +255,7 @@ def fields(data: bytes, at: int = 0, end: int | None = None) -> Iterator[tuple[i
 
 
 class View(NamedTuple):
-    """What is in an encoded KeyValue; `data[key_start:key_end]` is the key, likewise the value."""
+    """The fields of an encoded KeyValue. Key and value are given as offsets into the data."""
 
     key_start: int
     key_end: int
@@ -268,7 +268,7 @@ class View(NamedTuple):
 
 
 def view(data: bytes) -> View:
-    """Read a stored mvccpb.KeyValue without copying its key or value. Malformed if it is none."""
+    """Read a stored mvccpb.KeyValue without copying its key or value. Raises Malformed."""
     key_start = key_end = value_start = value_end = 0
     create_revision = mod_revision = version = lease = 0
     at = 0
@@ -314,7 +314,7 @@ def view(data: bytes) -> View:
 
 
 def _view_slowly(data: bytes) -> View:
-    """`view` for what no etcd of today writes: unknown fields, negative numbers, overlong varints."""
+    """The fallback of `view` for unknown fields, negative numbers and overlong varints."""
     spans = {1: (0, 0), 5: (0, 0)}
     numbers = {2: 0, 3: 0, 4: 0, 6: 0}
     for number, kind, a, b in fields(data):
@@ -323,8 +323,3 @@ def _view_slowly(data: bytes) -> View:
         elif kind == VARINT and number in numbers:
             numbers[number] = signed(a)
     return View(*spans[1], numbers[2], numbers[3], numbers[4], *spans[5], numbers[6])
-
-
-def mod_revision_of(data: bytes) -> int:
-    """`view(data).mod_revision`, a little sooner."""
-    return view(data).mod_revision

@@ -1,18 +1,16 @@
-"""Go's protobuf parser and ours (upb) must agree on what is a message, since both read the same logs.
+"""Makes our protobuf parser (upb) accept the same messages as Go's, because both read the same logs.
 
-They do, but for two things. Go refuses a varint of ten bytes whose last is above 1, where upb drops what does
-not fit: logged as a client sent it, such a request would end every Go member that applies it. And Go takes a
-tag written in more bytes than it needs, where upb refuses more than five: an entry a Go member logged must be
-applied here too.
+They differ in two ways. Go rejects a ten-byte varint whose last byte exceeds 1, whereas upb drops the excess
+bits. Logged unchanged, such a request would crash every Go member that applies it. Go also accepts overlong
+tags, whereas upb allows at most five bytes, and we must apply whatever a Go member has logged.
 
-So what goes into the log has either been compared with its own encoding, or it is read here by Go's rules and
-encoded anew. Rules that hold here:
+A request is therefore logged only if it equals its own re-encoding, or after it is checked by Go's rules and
+re-encoded. Rules that hold here:
 
-* `check` costs nothing for a short payload, one encoding (0.5 us for a put) for any other; only what then
-  differs is looked at closely.
-* Looking closely is bounded: `MAX_FIELDS` fields (about 10 ms), `MAX_DEPTH` messages within each other. What
-  is beyond counts as malformed; but an entry of the log is read whatever time it takes, since other members
-  have applied it.
+* `check` is free for a short payload, and otherwise costs one encoding (0.5 us for a put). Only a payload
+  that differs from that encoding is inspected further.
+* The inspection is limited to `MAX_FIELDS` fields (about 10 ms) and `MAX_DEPTH` levels; anything larger
+  counts as malformed. Log entries have no field limit, because other members have applied them.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd.proto.splice import BYTES, FIXED32, FIXED64, VARINT, field_bytes, varint
 
-SHORTEST: Final = 11  # bytes of a tag and a varint that only Go refuses
+SHORTEST: Final = 11  # the shortest field that only Go rejects: a tag and a ten-byte varint
 MAX_FIELDS: Final = 20_000
 MAX_DEPTH: Final = 600
 MAX_FIELD_NUMBER: Final = (1 << 29) - 1
@@ -39,7 +37,7 @@ _IN_BYTES: Final = (FieldDescriptor.TYPE_BYTES, FieldDescriptor.TYPE_STRING, _ME
 
 
 def parse(kind: type[Parsed], payload: bytes) -> Parsed:
-    """Parse a request as Go would. DecodeError where Go's parser refuses."""
+    """Parse a request, and raise DecodeError if Go's parser would reject it."""
     try:
         request = kind.FromString(payload)
     except DecodeError:
@@ -49,7 +47,7 @@ def parse(kind: type[Parsed], payload: bytes) -> Parsed:
 
 
 def parse_logged(kind: type[Parsed], payload: bytes) -> tuple[Parsed, bytes]:
-    """`parse`, and what to log."""
+    """Like `parse`, but also return the bytes to put into the log."""
     try:
         request = kind.FromString(payload)
     except DecodeError:
@@ -59,12 +57,12 @@ def parse_logged(kind: type[Parsed], payload: bytes) -> tuple[Parsed, bytes]:
 
 
 def again(kind: type[Parsed], payload: bytes, fields_max: int = MAX_FIELDS) -> Parsed:
-    """Parse by Go's rules what upb refuses."""
+    """Parse a payload that upb has rejected, by Go's rules."""
     return kind.FromString(canonical(kind, payload, fields_max))
 
 
 def check(request: Message, payload: bytes) -> None:
-    """DecodeError when Go would refuse the payload `request` was parsed from. Drops its unknown fields."""
+    """Raise DecodeError if Go would reject `payload`, the source of `request`. Drops unknown fields."""
     if len(payload) < SHORTEST:
         return
     request.DiscardUnknownFields()
@@ -73,7 +71,7 @@ def check(request: Message, payload: bytes) -> None:
 
 
 def loggable(request: Message, payload: bytes) -> bytes:
-    """`check`, and what to log: the payload, or the encoding of `request` if they differ."""
+    """Like `check`, but return the bytes to log: a short payload itself, or else `request` re-encoded."""
     if len(payload) < SHORTEST:
         return payload
     request.DiscardUnknownFields()
@@ -84,9 +82,7 @@ def loggable(request: Message, payload: bytes) -> bytes:
 
 
 def canonical(kind: type[Message], data: bytes, fields_max: int = MAX_FIELDS) -> bytes:
-    """The known fields of a message in the order they came, each encoded as short as it goes. DecodeError
-    where Go's parser refuses.
-    """
+    """Re-encode the known fields minimally, in their original order. Raise DecodeError where Go would."""
     try:
         return _Reader(data, fields_max).message(_known(kind.DESCRIPTOR), 0, len(data), 0)
     except IndexError:
@@ -116,7 +112,7 @@ class _Reader:
                 parts.append(varint(number << 3) + varint(_fitting(field, value)))
             elif wire_type == BYTES:
                 behind = self._at
-                if field.type == _MESSAGE:  # here, so that a level takes one frame of the stack
+                if field.type == _MESSAGE:  # inline, so that each level takes only one stack frame
                     inner = self.message(_known(field.message_type), behind - value, behind, depth + 1)
                     parts.append(field_bytes(number, inner))
                 else:
@@ -125,13 +121,13 @@ class _Reader:
         return b"".join(parts)
 
     def _in_bytes(self, field: FieldDescriptor, start: int, end: int) -> bytes:
-        """A field whose value lies in bytes: itself so, or packed numbers."""
+        """Re-encode a length-delimited field: bytes, a string or packed numbers."""
         if field.type in _IN_BYTES:
             payload = self._data[start:end]
         elif field.is_repeated:
             payload = self._packed(field, start, end)
         else:
-            return b""  # of another type than ours: unknown
+            return b""  # a field with the wrong wire type counts as unknown
         return field_bytes(field.number, payload)
 
     def _packed(self, field: FieldDescriptor, start: int, end: int) -> bytes:
@@ -153,7 +149,7 @@ class _Reader:
         return tag >> 3, tag & 7
 
     def _value(self, number: int, wire_type: int, end: int) -> int:
-        """Read a value: the number of a varint, or the length of bytes, which then lie before `_at`."""
+        """Consume a value. Return a varint's number, or the length of the bytes that now end at `_at`."""
         value = 0
         if wire_type == VARINT:
             value = self._varint()
@@ -173,7 +169,7 @@ class _Reader:
         return value
 
     def _group(self, number: int, end: int) -> None:
-        """Pass over a group and the groups within it."""
+        """Skip a group, including nested ones."""
         open_groups = [number]
         while open_groups:
             if self._at >= end or len(open_groups) > MAX_DEPTH:
@@ -208,7 +204,7 @@ def _known(kind: object) -> Descriptor:
 
 
 def _fitting(field: FieldDescriptor, value: int) -> int:
-    """As Go reads a number into the field: enums and int32 are the lower 32 bits, with their sign."""
+    """Truncate a number to the field's type as Go does. Enums and int32 keep the low 32 bits, signed."""
     if field.type == _BOOL:
         return int(value != 0)
     if field.type in (_ENUM, FieldDescriptor.TYPE_INT32):

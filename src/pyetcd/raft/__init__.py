@@ -1,10 +1,10 @@
 """Consensus as a pure state machine: messages and time go in, work comes out.
 
-No clock, no disk, no network, no threads in this room. The caller owns them: it calls `tick` as time
-passes, `step` with what arrives, `propose` with what clients want, and carries out what `ready` returns. So
-the code that runs in production runs in a simulator too, and the same calls in the same order, with the
-same `random.Random`, have the same outcome. It behaves as etcd-raft 3.7 does, down to the log lines: its
-transcripts are among the tests.
+This package uses no clock, disk, network or thread. The caller owns them: it calls `tick` as time passes,
+`step` with incoming messages and `propose` with client requests, and it carries out the work that `ready`
+returns. The production code therefore also runs in a simulator, and the same calls with the same
+`random.Random` always have the same outcome. It behaves like etcd-raft 3.7, down to the log lines, and the
+tests replay that library's transcripts.
 
 Theory of operation
 -------------------
@@ -13,10 +13,9 @@ Theory of operation
            ▲                                                                   │
            └── stable(ready), applied(index) ◄── the caller's disk and state machine
 
-`Ready` names what changed since the last one: entries and state to store, messages to send, entries to
-apply. Nothing may be said before what it rests on is on disk: that we voted, that we have entries, that we
-ourselves count for the majority. So messages come in two kinds, and the caller has two ways to keep them
-apart.
+`Ready` holds the changes since the last one: entries and state to store, messages to send and entries to
+apply. A vote or an acknowledgement, even the leader's own, must not count before the state behind it is on
+disk. Some messages must therefore wait for the disk, and the caller can ensure that in two ways.
 
 *Asynchronous* (`Config.async_storage=True`), which the server uses. Appending and applying run beside raft,
 and any number of Readys may be under way, each handed out once:
@@ -32,31 +31,35 @@ and any number of Readys may be under way, each handed out once:
         node.applied(ready.committed[-1].index) # when done; in parts if that suits
     ...
     for ready in those_now_durable:             # in order, each one
-        send(node.stable(ready))                # now our votes and acknowledgements may be heard
+        send(node.stable(ready))                # now our votes and acknowledgements may be sent
 
-With a `ready.snapshot`, finish what was handed out to be applied before it; then the state machine and
-`storage` are replaced (`storage.apply_snapshot`), and durably so before `stable`. What `storage.snapshot()`
-offers to others should be the state as it is: a follower ignores a snapshot whose configuration it is not
-in. After `stable` and `applied` there may be more to do: ask `ready()` again. A single member commits in
-`stable`, and the Ready after it has the entries to apply; proposals made meanwhile are in it, too.
+If there is a `ready.snapshot`, first finish applying the earlier entries. Then replace the state machine and
+`storage` (`storage.apply_snapshot`), and make that durable before `stable`. `storage.snapshot()` should
+return the current state, because a follower ignores a snapshot whose configuration does not include it.
 
-*Synchronous*: `ready`, store, then send, apply, `advance()`; then the next. For tests and tools.
+`stable` and `applied` can create more work, so call `ready()` again after them. A single member commits in
+`stable`. The next Ready then holds the entries to apply and any new proposals.
+
+*Synchronous*, for tests and tools: call `ready`, then store, send, apply and call `advance()`.
 
 Rules of this room
 ------------------
 
-* An `Entry` is made once and shared by log, messages, WAL and state machine. Nobody changes it, or a list
-  handed out.
+* An `Entry` is created once and shared by the log, messages, WAL and state machine. Never modify an entry or
+  a returned list.
 * The hot path is `propose` of many payloads at once, on a leader: measured with 300-byte entries on a
   single voter, 0.5 us an entry and 14 us a batch for propose, ready, append, stable, ready and applied
   together.
-* `step` refuses what no correct member sends (`InvalidMessage`) before anything changes. `InvariantBroken`
-  means that what raft relies on is gone: stop the member.
+* `step` rejects a message that no correct member sends (`InvalidMessage`) before any state changes.
+  `InvariantBroken` means that an assumption of Raft has failed, and the member must stop.
 
-Where to find what: `node` is the door, `step` the table of who handles what, `leader`, `follower` and
-`election` the handlers, `replication` how a leader sends, `log` over `unstable` and `storage` the log,
-`tracker` over `quorum`, `progress` and `inflights` what is known of the others, `confchange` and
-`membership` how they become others, `reads` linearizable reads, `codec` the bytes, `describe` the texts.
+The modules:
+
+* `node` is the public interface. `step` dispatches messages to `leader`, `follower` and `election`.
+* `log` combines `unstable` and `storage`. `replication` sends the log to followers.
+* `tracker` follows the other members, using `quorum`, `progress` and `inflights`.
+* `confchange` computes membership changes, and `membership` puts them into effect.
+* `reads` confirms linearizable reads. `codec` converts values to bytes, and `describe` to text.
 """
 
 from pyetcd.raft.changes import (

@@ -1,8 +1,7 @@
-"""Membership changes as they are proposed: the old one-at-a-time form and the joint one.
+"""Defines the two forms in which membership changes are proposed.
 
-`ConfChange` (v1) is one change with an ID, what etcd itself proposes. `ConfChangeV2` is any number of
-changes carried out together, through a joint configuration if need be. Everything below the surface works
-on v2.
+`ConfChange` (v1) is a single change with an ID, and is the form that etcd proposes. `ConfChangeV2` makes any
+number of changes together, through a joint configuration if necessary. Internally everything uses v2.
 """
 
 from __future__ import annotations
@@ -19,9 +18,8 @@ class ConfChangeType(IntEnum):
 
 
 class Transition(IntEnum):
-    """How a change goes through: simply if it can, or jointly, leaving the joint configuration by itself or
-    on demand.
-    """
+    """Auto uses a joint configuration only if it must. JointImplicit always uses one and leaves it
+    automatically. JointExplicit stays in it until the application proposes to leave."""
 
     ConfChangeTransitionAuto = 0
     ConfChangeTransitionJointImplicit = 1
@@ -46,21 +44,21 @@ class ConfChangeV2:
         return self
 
     def leaves_joint(self) -> bool:
-        """Nothing to change: the request to leave the joint configuration."""
+        """An empty change is the request to leave the joint configuration."""
         return self.transition is Transition.ConfChangeTransitionAuto and not self.changes
 
     def enters_joint(self) -> bool:
-        """More than one change, or asked for."""
+        """Whether there are several changes, or the transition asks for a joint configuration."""
         return self.transition is not Transition.ConfChangeTransitionAuto or len(self.changes) > 1
 
     def auto_leave(self) -> bool:
-        """A joint configuration entered by this change is left without being asked."""
+        """Whether the leader leaves the resulting joint configuration automatically."""
         return self.transition is not Transition.ConfChangeTransitionJointExplicit
 
 
 @dataclass(frozen=True, slots=True)
 class ConfChange:
-    """`id` is etcd's own, to find the waiting request again; raft ignores it."""
+    """A single change. etcd uses `id` to find the waiting request; raft ignores it."""
 
     type: ConfChangeType
     node_id: int

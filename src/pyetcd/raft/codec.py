@@ -1,11 +1,10 @@
-"""Messages, entries and membership changes as bytes: etcd's `raftpb`.
+"""Encodes and decodes messages, entries and membership changes in etcd's `raftpb` format.
 
-Messages are written and read by hand, snapshots and changes through the generated `raft_pb2`, as is whatever
-is not of the form etcd writes. An entry is a short head and its data, so the data is never copied but for the
-one join at the end. What is written is what etcd writes, presence included: term and index always, type and
-data where they say something.
+Ordinary messages use hand-written code. Snapshots, membership changes and unusual encodings go through the
+generated `raft_pb2`. An entry is encoded as a short head followed by its data, so only the final join copies
+the data. As in etcd, term and index are always written, and type and data only when set.
 
-Bytes from outside raise `InvalidMessage`, whatever they are.
+Malformed input always raises `InvalidMessage`.
 """
 
 from __future__ import annotations
@@ -52,9 +51,7 @@ _MESSAGE_ENTRIES: Final = b"\x3a"  # field 7 of Message, length-delimited
 
 
 def entry_head(entry: Entry) -> bytes:
-    """An entry's encoding up to its data, which follows: `entry_head(e) + e.data` is the whole, of `e.size`
-    bytes.
-    """
+    """Encode an entry without its data. `entry_head(e) + e.data` is the full encoding, of `e.size` bytes."""
     head = b"\x10" + varint(entry.term) + b"\x18" + varint(entry.index)
     if entry.type:
         head = b"\x08" + varint(entry.type) + head
@@ -80,12 +77,12 @@ def _entry(parsed: pb.Entry) -> Entry:
 
 
 def encode_message(message: Message) -> bytes:
-    """One message as it goes to a peer. `responses` never do."""
+    """Encode a message for a peer. `responses` are local and are left out."""
     return b"".join(encode_message_parts(message))
 
 
 def encode_message_parts(message: Message) -> list[bytes]:
-    """The same in parts, which need not be joined: the entries' data are the objects that were proposed."""
+    """Encode a message as a list of parts, without copying the entries' data."""
     head = (
         b"\x08" + varint(message.type) + b"\x10" + varint(message.to) + b"\x18" + varint(message.from_)
         + b"\x20" + varint(message.term) + b"\x28" + varint(message.log_term)
@@ -99,7 +96,7 @@ def encode_message_parts(message: Message) -> list[bytes]:
     if message.vote:
         head += b"\x68" + varint(message.vote)
     parts = [head]
-    for entry in message.entries:  # a repeated field may stand anywhere, so it may follow the rest
+    for entry in message.entries:  # a repeated field may appear anywhere, so it can come last
         parts += (_MESSAGE_ENTRIES + varint(entry.size) + entry_head(entry), entry.data)
     return parts
 
@@ -110,7 +107,7 @@ def decode_message(data: bytes) -> Message:
     if short is not None:
         return short
     parsed = _parse(pb.Message(), data)
-    if not parsed.HasField("type"):  # a type we do not know is kept aside, as if there were none
+    if not parsed.HasField("type"):  # protobuf treats an unknown enum value as a missing field
         raise InvalidMessage("unknown message type")
     return Message(
         MessageType(parsed.type),
@@ -130,8 +127,9 @@ def decode_message(data: bytes) -> Message:
 
 
 def _short_message(data: bytes) -> Message | None:
-    """A message without a snapshot. None: it is to be read in the ordinary way. Some come for each batch and
-    each round of reads; compiled, this takes a tenth of the time of protobuf's objects.
+    """Decode an ordinary message without a snapshot, or return None to fall back to protobuf.
+
+    Every batch and every round of reads brings several. Compiled, this takes a tenth of protobuf's time.
     """
     numbers = [0] * 14
     context = b""
@@ -179,7 +177,7 @@ def _short_message(data: bytes) -> Message | None:
 
 
 def _short_entry(data: bytes, at: int, end: int) -> Entry | None:
-    """The entry in `data[at:end]`, if each of its fields comes once at most and is as short as it can be."""
+    """Decode `data[at:end]`, or return None unless its fields are known, unique and in ascending order."""
     term = index = kind = 0
     content = b""
     last = 0
@@ -313,9 +311,7 @@ def conf_change_of(entry: Entry) -> AnyConfChange:
 
 
 def _refuse_unknown(parsed: ProtobufMessage, enum_field: int) -> None:
-    """An enum's unknown value is kept aside by protobuf and reads as the first known one: here, adding a
-    voter.
-    """
+    """Reject an unknown enum value. Protobuf would read it as the first known one, such as "add a voter"."""
     unknown = UnknownFieldSet(parsed)
     if any(unknown[i].field_number == enum_field for i in range(len(unknown))):
         raise InvalidMessage("unknown kind of membership change")

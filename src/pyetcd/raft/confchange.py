@@ -1,13 +1,14 @@
-"""From one configuration to the next, with everything that would be wrong refused first.
+"""Validates a membership change and computes the next configuration.
 
-Three ways lead on (Raft thesis, chapter 4): `simple` changes at most one voter; `enter_joint` copies the
-voters to the outgoing half and changes the incoming one at will; `leave_joint` drops the outgoing half.
-Each works on a draft and returns a new configuration with its progress map, or raises `InvalidConfChange`
-and changes nothing.
+There are three transitions (Raft thesis, chapter 4). `simple` changes at most one voter. `enter_joint` copies
+the voters to the outgoing half and changes the incoming half freely. `leave_joint` drops the outgoing half.
+Each returns a new configuration with its progress map, or raises `InvalidConfChange` and changes nothing.
 
-Rules that hold before and after: everyone in the configuration has a `Progress`; nobody is voter and
-learner at once; `learners_next` are outgoing voters; a configuration that is not joint has no outgoing
-half, no `learners_next`, no `auto_leave`.
+Invariants:
+
+* Every member has a `Progress`, and no member is both voter and learner.
+* `learners_next` are outgoing voters.
+* Only a joint configuration has an outgoing half, `learners_next` or `auto_leave`.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ Outcome = tuple[Configuration, Mapping[int, Progress]]
 
 
 class _Draft:
-    """A configuration that may be changed, and who is in it."""
+    """A mutable copy of a configuration and its progress map."""
 
     def __init__(
         self, tracker: Tracker, config: Configuration, progress: Mapping[int, Progress], last_index: int
@@ -84,8 +85,8 @@ class _Draft:
             self.progress.pop(id, None)
 
     def _introduce(self, id: int, is_learner: bool) -> None:
-        # Probing starts at our last index. And a newcomer counts as active, lest the next quorum check,
-        # which comes before it could say a word, makes the leader step down.
+        # Probing starts at our last index. A new member counts as active. Otherwise a quorum check before its
+        # first response could make the leader step down.
         self.progress[id] = Progress(
             0, max(self._last_index, 1), self._tracker.new_window(), is_learner, recent_active=True
         )
@@ -102,7 +103,7 @@ class _Draft:
 
 
 def check(config: Configuration, progress: Mapping[int, Progress]) -> None:
-    """Raise InvalidConfChange where the rules above are broken."""
+    """Raise InvalidConfChange if an invariant of this module is violated."""
     incoming, outgoing = config.voters.incoming, config.voters.outgoing
     for id in (*config.voters.ids(), *config.learners, *config.learners_next):
         if id not in progress:
@@ -127,7 +128,7 @@ def check(config: Configuration, progress: Mapping[int, Progress]) -> None:
 
 
 def simple(tracker: Tracker, last_index: int, changes: Sequence[ConfChangeSingle]) -> Outcome:
-    """Changes that alter at most one voter, outside of a joint configuration."""
+    """Apply changes that alter at most one voter, outside a joint configuration."""
     return _simple(tracker, (tracker.config, tracker.progress), last_index, changes)
 
 
@@ -147,7 +148,7 @@ def _simple(
 def enter_joint(
     tracker: Tracker, last_index: int, auto_leave: bool, changes: Sequence[ConfChangeSingle]
 ) -> Outcome:
-    """From (1 2 3) to the changed half joined with (1 2 3)."""
+    """Keep the current voters as the outgoing half, and apply the changes to the incoming half."""
     return _enter_joint(tracker, (tracker.config, tracker.progress), last_index, auto_leave, changes)
 
 
@@ -171,7 +172,7 @@ def _enter_joint(
 
 
 def leave_joint(tracker: Tracker, last_index: int) -> Outcome:
-    """Keep the incoming half alone; demoted voters become learners now, who is in neither is forgotten."""
+    """Drop the outgoing half. Demoted voters become learners, and removed voters lose their progress."""
     if not tracker.config.voters.is_joint():
         raise InvalidConfChange("can't leave a non-joint config")
     draft = _Draft(tracker, tracker.config, tracker.progress, last_index)
@@ -188,7 +189,7 @@ def leave_joint(tracker: Tracker, last_index: int) -> Outcome:
 
 
 def apply(tracker: Tracker, last_index: int, change: ConfChangeV2) -> Outcome:
-    """Whichever of the three ways `change` asks for."""
+    """Run the transition that `change` asks for."""
     if change.leaves_joint():
         return leave_joint(tracker, last_index)
     if change.enters_joint():
@@ -197,9 +198,9 @@ def apply(tracker: Tracker, last_index: int, change: ConfChangeV2) -> Outcome:
 
 
 def restore(tracker: Tracker, last_index: int, state: ConfState) -> Outcome:
-    """The configuration that `state` describes, built from nothing.
+    """Build the configuration that `state` describes.
 
-    A joint one cannot be built in one step: first the outgoing voters one by one, then into the joint
+    A joint one takes two stages. The first adds the outgoing voters one by one. The second enters the joint
     configuration by removing them all and adding the incoming ones.
     """
     add, learn, drop = (

@@ -1,4 +1,4 @@
-"""What a node is told at its start."""
+"""Defines the settings of a raft node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyetcd.raft.types import APPEND_THREAD, APPLY_THREAD, NO_LIMIT, NONE
 
 
 class Randomness(Protocol):
-    """What raft asks of chance, to keep elections apart; a `random.Random` is one."""
+    """The source of randomized election timeouts, such as a `random.Random`."""
 
     def randrange(self, stop: int, /) -> int: ...
 
@@ -30,14 +30,14 @@ class ReadOnlyOption(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """Sizes in bytes of encoded entries unless it says otherwise; times in ticks.
+    """A node's settings. Times are in ticks, and sizes in bytes of encoded entries unless noted.
 
-    `max_message_bytes`: one append message carries that much, but at least one entry (0: exactly one).
-    `max_applying_bytes`: handed out to be applied and not yet acknowledged; 0 means as `max_message_bytes`.
-    `max_uncommitted_bytes`: data of proposals not applied yet, beyond which proposals are dropped; 0 for no
-    limit. `max_inflight_messages`, `max_inflight_bytes`: the window to each follower; 0 bytes for no limit
-    by bytes. `applied`: the last index the state machine has applied, at a restart. `async_storage`: see
-    the package's docstring.
+    * `max_message_bytes` limits an append message, which always has room for one entry (0: exactly one).
+    * `max_applying_bytes` limits the entries handed out but not yet applied (0: as `max_message_bytes`).
+    * `max_uncommitted_bytes` limits the payload of unapplied proposals; more are dropped (0: no limit).
+    * `max_inflight_messages` and `max_inflight_bytes` set each follower's window (0 bytes: no byte limit).
+    * `applied` is the state machine's last applied index at a restart.
+    * `async_storage` is explained in the package's docstring.
     """
 
     id: int
@@ -62,7 +62,7 @@ class Config:
     logger: Logger = field(default_factory=SilentLogger)
 
     def validate(self) -> None:
-        """Raises ValueError, in etcd's words."""
+        """Raise ValueError, with etcd's text, if a setting is invalid."""
         problems = (
             (self.id == NONE, "cannot use none as id"),
             (self.id in (APPEND_THREAD, APPLY_THREAD), "cannot use local target as id"),

@@ -1,10 +1,9 @@
-"""The state of one member, and the few things every role does with it.
+"""Holds a member's raft state and the operations that all roles share.
 
-`Raft` holds state and sends; what a role does with a message stands in the module of that role, and which
-function gets which message stands in one table in `step`. Messages gather in two lists: `messages` may be
-sent at once, `after_append` only when everything appended and voted so far is on disk, because they promise
-just that (an accepted append, a vote). Messages to ourselves are such promises too: a leader counts its own
-log like a follower's.
+Each role's handlers are in its own module, and `step` dispatches to them. Outgoing messages collect in two
+lists. `messages` may be sent at once. `after_append` holds votes and acknowledgements, which must wait until
+the state behind them is on disk. That includes messages to ourselves: a leader counts its own log like a
+follower's.
 """
 
 from __future__ import annotations
@@ -81,10 +80,10 @@ class Raft:
         self.after_append: list[Message] = []
         self.read_states: list[ReadState] = []
 
-        # Of a leader
-        self.transferee = NONE  # who leadership is moving to
+        # Leader state
+        self.transferee = NONE  # the target of a leadership transfer
         self.pending_conf_index = 0  # no further membership change may be proposed before this is applied
-        self.uncommitted_bytes = 0  # data proposed in this term and not applied, at least
+        self.uncommitted_bytes = 0  # payload proposed in this term and not yet applied; may be too low
         self.read_queue = ReadQueue()
         self.postponed_reads: list[Message] = []  # came before the first commit of our term
 
@@ -111,7 +110,7 @@ class Raft:
         return HardState(self.term, self.vote, self.log.committed)
 
     def promotable(self) -> bool:
-        """May become leader: a voter, whose log is not about to be replaced by a snapshot."""
+        """Whether we may become leader: we are a voter, and no snapshot is waiting to replace our log."""
         own = self.tracker.progress.get(self.id)
         return own is not None and not own.is_learner and self.log.unstable.snapshot is None
 
@@ -120,12 +119,12 @@ class Raft:
         return self.log.term_or_zero(self.log.committed) == self.term
 
     def send(self, message: Message) -> None:
-        """Queue `message`, with our ID and, but for votes and what is forwarded, our term."""
+        """Queue `message` with our ID. Add our term too, except to votes and forwarded requests."""
         type = message.type
         if message.from_ == NONE:
             message.from_ = self.id
         if type in _VOTES:
-            # A campaign's term differs from ours before it is won, so whoever sends a vote says it.
+            # A pre-vote uses a future term, so the caller sets the term of all vote messages.
             assert message.term, f"term should be set when sending {type.name}"
         else:
             assert not message.term, f"term should not be set when sending {type.name} (was {message.term})"
@@ -139,7 +138,7 @@ class Raft:
             self.messages.append(message)
 
     def reset(self, term: int) -> None:
-        """Whatever belongs to a role or a term is forgotten."""
+        """Enter `term` and clear the state of the previous role."""
         if self.term != term:
             self.term = term
             self.vote = NONE

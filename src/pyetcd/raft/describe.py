@@ -1,4 +1,4 @@
-"""Raft's values as people read them in logs and transcripts, in etcd's form."""
+"""Formats raft's values for logs and test transcripts, as etcd does."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def quote(data: bytes) -> str:
         code = ord(char)
         if char in _ESCAPES:
             parts.append(_ESCAPES[char])
-        elif 0xDC80 <= code <= 0xDCFF:  # a byte that is no UTF-8
+        elif 0xDC80 <= code <= 0xDCFF:  # an invalid UTF-8 byte
             parts.append(f"\\x{code - 0xDC00:02x}")
         elif char.isprintable():
             parts.append(char)
@@ -91,12 +91,12 @@ def describe_read_states(states: Sequence[ReadState]) -> str:
 
 
 def describe_changes(change: AnyConfChange) -> str:
-    """Short: `v1 l2 r3`."""
+    """Return the short form, such as `v1 l2 r3`."""
     return " ".join(f"{_LETTER[c.type]}{c.node_id}" for c in change.as_v2().changes)
 
 
 def describe_conf_change(change: AnyConfChange) -> str:
-    """Long, as in the log line that refuses it."""
+    """Return the long form, which is logged when a change is refused."""
     v2 = change.as_v2()
     text = f"transition:{v2.transition.name}"
     for single in v2.changes:

@@ -1,4 +1,4 @@
-"""Elections, with the optional first round that asks whether one could be won (Raft thesis, section 9.6)."""
+"""Runs elections, including the optional pre-vote round (Raft thesis, section 9.6)."""
 
 from __future__ import annotations
 
@@ -10,9 +10,8 @@ from pyetcd.raft.replication import broadcast_append
 from pyetcd.raft.roles import become_candidate, become_follower, become_leader, become_pre_candidate
 from pyetcd.raft.types import NONE, EntryType, Message, MessageType, Role
 
-TRANSFER_CONTEXT = (
-    b"CampaignTransfer"  # on the wire: this vote was asked for by the leader, so ignore its lease
-)
+# Marks the vote requests of a leadership transfer, for which voters ignore the leader's lease.
+TRANSFER_CONTEXT = b"CampaignTransfer"
 
 
 class Campaign(Enum):
@@ -22,7 +21,7 @@ class Campaign(Enum):
 
 
 def hup(raft: Raft, campaign: Campaign) -> None:
-    """Start an election unless we must not."""
+    """Start an election if this member is eligible."""
     if raft.role is Role.StateLeader:
         raft.logger.debug(f"{raft.id:x} ignoring MsgHup because already leader")
     elif not raft.promotable():
@@ -38,7 +37,7 @@ def hup(raft: Raft, campaign: Campaign) -> None:
 
 
 def _has_unapplied_conf_change(raft: Raft) -> bool:
-    """Our idea of who votes may be old as long as a committed change waits to be applied."""
+    """Our set of voters may be out of date while a committed change waits to be applied."""
     log = raft.log
     unapplied = log.scan(log.applied + 1, log.committed + 1, log.max_applying_bytes)
     return any(entry.type != EntryType.EntryNormal for entry in unapplied)
@@ -48,7 +47,7 @@ def start(raft: Raft, campaign: Campaign) -> None:
     if campaign is Campaign.PRE_ELECTION:
         become_pre_candidate(raft)
         ask, answer = MessageType.MsgPreVote, MessageType.MsgPreVoteResp
-        term = raft.term + 1  # the term it would be
+        term = raft.term + 1  # the term that the real election would have
     else:
         become_candidate(raft)
         ask, answer = MessageType.MsgVote, MessageType.MsgVoteResp
@@ -57,7 +56,7 @@ def start(raft: Raft, campaign: Campaign) -> None:
     last, last_term = raft.log.last_index(), raft.log.last_term()
     for id in raft.tracker.config.voters.ids():
         if id == raft.id:
-            # Our own vote counts once it is on disk, as anybody's.
+            # Like any other vote, ours counts only once it is on disk.
             raft.send(Message(answer, to=id, term=term))
             continue
         raft.logger.info(
@@ -85,7 +84,7 @@ def handle_vote_request(raft: Raft, message: Message) -> None:
     log_vote(raft, message, "cast" if granted else "rejected", "for" if granted else "from")
     answer = MessageType.MsgVoteResp if real else MessageType.MsgPreVoteResp
     if granted:
-        # In the request's term, not ours: before it is won, a pre-vote's term is nobody's.
+        # Respond with the request's term. For a pre-vote ours may be older, and would be ignored.
         raft.send(Message(answer, to=message.from_, term=message.term))
         if real:
             raft.election_elapsed = 0
@@ -95,9 +94,9 @@ def handle_vote_request(raft: Raft, message: Message) -> None:
 
 
 def leader_lease_holds(raft: Raft) -> bool:
-    """We heard from a leader not long ago, so whoever campaigns has merely lost touch with it.
+    """Whether we heard from a leader recently, in which case a candidate has only lost contact with it.
 
-    Section 6 of the Raft paper; without this, a removed member would disturb the others for ever.
+    Without this check a removed member would disrupt the others forever (Raft paper, section 6).
     """
     return raft.check_quorum and raft.lead != NONE and raft.election_elapsed < raft.election_timeout
 
@@ -113,7 +112,7 @@ def log_vote(raft: Raft, message: Message, verdict: str, preposition: str, why: 
 
 
 def handle_vote_response(raft: Raft, message: Message) -> None:
-    """An answer of the kind we are campaigning for."""
+    """Count a vote or pre-vote of the current campaign."""
     verdict = " rejection" if message.reject else ""
     raft.logger.info(
         f"{raft.id:x} received {message.type.name}{verdict} from {message.from_:x} at term {raft.term}"
@@ -133,7 +132,7 @@ def handle_vote_response(raft: Raft, message: Message) -> None:
 
 
 def handle_timeout_now(raft: Raft, message: Message) -> None:
-    """The leader wants us to take over. No pre-vote: nobody can be disturbed that does not know."""
+    """Campaign at the leader's request. Pre-vote is skipped, because the change of leader is intended."""
     raft.logger.info(
         f"{raft.id:x} [term {raft.term}] received MsgTimeoutNow from {message.from_:x} and "
         "starts an election to get "

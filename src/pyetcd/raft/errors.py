@@ -1,16 +1,16 @@
-"""How raft says no.
+"""Defines raft's exceptions.
 
-`ProposalDropped` is part of life and the caller's to answer. `InvalidMessage` and its like refuse a message
-before anything has changed: log it, count it, drop it. `InvariantBroken` means that what raft relies on no
-longer holds (a log that lost acknowledged entries, storage that contradicts itself): the member must stop,
-since to go on could lose data.
+`ProposalDropped` is routine, and the caller handles it. `InvalidMessage` rejects a message before any state
+changes: log it, count it and drop it. `InvariantBroken` means that an assumption has failed, for example that
+the log lost acknowledged entries or storage contradicts itself. The member must then stop, because continuing
+could lose data.
 """
 
 from __future__ import annotations
 
 
 class RaftError(Exception):
-    """Any refusal of this room."""
+    """The base of this package's exceptions."""
 
 
 class ProposalDropped(RaftError):
@@ -25,14 +25,14 @@ class InvalidMessage(RaftError):
 
 
 class LocalMessage(InvalidMessage):
-    """A message type that only ever comes from within arrived from outside."""
+    """A peer sent a message type that is only valid locally."""
 
     def __init__(self) -> None:
         super().__init__("raft: cannot step raft local message")
 
 
 class PeerNotFound(InvalidMessage):
-    """An answer from somebody who is no member of the current configuration."""
+    """A response came from a sender outside the current configuration."""
 
     def __init__(self) -> None:
         super().__init__("raft: cannot step as peer not found")
@@ -43,7 +43,7 @@ class InvalidConfChange(RaftError):
 
 
 class StorageError(RaftError):
-    """What `Storage` raises when it cannot give what was asked for."""
+    """`Storage` cannot provide the requested data."""
 
 
 class Compacted(StorageError):
@@ -69,4 +69,4 @@ class SnapshotTemporarilyUnavailable(StorageError):
 
 
 class InvariantBroken(RaftError):
-    """What cannot happen has happened: stop, and keep what is on disk."""
+    """An invariant was violated. Stop the member and preserve its data directory."""

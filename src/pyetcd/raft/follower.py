@@ -1,4 +1,4 @@
-"""What a follower does with a message. A candidate that hears from a leader of its term becomes one first."""
+"""Handles messages as a follower. A candidate becomes one when a leader of its term contacts it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pyetcd.raft.types import NONE, Message, MessageType, ReadState, Role, Snaps
 
 
 def hear_leader(raft: Raft, message: Message) -> None:
-    """Whoever sends this leads our term: wait for it, instead of campaigning."""
+    """Accept the sender as the leader of our term, and restart the election timer."""
     if raft.role is Role.StateFollower:
         raft.election_elapsed = 0
         raft.lead = message.from_
@@ -27,7 +27,7 @@ def handle_append(raft: Raft, message: Message) -> None:
     hear_leader(raft, message)
     log = raft.log
     if message.index < log.committed:
-        # Old, or repeated: what is committed matches, so say how far that goes.
+        # The message is stale or repeated. Committed entries always match, so report the commit index.
         raft.send(Message(MessageType.MsgAppResp, to=message.from_, index=log.committed))
         return
     last_new = log.append_after(message.index, message.log_term, message.entries, message.commit)
@@ -38,7 +38,7 @@ def handle_append(raft: Raft, message: Message) -> None:
         f"{raft.id:x} [logterm: {log.term_or_zero(message.index)}, index: {message.index}] rejected MsgApp "
         f"[logterm: {message.log_term}, index: {message.index}] from {message.from_:x}"
     )
-    # Guess where the logs may meet: no later than our last entry of at most the leader's term there.
+    # Hint where the logs may match: at our last entry whose term is at most the message's log term.
     hint, hint_term = log.find_conflict_by_term(min(message.index, log.last_index()), message.log_term)
     raft.send(
         Message(
@@ -71,7 +71,7 @@ def handle_snapshot(raft: Raft, message: Message) -> None:
 
 
 def _restore(raft: Raft, snapshot: Snapshot) -> bool:
-    """Start over from `snapshot`, its configuration included. False if it has nothing for us."""
+    """Replace the log and configuration with `snapshot`. Return False if it is not needed or not valid."""
     log = raft.log
     if snapshot.index <= log.committed:
         return False
@@ -114,7 +114,7 @@ def _restore(raft: Raft, snapshot: Snapshot) -> bool:
 
 
 def handle_proposal(raft: Raft, message: Message) -> None:
-    """Pass it on, if there is somebody to pass it to."""
+    """Forward a proposal to the leader, or raise ProposalDropped."""
     if raft.lead == NONE:
         drop_proposal(raft, message)
     if raft.disable_proposal_forwarding:
@@ -145,7 +145,7 @@ def handle_read_index(raft: Raft, message: Message) -> None:
 
 
 def _forward(raft: Raft, message: Message) -> None:
-    """To the leader, in the name of whom it came from."""
+    """Forward a message to the leader, keeping its original sender."""
     raft.send(Message(message.type, to=raft.lead, from_=message.from_, entries=message.entries))
 
 

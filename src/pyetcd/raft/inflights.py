@@ -1,8 +1,8 @@
-"""How much may be under way to one follower, by messages and by bytes.
+"""Limits the unacknowledged appends to one follower, by count and by bytes.
 
-A leader that replicates optimistically sends without waiting for answers. `Inflights` is the window: each
-append sent is noted with the index of its last entry, and an answer frees all up to the index it names.
-Full means: send no more entries, only now and then an empty probe.
+A leader replicates without waiting for responses, and `Inflights` is its sliding window. Each append is
+recorded with the index of its last entry, and a response frees all appends up to its index. While the window
+is full, the leader sends only an occasional empty probe.
 """
 
 from __future__ import annotations
@@ -13,9 +13,7 @@ from pyetcd.raft.errors import InvariantBroken
 
 
 class Inflights:
-    """At most `max_messages`, and until `max_bytes` is reached (0: no limit by bytes). The last message may
-    overshoot.
-    """
+    """A window of `max_messages` and `max_bytes` (0: no byte limit). The last message may overshoot."""
 
     __slots__ = ("_window", "bytes", "max_bytes", "max_messages")
 
@@ -34,14 +32,14 @@ class Inflights:
         )
 
     def add(self, index: int, size: int) -> None:
-        """Note a message whose last entry is `index`, of `size` bytes. Not when full."""
+        """Record a message of `size` bytes whose last entry is `index`. The window must not be full."""
         if self.full():
             raise InvariantBroken("cannot add into a Full inflights")
         self._window.append((index, size))
         self.bytes += size
 
     def free_to(self, index: int) -> None:
-        """Everything up to `index` has arrived."""
+        """Free the messages that the follower has acknowledged up to `index`."""
         window = self._window
         while window and window[0][0] <= index:
             self.bytes -= window.popleft()[1]

@@ -1,4 +1,4 @@
-"""What a leader does with a message."""
+"""Handles messages as the leader."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ FollowerHandler = Callable[[Raft, Message, Progress], None]
 
 
 def about_follower(handler: FollowerHandler | None) -> Handler:
-    """A handler for messages that concern one follower: what comes from strangers is ignored."""
+    """Wrap a handler so that it gets the sender's progress. Messages from non-members are ignored."""
 
     def handle(raft: Raft, message: Message) -> None:
         progress = raft.tracker.progress.get(message.from_)
@@ -51,9 +51,7 @@ def about_follower(handler: FollowerHandler | None) -> Handler:
 
 
 def propose(raft: Raft, payloads: list[bytes]) -> None:
-    """Append one normal entry per payload. The hot path of every write: no message is made, no entry looked
-    at.
-    """
+    """Append one normal entry per payload. Every write takes this path, so it skips building a MsgProp."""
     _check_may_propose(raft)
     entries = new_entries(raft.term, raft.log.last_index(), payloads)
     if not append(raft, entries, sum(map(len, payloads))):
@@ -86,9 +84,7 @@ def _check_may_propose(raft: Raft) -> None:
 
 
 def _checked_conf_change(raft: Raft, entry: Entry, index: int) -> Entry:
-    """The entry if its change may be tried at `index`, else an empty one: its proposer learns of it at
-    apply.
-    """
+    """Return the entry if its change is allowed at `index`. Otherwise return an empty entry to replace it."""
     change = codec.conf_change_of(entry)
     config = raft.tracker.config
     refusal = ""
@@ -112,7 +108,7 @@ def _checked_conf_change(raft: Raft, entry: Entry, index: int) -> Entry:
 
 
 def handle_append_response(raft: Raft, message: Message, progress: Progress) -> None:
-    """A follower, or our own disk, has or has not appended."""
+    """Handle the acknowledgement or rejection of an append, from a follower or from our own disk."""
     progress.recent_active = True
     if message.reject:
         _handle_append_rejection(raft, message, progress)
@@ -126,7 +122,7 @@ def handle_append_response(raft: Raft, message: Message, progress: Progress) -> 
     elif progress.state is REPLICATE:
         progress.inflights.free_to(index)
     elif progress.match + 1 >= raft.log.first_index():
-        # It has the snapshot, or got so far without: our log reaches back to where it is.
+        # With or without the snapshot, the follower has reached entries that our log still holds.
         raft.logger.debug(
             f"{raft.id:x} recovered from needing snapshot, resumed sending replication messages "
             f"to {follower:x} [{progress}]"
@@ -150,10 +146,10 @@ def handle_append_response(raft: Raft, message: Message, progress: Progress) -> 
 
 
 def _handle_append_rejection(raft: Raft, message: Message, progress: Progress) -> None:
-    """Our guess where the logs meet was too high: guess again, lower.
+    """Retry from a lower index after the follower's log did not match.
 
-    The follower's hint is its best guess, with its term there. Ours takes that term into account: entries
-    of ours of a later term cannot be in its log, so they are skipped at once instead of one per round trip.
+    The follower's hint includes its term at that index. It cannot have our entries of later terms, so we skip
+    all of them at once instead of one per round trip.
     """
     follower = message.from_
     raft.logger.debug(
@@ -186,9 +182,7 @@ def handle_heartbeat_response(raft: Raft, message: Message, progress: Progress) 
 
 
 def handle_snapshot_status(raft: Raft, message: Message, progress: Progress) -> None:
-    """The snapshot went out, or could not: probe again, but not before the follower has shown a sign of
-    life.
-    """
+    """Return to probing after a snapshot was sent or failed, but pause until the follower responds."""
     if progress.state is not SNAPSHOT:
         return
     if message.reject:
@@ -203,7 +197,7 @@ def handle_snapshot_status(raft: Raft, message: Message, progress: Progress) -> 
 
 
 def handle_unreachable(raft: Raft, message: Message, progress: Progress) -> None:
-    """What was under way is probably lost."""
+    """Fall back to probing, because the appends in flight are probably lost."""
     if progress.state is REPLICATE:
         progress.become_probe()
     raft.logger.debug(
@@ -229,7 +223,7 @@ def handle_check_quorum(raft: Raft, message: Message) -> None:
 
 
 def handle_transfer(raft: Raft, message: Message, progress: Progress) -> None:
-    """Move leadership to the sender: as soon as it has everything, it is told to campaign at once."""
+    """Transfer leadership to the sender. It gets MsgTimeoutNow as soon as its log is up to date."""
     own, target = f"{raft.id:x} [term {raft.term}]", message.from_
     if progress.is_learner:
         raft.logger.debug(f"{raft.id:x} is learner. Ignored transferring leadership")
@@ -267,9 +261,9 @@ def _send_timeout_now(raft: Raft, to: int) -> None:
 
 def handle_read_index(raft: Raft, message: Message) -> None:
     if not raft.committed_in_term():
-        # What we believe committed may lag behind what our predecessor answered from; also if that was this
-        # member before a restart, since the log may have entries whose commit was not written down. (etcd's
-        # raft answers at once where there is one voter.)
+        # Our commit index may be behind the one that the previous leader served. That holds even if we were
+        # that leader before a restart, because the commit index is not always on disk. (With a single voter,
+        # etcd's raft answers at once.)
         if len(raft.postponed_reads) < MAX_WAITING:
             raft.postponed_reads.append(message)
         else:
@@ -279,7 +273,7 @@ def handle_read_index(raft: Raft, message: Message) -> None:
 
 
 def release_postponed_reads(raft: Raft) -> None:
-    """After our term's first commit."""
+    """Process the reads that waited for the first commit of our term."""
     if not raft.postponed_reads:
         return
     if not raft.committed_in_term():
@@ -302,7 +296,7 @@ def _confirm_read(raft: Raft, message: Message) -> None:
 
 
 def answer_read(raft: Raft, request: Message, index: int) -> None:
-    """Give our own reader its state, or send the asking follower the answer."""
+    """Deliver a read index to the local caller or to the follower that asked."""
     if request.from_ in (NONE, raft.id):
         raft.read_states.append(ReadState(index, request.entries[0].data))
     else:

@@ -1,12 +1,12 @@
-"""The whole log: the stable part (`Storage`), the unstable end, and how far it is committed and applied.
+"""Presents the stable log (`Storage`) and its unstable tail as one log, and tracks three indexes in it.
 
     first ... applied ... applying ... committed ... last
 
-`committed` is what a quorum holds, `applying` what has been handed out to be applied, `applied` what has
-been. None of them ever goes back. Which part of the log answers a question is nobody else's business.
+A quorum holds the entries up to `committed`. The caller has received those up to `applying`, and has applied
+those up to `applied`. None of the three ever decreases.
 
-How much may be handed out without being applied is bounded in bytes (`max_applying`); the batch that
-reaches the bound pauses handing out until enough of it has been applied.
+`max_applying` limits the bytes handed out but not yet applied. At that limit, no more entries are handed out
+until the caller catches up.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class RaftLog:
 
     def last_index(self) -> int:
         unstable = self.unstable
-        if unstable.entries:  # asked seven times a batch
+        if unstable.entries:  # the common case; this runs seven times per batch
             return unstable.offset + len(unstable.entries) - 1
         return unstable.snapshot.index if unstable.snapshot is not None else self.storage.last_index()
 
@@ -85,7 +85,7 @@ class RaftLog:
 
     def matches(self, index: int, term: int) -> bool:
         """Whether the entry at `index` is here and of `term`."""
-        if index > self.last_index():  # what a leader brings is mostly new
+        if index > self.last_index():  # entries from the leader are usually new
             return False
         try:
             return self.term(index) == term
@@ -120,13 +120,13 @@ class RaftLog:
         return self._extend(found, hi, max_bytes)
 
     def _extend(self, stable: list[Entry], hi: int, max_bytes: int) -> list[Entry]:
-        """`stable` runs up to the unstable end; go on there as far as the limit lets us."""
+        """Extend `stable`, which ends where the unstable entries begin, as far as `max_bytes` allows."""
         room = max_bytes - encoded_size(stable)
         if room <= 0:
             return stable
         more = limit_size(self.unstable.slice(self.unstable.offset, hi), room)
         if len(more) == 1 and more[0].size > room:
-            return stable  # "at least one" is for a whole answer, which has one already
+            return stable  # the result already has its one guaranteed entry
         return stable + more
 
     def _check_bounds(self, lo: int, hi: int) -> None:
@@ -138,7 +138,7 @@ class RaftLog:
             raise InvariantBroken(f"slice[{lo},{hi}) out of bound [{self.first_index()},{self.last_index()}]")
 
     def scan(self, lo: int, hi: int, page_bytes: int) -> Iterator[Entry]:
-        """Entries `lo` to `hi - 1`, read in pages, so that a long log is never in hand at once."""
+        """Yield entries `lo` to `hi - 1`, reading them in pages to bound memory."""
         while lo < hi:
             page = self.slice(lo, hi, page_bytes)
             if not page:
@@ -153,9 +153,7 @@ class RaftLog:
     # Writing
 
     def append(self, entries: list[Entry]) -> int:
-        """Put entries at the end, in the place of whatever is there from the first of them on. Returns the
-        last index.
-        """
+        """Append entries, replacing any from their first index on. Return the new last index."""
         if entries:
             after = entries[0].index - 1
             if after < self.committed:
@@ -166,8 +164,7 @@ class RaftLog:
     def append_after(
         self, prev_index: int, prev_term: int, entries: Sequence[Entry], commit: int
     ) -> int | None:
-        """What a leader sent: append what is new of `entries` if we have the one before them, and note its
-        commit index.
+        """Append the new entries of a leader's message, and advance the commit index.
 
         Returns the index of the last of them, or None if the logs do not match at `prev_index`.
         """
@@ -198,10 +195,10 @@ class RaftLog:
         return 0
 
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
-        """The best guess where we match a log of which only (index, term) of one entry is known.
+        """Estimate where our log matches another log, given one (index, term) of that log.
 
-        Terms never fall along a log, so no entry of ours above `term` can match: the guess is our last one,
-        up to `index`, of at most that term. Returns it with our term there, 0 if that is unknown.
+        Terms never decrease along a log, so none of our entries above `term` can match. Return our last index
+        up to `index` with at most that term, together with our term there (0 if unknown).
         """
         while index > 0:
             try:
@@ -214,7 +211,7 @@ class RaftLog:
         return 0, 0
 
     def commit_to(self, index: int) -> None:
-        """Everything up to `index` is held by a quorum. Never goes back."""
+        """Advance the commit index to `index`. A lower index is ignored."""
         if index <= self.committed:
             return
         if index > self.last_index():
@@ -225,9 +222,8 @@ class RaftLog:
         self.committed = index
 
     def maybe_commit(self, index: int, term: int) -> bool:
-        """Commit up to `index` if that is news and its entry is of `term`; older ones follow along (section
-        5.4.2).
-        """
+        """Advance the commit index if the entry at `index` is of `term`. Entries of earlier terms are
+        committed only along with such an entry (Raft paper, section 5.4.2)."""
         if index > self.committed and term and self.matches(index, term):
             self.commit_to(index)
             return True
@@ -248,7 +244,7 @@ class RaftLog:
         return self.committed if allow_unstable or self.committed < stable else stable
 
     def has_next_committed(self, allow_unstable: bool) -> bool:
-        """A snapshot comes first, and nothing beside it."""
+        """Whether entries are ready to apply. A pending snapshot must be applied first."""
         return (
             not self._paused
             and self.unstable.snapshot is None
@@ -267,7 +263,7 @@ class RaftLog:
             raise InvariantBroken(f"unexpected error when getting unapplied entries ({error})") from error
 
     def accept_applying(self, index: int, size: int, allow_unstable: bool) -> None:
-        """Entries up to `index`, of `size` bytes, have been handed out."""
+        """Record that entries up to `index`, of `size` bytes, have been handed out."""
         if index > self.committed:
             raise InvariantBroken(
                 f"applying({index}) is out of range [prevApplying({self.applying}), "
@@ -281,7 +277,7 @@ class RaftLog:
         )
 
     def applied_to(self, index: int, size: int) -> None:
-        """Entries up to `index` have been applied, of which `size` bytes had been handed out."""
+        """Record that entries up to `index` are applied, and release their `size` bytes from the limit."""
         if not self.applied <= index <= self.committed:
             raise InvariantBroken(
                 f"applied({index}) is out of range [prevApplied({self.applied}), committed({self.committed})]"

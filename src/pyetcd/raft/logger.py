@@ -1,4 +1,4 @@
-"""Where raft's log lines go. The texts are etcd's, since people search for them."""
+"""Defines raft's logging interface. The log texts are etcd's, because operators search for them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Protocol
 
 
 class Logger(Protocol):
-    """A finished line per call, without level or newline."""
+    """Each call receives one complete line, without level or newline."""
 
     def debug(self, message: str, /) -> None: ...
     def info(self, message: str, /) -> None: ...
@@ -15,7 +15,7 @@ class Logger(Protocol):
 
 
 class SilentLogger:
-    """The logger of a node that was given none."""
+    """The default logger, which discards everything."""
 
     def debug(self, message: str, /) -> None: ...
     def info(self, message: str, /) -> None: ...

@@ -1,4 +1,4 @@
-"""A membership change takes effect, when its entry is applied or a snapshot brings it."""
+"""Puts a new configuration into effect when its entry is applied or a snapshot is restored."""
 
 from __future__ import annotations
 
@@ -16,9 +16,7 @@ def apply_change(raft: Raft, change: ConfChangeV2) -> ConfState:
 
 
 def switch_to(raft: Raft, outcome: confchange.Outcome) -> ConfState:
-    """Act on a new configuration: quorums may have shrunk, newcomers wait, and we may be out of it
-    ourselves.
-    """
+    """Install a configuration. A leader also handles its own removal, a smaller quorum and new members."""
     raft.tracker.switch(*outcome)
     config = raft.tracker.config
     raft.logger.info(f"{raft.id:x} switched to configuration {config}")

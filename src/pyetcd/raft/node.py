@@ -1,4 +1,4 @@
-"""`Node`: the door to a member's consensus. The package's docstring says how to use it."""
+"""`Node`, the public interface of raft. The package's docstring explains how to drive it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from pyetcd.raft.types import (
 
 
 class Status(NamedTuple):
-    """What is going on. `progress` is a leader's, empty elsewhere."""
+    """A copy of a node's state. `progress` is empty except on the leader."""
 
     id: int
     hard_state: HardState
@@ -45,9 +45,8 @@ class Status(NamedTuple):
 
 
 class Node:
-    """One member. Raises ValueError for a `config` that makes no sense, InvariantBroken for storage that
-    does not.
-    """
+    """One raft member. Raises ValueError for an invalid `config`, InvariantBroken for inconsistent
+    storage."""
 
     def __init__(self, config: Config) -> None:
         self._raft = start.restart(config)
@@ -58,31 +57,28 @@ class Node:
         self._applying: deque[list[Entry]] = deque()  # handed out to apply, not yet applied
 
     def bootstrap(self, peers: Sequence[tuple[int, bytes]]) -> None:
-        """Begin a new cluster with these (ID, context) as its voters, the same on each of them. ValueError
-        if not new.
+        """Start a new cluster with these (ID, context) pairs as voters. Raise ValueError if a log exists.
 
-        What the application is to know of each peer goes into its context.
+        Every initial member must pass the same list. The context holds the application's data about a peer.
         """
         self._hard = HardState()  # nothing is stored yet, so the first Ready has it all
         start.bootstrap(self._raft, peers)
 
-    # What happens to it
+    # Inputs
 
     def tick(self) -> None:
-        """One unit of the configured times has passed."""
+        """Advance the logical clock by one tick."""
         tick(self._raft)
 
     def step(self, message: Message) -> None:
-        """A message from another member. Raises InvalidMessage, with nothing changed; ProposalDropped."""
+        """Handle a peer's message. Raises ProposalDropped, or InvalidMessage before any state changes."""
         validate.check(self._raft, message)
         step(self._raft, message)
 
     def propose(self, payloads: list[bytes]) -> None:
-        """Append one entry per payload, in order and together; a follower passes them on. Raises
-        ProposalDropped.
+        """Append one entry per payload, in order, or forward them to the leader. Raises ProposalDropped.
 
-        An entry that was proposed may still be lost with its leader: wait for it to be applied, and give up
-        in time.
+        A proposed entry can still be lost with its leader, so the caller needs a timeout.
         """
         raft = self._raft
         if not payloads:
@@ -96,26 +92,24 @@ class Node:
     def propose_conf_change(self, change: AnyConfChange | None) -> None:
         """Propose a membership change; None leaves a joint configuration. Raises ProposalDropped.
 
-        At most one may be unapplied: a second one becomes an empty entry, which its proposer sees applied
-        in its place.
+        Only one change may be pending. The leader replaces a second one with an empty entry.
         """
         type, data = codec.encode_conf_change(change)
         step(self._raft, Message(MessageType.MsgProp, entries=[Entry(0, 0, type, data)]))
 
     def apply_conf_change(self, change: AnyConfChange) -> ConfState:
-        """Call for each membership change among the applied entries, unless it is refused. Returns who is
-        in now.
+        """Apply a committed membership change, and return the new configuration.
 
-        Raises InvalidConfChange, with nothing changed, if it does not fit; then apply it as nothing, on
-        every member.
+        Call this for every change that the application accepts. An invalid change raises InvalidConfChange
+        and has no effect; every member must then treat it as a no-op.
         """
         return membership.apply_change(self._raft, change.as_v2())
 
     def read_index(self, context: bytes) -> None:
-        """Ask from which index on a read is linearizable: a `ReadState` with this context comes, or nothing
-        does.
+        """Request the index at which a read is linearizable. It arrives as a `ReadState` with this context.
 
-        Nothing: no leader, a lost message. Ask again with the same or another context.
+        Nothing arrives if there is no leader or a message is lost. The caller may then retry with any
+        context.
         """
         step(
             self._raft,
@@ -127,29 +121,27 @@ class Node:
         step(self._raft, Message(MessageType.MsgHup))
 
     def transfer_leader(self, to: int) -> None:
-        """Move leadership to `to`, which is asked of the leader if that is somebody else. Proposals drop
-        meanwhile.
-        """
+        """Ask the leader to hand over to `to`. Proposals are dropped during the transfer."""
         step(self._raft, Message(MessageType.MsgTransferLeader, from_=to))
 
     def step_down(self) -> None:
-        """Lead no longer, though nobody else does."""
+        """Give up leadership without naming a successor."""
         if self.is_leader:
             become_follower(self._raft, self._raft.term, NONE)
 
     def forget_leader(self) -> None:
-        """The leader is known to be dead: let others be voted for at once."""
+        """Forget a leader that is known to be dead, so that we can vote for another at once."""
         step(self._raft, Message(MessageType.MsgForgetLeader))
 
     def report_unreachable(self, id: int) -> None:
-        """What was sent to `id` lately is lost."""
+        """Report that recent messages to `id` were lost."""
         step(self._raft, Message(MessageType.MsgUnreachable, from_=id))
 
     def report_snapshot(self, id: int, succeeded: bool) -> None:
-        """A MsgSnap to `id` has gone out, or could not. Must follow on every one."""
+        """Report whether a MsgSnap reached `id`. The caller must do this for every MsgSnap."""
         step(self._raft, Message(MessageType.MsgSnapStatus, from_=id, reject=not succeeded))
 
-    # What it wants done
+    # Pending work
 
     def has_ready(self) -> bool:
         raft, log, hard = self._raft, self._raft.log, self._hard
@@ -168,7 +160,7 @@ class Node:
         )
 
     def ready(self) -> Ready | None:
-        """All there is to do now, or None. Counts as taken: it is not returned again."""
+        """Return all pending work, or None. The same work is never returned twice."""
         if not self.has_ready():
             return None
         if not self._async and self._appending:
@@ -206,12 +198,12 @@ class Node:
         )
 
     def _stable_message(self, snapshot: Snapshot | None) -> Message:
-        """What we tell ourselves when everything handed out so far is on disk.
+        """Build the local message that marks everything handed out so far as stable.
 
-        It names our term now, and is ignored in a later one: by then entries of a new leader may be on
-        their way to disk, in the place of these and behind them in the queue, even if they look the same
-        again. And it names the end of the log, not of this append, lest the end stays unstable for ever
-        after an ignored one.
+        It carries the current term and is ignored in a later one. By then, queued writes from a new leader
+        could overwrite these entries on disk, even if the log looks the same again. It names the end of the
+        log, not the end of this append. Otherwise the tail could stay unstable forever after an ignored
+        message.
         """
         raft = self._raft
         message = Message(
@@ -240,7 +232,7 @@ class Node:
         if not self._async or ready.wants_append():
             self._appending.append(ready)
 
-    # What has been done
+    # Completed work
 
     def advance(self) -> None:
         """Synchronous use: everything in the last Ready has been done."""
@@ -254,10 +246,9 @@ class Node:
             self.applied(ready.committed[-1].index)
 
     def stable(self, ready: Ready) -> list[Message]:
-        """What `ready` wanted appended is durable. Returns messages for other members that may be sent only
-        now.
+        """Report that the writes of `ready` are durable, and return the messages that waited for them.
 
-        In the order of the Readys, each that `wants_append()` once.
+        Call this once for each Ready that `wants_append()`, in order.
         """
         if not self._appending or self._appending[0] is not ready:
             raise InvariantBroken("Ready structs must become stable one by one, in order")
@@ -272,7 +263,7 @@ class Node:
         return release
 
     def applied(self, index: int) -> None:
-        """The state machine has applied everything up to `index`."""
+        """Report that the state machine has applied everything up to `index`."""
         encoded = payload = 0
         applying = self._applying
         while applying and applying[0][0].index <= index:
@@ -285,7 +276,7 @@ class Node:
             payload += payload_size(batch)
         applied(self._raft, index, encoded, payload)
 
-    # What can be seen
+    # State
 
     @property
     def id(self) -> int:
@@ -297,7 +288,7 @@ class Node:
 
     @property
     def lead(self) -> int:
-        """Who leads, as far as we know; 0 for nobody."""
+        """The leader's ID, or 0 if none is known."""
         return self._raft.lead
 
     @property
@@ -314,7 +305,7 @@ class Node:
 
     @property
     def transferee(self) -> int:
-        """Who leadership is moving to; 0 for nobody."""
+        """The target of the current leadership transfer, or 0."""
         return self._raft.transferee
 
     @property
@@ -334,7 +325,7 @@ class Node:
         return self._raft.tracker.config
 
     def progress(self) -> dict[int, Progress]:
-        """What a leader knows of everyone; not to be changed. Empty elsewhere."""
+        """Return each member's progress, which must not be modified. It is empty except on the leader."""
         return dict(self._raft.tracker.progress) if self.is_leader else {}
 
     @property
@@ -347,7 +338,7 @@ class Node:
         return self._raft.election_elapsed
 
     def set_randomized_election_timeout(self, ticks: int) -> None:
-        """Until the next change of role or term. For tests, and for a member that must campaign early."""
+        """Override the timeout until the role or term changes, for tests or to campaign early."""
         self._raft.randomized_timeout = ticks
 
     def status(self) -> Status:

@@ -1,11 +1,11 @@
-"""What the leader knows of one follower, and how it sends to it.
+"""Tracks the leader's view of one follower, which is in one of three states.
 
-    probe      where the follower's log ends is unknown: one append at a time, at most one a heartbeat
+    probe      the match point is unknown: one append at a time, at most one per heartbeat
     replicate  it is known: appends are sent without waiting, as many as the window (`Inflights`) allows
-    snapshot   what it needs is compacted away: a snapshot is under way, nothing else is sent
+    snapshot   the missing entries are compacted: a snapshot is in flight, and nothing else is sent
 
-`match` is what the follower is known to have in common with us, `next` the first entry to send; what lies
-between is in flight. Invariant: `match < next`.
+`match` is the last index known to match the leader's log, and `next` is the first index to send. The entries
+between them are in flight. Invariant: `match < next`.
 """
 
 from __future__ import annotations
@@ -59,7 +59,8 @@ class Progress:
         self.sent_commit = 0  # highest commit index in flight to the follower
 
     def copy(self) -> Progress:
-        """A twin that shares the window: enough for configuration changes, which only touch `is_learner`."""
+        """Return a copy that shares the window. That suffices for configuration changes, which only modify
+        `is_learner`."""
         twin = Progress(self.match, self.next, self.inflights, self.is_learner, self.recent_active)
         twin.state = self.state
         twin.paused = self.paused
@@ -76,7 +77,7 @@ class Progress:
         self.inflights.reset()
 
     def become_probe(self) -> None:
-        """After a snapshot, probe from behind it; else from the first entry not known to match."""
+        """Probe from just after the pending snapshot, if any, or from the first entry not known to match."""
         after_snapshot = self.pending_snapshot + 1 if self.state is SNAPSHOT else 0
         self._enter(PROBE)
         self.next = max(self.match + 1, after_snapshot)
@@ -92,10 +93,10 @@ class Progress:
         self.next = index + 1
         self.sent_commit = index
 
-    # What was sent and what came back
+    # Appends and their responses
 
     def sent_entries(self, count: int, size: int) -> None:
-        """An append with `count` entries of `size` bytes, from `next` on, has been handed out."""
+        """Record an append of `count` entries and `size` bytes that starts at `next`."""
         if self.state is REPLICATE:
             if count:
                 self.next += count
@@ -107,7 +108,7 @@ class Progress:
                 self.paused = True
 
     def acknowledged(self, index: int) -> bool:
-        """The follower has everything up to `index`. False if that is old news."""
+        """Record that the follower's log matches up to `index`. Return False for a stale response."""
         if index <= self.match:
             return False
         self.match = index
@@ -116,9 +117,9 @@ class Progress:
         return True
 
     def rejected(self, index: int, hint: int) -> bool:
-        """The follower refused an append that followed on `index`, and suggests to try after `hint`.
+        """Record that the follower rejected the append after `index`, and suggests retrying after `hint`.
 
-        False if that is old news: reordered or repeated, about something acknowledged meanwhile.
+        Return False for a stale response, which was reordered or duplicated.
         """
         if self.state is REPLICATE:
             if index <= self.match:
@@ -133,9 +134,7 @@ class Progress:
         return True
 
     def can_raise_commit(self, commit: int) -> bool:
-        """Whether sending `commit` may tell the follower something: not if all it holds is known to it as
-        committed.
-        """
+        """Whether sending `commit` could advance the follower's commit index."""
         return commit > self.sent_commit and self.sent_commit < self.next - 1
 
     def is_paused(self) -> bool:

@@ -1,4 +1,4 @@
-"""Majorities, single and joint: what is committed, and who has won.
+"""Computes commit indexes and election results for simple and joint majorities.
 
 A `Majority` is a set of voters of which more than half decide. A `Joint` is two of them during a membership
 change: both must agree (Raft thesis, section 4.3). The second half is empty outside of changes, and the
@@ -28,9 +28,7 @@ def described(voters: Iterable[int]) -> str:
 
 
 def committed(voters: Majority, acknowledged: Mapping[int, int]) -> int:
-    """The highest index acknowledged by a majority. Voters that are not in the mapping have
-    acknowledged 0.
-    """
+    """Return the highest index that a majority has acknowledged. Missing voters count as 0."""
     if len(voters) < 2:
         for only in voters:
             return acknowledged.get(only, 0)
@@ -40,7 +38,7 @@ def committed(voters: Majority, acknowledged: Mapping[int, int]) -> int:
 
 
 def outcome(voters: Majority, votes: Mapping[int, bool]) -> Vote:
-    """Of the votes cast so far; voters that are missing may still go either way."""
+    """Return the result of the votes so far. Missing voters may still vote either way."""
     needed = len(voters) // 2 + 1
     if not voters:
         return Vote.WON

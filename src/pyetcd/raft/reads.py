@@ -1,15 +1,13 @@
-"""Linearizable reads that wait for a quorum to confirm that we still lead (Raft thesis, section 6.4).
+"""Queues linearizable reads until a quorum confirms that we still lead (Raft thesis, section 6.4).
 
-Reads queue up in the order they came. Every round of heartbeats carries the queue's length so far, counted
-from the start of the term, as its context: unique to the round, since the count only grows, and whatever
-contexts the readers chose. A follower echoes it, which confirms every read queued before that heartbeat was
-sent. So one round confirms many reads, and what a quorum has echoed is found as a committed index is.
+Each round of heartbeats carries the number of reads queued in this term. That number only grows, so it
+identifies the round regardless of the readers' own contexts. A follower echoes it, which confirms every read
+queued before the heartbeat was sent. The round that a quorum has confirmed is computed like a commit index.
 
-etcd-raft sends heartbeats for every read. With `Config.gather_reads` a leader has one round under way at a
-time, and the reads that come meanwhile share the next; should it be lost, the next tick's heartbeat is one.
+etcd-raft sends heartbeats for every read. With `Config.gather_reads` only one round is in flight, and reads
+that arrive meanwhile share the next. If a round is lost, the next periodic heartbeat replaces it.
 
-Bounded: beyond `MAX_WAITING` reads the newest are refused, and their readers ask again, as they do when a
-message is lost.
+New reads are dropped while `MAX_WAITING` are queued. Their callers retry, as they do after a lost message.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ MAX_WAITING: Final = 65_536
 
 
 class ReadQueue:
-    """Reads of one term. `_confirmed` is how many have left the front, `_asked` the last round sent out."""
+    """The reads of one term. `_confirmed` counts the finished ones, and `_asked` is the last round sent."""
 
     __slots__ = ("_acknowledged", "_asked", "_confirmed", "_waiting")
 
@@ -42,25 +40,25 @@ class ReadQueue:
         return True
 
     def round(self) -> int:
-        """Where the queue ends: what a follower confirms that has echoed it."""
+        """Return the round number that confirms all reads queued so far."""
         return self._confirmed + len(self._waiting)
 
     def context(self) -> bytes:
-        """The round as it travels in the heartbeats that are about to be sent; nothing if nobody waits."""
+        """Start a round and return its heartbeat context, which is empty if no read is waiting."""
         if not self._waiting:
             return b""
         self._asked = self.round()
         return self._asked.to_bytes(8, "little")
 
     def wants_round(self) -> bool:
-        """Somebody waits, and no round is under way."""
+        """Whether reads are waiting and no round is in flight."""
         return bool(self._waiting) and self._asked <= self._confirmed
 
     def acknowledge(self, id: int, round: int) -> None:
         self._acknowledged[id] = max(self._acknowledged.get(id, 0), round)
 
     def confirmed(self, voters: Joint) -> list[tuple[Message, int]]:
-        """Reads, each with its index, that a quorum has confirmed since the last time."""
+        """Remove and return the reads that a quorum has confirmed, each with its index."""
         reached = voters.committed(self._acknowledged)
         ready = [self._waiting.popleft() for _ in range(min(reached - self._confirmed, len(self._waiting)))]
         self._confirmed += len(ready)
@@ -68,7 +66,7 @@ class ReadQueue:
 
 
 def round_of(context: bytes) -> int:
-    """The round in a heartbeat's echo. Raises ValueError for what is no such context."""
+    """Decode the round in a heartbeat response. Raise ValueError for a malformed context."""
     if len(context) != 8:
         raise ValueError(f"a read context has 8 bytes, not {len(context)}")
     return int.from_bytes(context, "little")

@@ -1,4 +1,4 @@
-"""What a node wants done: one `Ready` at a time."""
+"""Defines `Ready`, one batch of work that a node hands to its caller."""
 
 from __future__ import annotations
 
@@ -20,15 +20,17 @@ _VOTE_REQUESTS: Final = frozenset((MessageType.MsgVote, MessageType.MsgPreVote))
 
 
 class Ready:
-    """Made by `Node.ready`; the package's docstring says what to do with it, and in which order.
+    """The result of `Node.ready`. The package's docstring explains the order in which to process it.
 
-    `soft_state`, `hard_state`, `snapshot`: None when they have not changed. `entries`: to append to the
-    log, in the place of whatever it has from the first of them on. `snapshot`: to replace the log and the
-    state machine with; then there are no entries to apply beside it. `must_sync`: hard state and entries
-    must be durable before `Node.stable`; if False, a write without sync will do. `committed`: to apply, in
-    order. `messages`: for other members. In synchronous use, to be sent after the append; in asynchronous
-    use, at once. `after_append`: asynchronous use only: what may be said once all of this is durable;
-    `Node.stable` deals with it. `read_states`: reads that may be served once their index has been applied.
+    * `soft_state`, `hard_state` and `snapshot` are None if unchanged.
+    * `entries` go into the log, replacing any from their first index on.
+    * `snapshot` replaces the log and the state machine. `committed` is then empty.
+    * `must_sync` requires an fsync of hard state and entries before `Node.stable`. Otherwise a write
+      suffices.
+    * `committed` holds the entries to apply, in order.
+    * `messages` go to other members: at once in asynchronous use, after the append in synchronous use.
+    * `after_append` holds the messages that wait for durability. `Node.stable` handles them.
+    * `read_states` are reads that may be served once their index is applied.
     """
 
     __slots__ = (
@@ -72,7 +74,7 @@ class Ready:
         )
 
     def hold_vote_requests(self) -> None:
-        """Move requests for votes from `messages` to what `Node.stable` returns.
+        """Hold back vote requests until `Node.stable`.
 
         A candidate has voted for itself. If it asked others first and a crash made it forget its vote, it
         could win the same term again, and send other entries for indexes that some members have filled.

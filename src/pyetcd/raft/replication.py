@@ -1,4 +1,4 @@
-"""How a leader appends to its own log and sends it to everyone else."""
+"""Appends to the leader's log and replicates it to the followers."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from pyetcd.raft.types import Entry, Message, MessageType, payload_size
 
 
 def append(raft: Raft, entries: list[Entry], payload_bytes: int) -> bool:
-    """Append entries that are numbered already. False, and nothing done, if too much is uncommitted.
+    """Append numbered entries. Return False, without appending, if too many bytes are uncommitted.
 
-    One proposal may overshoot when nothing else is under way, and empty ones always pass: a new leader's
-    first entry and the leaving of a joint configuration must not wait.
+    A proposal may exceed the limit if nothing else is pending. Empty entries always pass, because a new
+    leader's first entry and the exit from a joint configuration must not wait.
     """
     uncommitted = raft.uncommitted_bytes
     if uncommitted and payload_bytes and uncommitted + payload_bytes > raft.max_uncommitted_bytes:
@@ -23,32 +23,30 @@ def append(raft: Raft, entries: list[Entry], payload_bytes: int) -> bool:
         return False
     raft.uncommitted_bytes = uncommitted + payload_bytes
     last = raft.log.append(entries)
-    # Counted like a follower's answer, once it is on disk.
+    # The leader acknowledges its own entries like a follower, once they are on disk.
     raft.send(Message(MessageType.MsgAppResp, to=raft.id, index=last))
     return True
 
 
 def number_and_append(raft: Raft, entries: list[Entry]) -> bool:
-    """Append entries from elsewhere as new ones of our term."""
+    """Give proposed entries our term and the next indexes, and append them."""
     first = raft.log.last_index() + 1
     numbered = [Entry(raft.term, first + i, e.type, e.data) for i, e in enumerate(entries)]
     return append(raft, numbered, payload_size(numbered))
 
 
 def applied_payload(raft: Raft, payload_bytes: int) -> None:
-    """That much data is no longer uncommitted. May be more than was counted: entries of earlier leaders
-    were not.
-    """
+    """Release applied bytes from the limit. Entries of earlier leaders were never counted, so stop at 0."""
     raft.uncommitted_bytes = max(raft.uncommitted_bytes - payload_bytes, 0)
 
 
 def maybe_commit(raft: Raft) -> bool:
-    """Commit what a quorum holds. True if that is news, which everyone should be told."""
+    """Commit the entries that a quorum holds. Return True if the commit index advanced."""
     return raft.log.maybe_commit(raft.tracker.committed(), raft.term)
 
 
 def broadcast_append(raft: Raft) -> None:
-    """Send everyone what they lack, or at least the commit index."""
+    """Send each follower its missing entries, or at least the commit index."""
     for id, progress in raft.tracker.ordered:
         if id != raft.id:
             maybe_send_append(raft, id, progress, send_if_empty=True)
@@ -59,11 +57,10 @@ def send_append(raft: Raft, to: int) -> None:
 
 
 def maybe_send_append(raft: Raft, to: int, progress: Progress, *, send_if_empty: bool) -> bool:
-    """Send one append, or a snapshot where the log no longer reaches back far enough. False if nothing was
-    sent.
+    """Send one append, or a snapshot if the entries are compacted. Return whether anything was sent.
 
-    An empty append still carries the commit index, and probes a follower whose window is full: everything
-    under way to it may be lost.
+    An empty append still carries the commit index. It also probes a follower whose window is full, in case
+    all messages in flight were lost.
     """
     if progress.is_paused():
         return False
@@ -117,7 +114,7 @@ def _maybe_send_snapshot(raft: Raft, to: int, progress: Progress) -> bool:
 
 
 def broadcast_heartbeat(raft: Raft) -> None:
-    """Heartbeats, each with the commit index as far as its receiver is known to have the entries."""
+    """Send heartbeats. Each carries the commit index, capped at its receiver's match index."""
     context = raft.read_queue.context()
     committed = raft.log.committed
     for id, progress in raft.tracker.ordered:

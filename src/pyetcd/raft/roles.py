@@ -1,4 +1,4 @@
-"""From one role to another.
+"""Switches a member between raft's roles.
 
 follower ──► pre-candidate ──► candidate ──► leader
     ▲              │               │            │
@@ -21,7 +21,7 @@ def become_follower(raft: Raft, term: int, lead: int) -> None:
 
 
 def become_pre_candidate(raft: Raft) -> None:
-    """Ask whether an election could be won. Neither term nor vote changes, so that asking disturbs nobody."""
+    """Start a pre-vote. Term and vote stay unchanged, so the attempt cannot disrupt the cluster."""
     if raft.role is Role.StateLeader:
         raise InvariantBroken("invalid transition [leader -> pre-candidate]")
     raft.tracker.votes = {}
@@ -40,7 +40,7 @@ def become_candidate(raft: Raft) -> None:
 
 
 def become_leader(raft: Raft) -> None:
-    """Lead, and append an empty entry: once it is committed, everything before it is too."""
+    """Become leader and append an empty entry. Committing it also commits all earlier entries."""
     if raft.role is Role.StateFollower:
         raise InvariantBroken("invalid transition [follower -> leader]")
     raft.reset(raft.term)
@@ -49,8 +49,7 @@ def become_leader(raft: Raft) -> None:
     own = raft.tracker.progress[raft.id]
     own.become_replicate()
     own.recent_active = True
-    # There may be a membership change in what we took over; to look would mean reading it all, so suppose
-    # there is.
+    # Assume that the inherited log holds a membership change, because checking would mean scanning it.
     last = raft.log.last_index()
     raft.pending_conf_index = last
     append(raft, [Entry(raft.term, last + 1, EntryType.EntryNormal, b"")], 0)

@@ -1,4 +1,4 @@
-"""A member's state at its start: from what is stored, or as one of the first members of a new cluster."""
+"""Builds a member's initial raft state, from storage or for a new cluster."""
 
 from __future__ import annotations
 
@@ -46,10 +46,10 @@ def _load(raft: Raft, state: HardState) -> None:
 
 
 def bootstrap(raft: Raft, peers: Sequence[tuple[int, bytes]]) -> None:
-    """Begin a new cluster: every first member's log starts with the same entries, which add them all.
+    """Start a new cluster's log with one entry that adds each initial member.
 
-    They count as committed, and in force at once, so that somebody may campaign; they are applied like any
-    others.
+    These entries are committed and effective at once, so that a member can campaign. The caller still applies
+    them like any others.
     """
     if not peers:
         raise ValueError("must provide at least one peer to Bootstrap")

@@ -1,9 +1,8 @@
-"""Which function gets which message: one row for each role.
+"""Dispatches messages to their handlers, by role and message type.
 
-First the term is looked at, the same way for every role. A message of a later term makes us a follower of
-it (unless it only asks whether there could be one); of an earlier term, it is ignored, or answered so that
-its sender learns of ours. What is left belongs to our term, or comes from ourselves (term 0), and goes
-where the table says. A type that is not in a role's row is ignored by it.
+The term is checked first. A message from a later term makes us a follower in that term, unless it is part of
+a pre-vote. A message from an earlier term is ignored, or answered so that its sender learns our term.
+Messages of our term and local ones (term 0) go through `TABLE`. A role ignores the types that its row lacks.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ M: Final = MessageType
 
 
 def step(raft: Raft, message: Message) -> None:
-    """Take one message. Raises ProposalDropped for a proposal nobody takes."""
+    """Handle one message. Raise ProposalDropped if a proposal can be neither appended nor forwarded."""
     term = message.term
     if term:
         if term > raft.term:
@@ -44,7 +43,7 @@ def step(raft: Raft, message: Message) -> None:
 
 
 def tick(raft: Raft) -> None:
-    """Time has passed."""
+    """Advance the election and heartbeat timers by one tick."""
     if raft.role is Role.StateLeader:
         _tick_leader(raft)
     else:
@@ -61,7 +60,7 @@ def _tick_leader(raft: Raft) -> None:
         raft.election_elapsed = 0
         if raft.check_quorum:
             step(raft, Message(M.MsgCheckQuorum, from_=raft.id))
-        raft.transferee = NONE  # a transfer that took so long has failed: take proposals again
+        raft.transferee = NONE  # a transfer has timed out by now, so accept proposals again
     if raft.role is Role.StateLeader and raft.heartbeat_elapsed >= raft.heartbeat_timeout:
         raft.heartbeat_elapsed = 0
         step(raft, Message(M.MsgBeat, from_=raft.id))
@@ -71,7 +70,7 @@ def _tick_leader(raft: Raft) -> None:
 
 
 def _enter_higher_term(raft: Raft, message: Message) -> bool:
-    """Follow the message into its term. False if it is to be ignored."""
+    """Adopt the message's term if appropriate. Return False if the message must be ignored."""
     type = message.type
     asked_by_itself = type in (M.MsgVote, M.MsgPreVote) and message.context != election.TRANSFER_CONTEXT
     if asked_by_itself and election.leader_lease_holds(raft):
@@ -80,7 +79,7 @@ def _enter_higher_term(raft: Raft, message: Message) -> bool:
         election.log_vote(raft, message, "ignored", "from", why)
         return False
     if type is M.MsgPreVote or (type is M.MsgPreVoteResp and not message.reject):
-        return True  # that term is one that could be; it becomes ours only if the election is held
+        return True  # a pre-vote's term is tentative until the real election starts
     raft.logger.info(
         f"{raft.id:x} [term: {raft.term}] received a {type.name} message with higher term from "
         f"{message.from_:x} [term: {message.term}]"
@@ -93,8 +92,8 @@ def _enter_higher_term(raft: Raft, message: Message) -> bool:
 def _answer_lower_term(raft: Raft, message: Message) -> None:
     type = message.type
     if type in (M.MsgHeartbeat, M.MsgApp) and (raft.check_quorum or raft.pre_vote):
-        # A leader of an earlier term: either late, or we campaigned while cut off and nobody will vote for
-        # us, as they hear from it. Any answer of our term makes it step down, which frees us both.
+        # Either the message was delayed, or we raised our term while partitioned and cannot win votes because
+        # the others still follow this leader. A response with our term makes it step down, so we can rejoin.
         raft.send(Message(M.MsgAppResp, to=message.from_))
     elif type is M.MsgPreVote:
         # Silence would leave a candidate with a lower term and longer log waiting for ever.
@@ -102,14 +101,14 @@ def _answer_lower_term(raft: Raft, message: Message) -> None:
         raft.send(Message(M.MsgPreVoteResp, to=message.from_, term=raft.term, reject=True))
     elif type is M.MsgStorageAppendResp:
         if message.index:
-            # Entries of a later term may be on their way to disk in the place of these.
+            # Pending writes of a later term may overwrite these entries.
             raft.logger.info(
                 f"{raft.id:x} [term: {raft.term}] ignored entry appends from a {type.name} "
                 "message with lower term "
                 f"[term: {message.term}]"
             )
         if message.snapshot is not None:
-            _applied_snapshot(raft, message.snapshot)  # committed, so right in every term
+            _applied_snapshot(raft, message.snapshot)  # a snapshot is committed, so it is valid in every term
     else:
         raft.logger.info(
             f"{raft.id:x} [term: {raft.term}] ignored a {type.name} message with lower term from "

@@ -1,12 +1,10 @@
-"""The stable log, as raft reads it; and `MemoryStorage`, the one that is used.
+"""Defines raft's read interface to the stable log, and implements it in memory.
 
-`Storage` is what raft needs to read. Writing is the caller's: it appends what a `Ready` names before it
-acknowledges that `Ready`. etcd keeps recent entries in memory and the WAL only for restarts, and so do we:
-`MemoryStorage` is that cache. It is bounded by its owner, who compacts by index, and who can ask how many
-bytes are held (`size_bytes`) and from which index on the log would fit into a budget
-(`first_index_within`).
+Raft only reads `Storage`. The caller appends a Ready's entries before acknowledging it. Like etcd, we keep
+recent entries in memory and read the WAL only at a restart; `MemoryStorage` is that cache. Its owner bounds
+it with `compact`, guided by `size_bytes` and `first_index_within`.
 
-Entries are shared, so a list handed out here is a fresh slice and may be kept.
+Returned lists are fresh slices of shared entries, so the caller may keep them.
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ from pyetcd.raft.types import (
 
 
 class Storage(Protocol):
-    """Everything raft asks of the stable log. Any error but those named makes the node unusable."""
+    """The stable log. Any exception other than the documented ones makes the node unusable."""
 
     def initial_state(self) -> tuple[HardState, ConfState]: ...
 
@@ -50,9 +48,7 @@ class Storage(Protocol):
 
 
 class MemoryStorage:
-    """A log in memory. `_entries[i]` has index `_offset + 1 + i`; `_offset_term` is the term just before
-    them.
-    """
+    """A log in memory. `_entries[i]` has index `_offset + 1 + i`; `_offset_term` is the term at `_offset`."""
 
     __slots__ = ("_entries", "_hard_state", "_offset", "_offset_term", "_snapshot", "size_bytes")
 
@@ -64,7 +60,7 @@ class MemoryStorage:
         self._offset_term = 0
         self.size_bytes = 0
 
-    # What raft reads
+    # Reads by raft
 
     def initial_state(self) -> tuple[HardState, ConfState]:
         return self._hard_state, self._snapshot.metadata.conf_state
@@ -100,17 +96,17 @@ class MemoryStorage:
     def snapshot(self) -> Snapshot:
         return self._snapshot
 
-    # What its owner writes
+    # Writes by the owner
 
     def set_hard_state(self, state: HardState) -> None:
         self._hard_state = state
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Add entries, in the place of whatever was there from the first of them on."""
+        """Append entries, replacing any from their first index on."""
         if not entries:
             return
         offset = self._offset
-        if entries[0].index <= offset:  # older than what is kept: the compacted part is dropped
+        if entries[0].index <= offset:  # skip the entries that are already compacted
             entries = entries[offset + 1 - entries[0].index :]
             if not entries:
                 return
@@ -127,9 +123,7 @@ class MemoryStorage:
         self.size_bytes += encoded_size(entries)
 
     def apply_snapshot(self, snapshot: Snapshot) -> None:
-        """Forget the log and start over after `snapshot`. Raises SnapshotOutOfDate for an older one than
-        ours.
-        """
+        """Replace the log with `snapshot`. Raise SnapshotOutOfDate unless it is newer than ours."""
         if self._snapshot.index and self._snapshot.index >= snapshot.index:
             raise SnapshotOutOfDate
         self._snapshot = snapshot
@@ -139,9 +133,7 @@ class MemoryStorage:
         self.size_bytes = 0
 
     def create_snapshot(self, index: int, conf_state: ConfState | None, data: bytes) -> Snapshot:
-        """Note a snapshot of the state machine at `index`, with what `apply_conf_change` returned last, if
-        anything.
-        """
+        """Record a snapshot at `index`. `conf_state` is the last result of `apply_conf_change`, if any."""
         if index <= self._snapshot.index:
             raise SnapshotOutOfDate
         if index > self.last_index():
@@ -151,9 +143,7 @@ class MemoryStorage:
         return self._snapshot
 
     def compact(self, index: int) -> None:
-        """Forget entries up to and including `index`, which must be applied already. Raises Compacted if
-        gone.
-        """
+        """Drop the entries through `index`, which must be applied. Raise Compacted if they are gone."""
         if index <= self._offset:
             raise Compacted
         if index > self.last_index():
@@ -166,7 +156,7 @@ class MemoryStorage:
         del self._entries[:count]
 
     def first_index_within(self, max_bytes: int) -> int:
-        """The lowest index from which on the log holds at most `max_bytes`: compact up to just below it."""
+        """Return the lowest index from which the rest of the log fits into `max_bytes`."""
         index, size = self.first_index(), self.size_bytes
         for entry in self._entries:
             if size <= max_bytes:

@@ -1,4 +1,4 @@
-"""The configuration in force, the progress of everyone in it, and the votes of the current election."""
+"""Tracks the active configuration, each member's progress, and the votes of the current election."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from pyetcd.raft.types import ConfState
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Who votes and who learns.
+    """The voters and learners.
 
-    `learners_next` are voters of the outgoing half who become learners once it is left: nobody is ever
-    voter and learner at once. `auto_leave`: the leader proposes to leave the joint configuration by itself.
+    `learners_next` are outgoing voters that become learners when the joint configuration ends, because no
+    member may be both at once. With `auto_leave`, the leader proposes that end automatically.
     """
 
     voters: Joint = field(default_factory=Joint)
@@ -61,7 +61,7 @@ class Tracker:
         self.ordered = sorted(self.progress.items())
 
     def reset_progress(self, own_id: int, last_index: int) -> None:
-        """A new term: nothing is known of anybody but ourselves."""
+        """Forget the progress of all other members, after a change of term or role."""
         fresh = {
             id: Progress(
                 last_index if id == own_id else 0,
@@ -86,12 +86,12 @@ class Tracker:
         return voters.committed({id: progress[id].match for id in voters.ids()})
 
     def quorum_active(self) -> bool:
-        """A quorum has been heard from since the last check."""
+        """Whether a quorum has responded since the last check."""
         heard = {id: pr.recent_active for id, pr in self.ordered if not pr.is_learner}
         return self.config.voters.vote(heard) is Vote.WON
 
     def record_vote(self, id: int, granted: bool) -> None:
-        """The first answer counts."""
+        """Record a vote. Only a member's first response counts."""
         self.votes.setdefault(id, granted)
 
     def tally(self) -> tuple[int, int, Vote]:

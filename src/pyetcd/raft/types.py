@@ -1,4 +1,4 @@
-"""What raft's messages and states are made of.
+"""Defines raft's entries, messages and states.
 
 Field names and numbers are those of etcd's `raft.proto`; `codec` turns them into bytes and back. Rules here:
 
@@ -20,7 +20,7 @@ from typing import Final
 NONE: Final = 0
 NO_LIMIT: Final = 2**64 - 1
 
-# Who acknowledges storage work: not members, but the two ends that finish it, appending and applying.
+# Reserved IDs for the local senders that acknowledge appending and applying.
 APPEND_THREAD: Final = 2**64 - 1
 APPLY_THREAD: Final = 2**64 - 2
 
@@ -59,7 +59,7 @@ class MessageType(IntEnum):
 
 
 class Role(IntEnum):
-    """What a member is at the moment. Names are those etcd logs."""
+    """A member's current role, named as in etcd's logs."""
 
     StateFollower = 0
     StateCandidate = 1
@@ -106,7 +106,7 @@ class Entry:
 
 
 def entry_size(term: int, index: int, type: int, data_bytes: int) -> int:
-    """Length of an entry's encoding: term and index always, type and data only where they say something."""
+    """Return an entry's encoded length. Term and index are always present, type and data only if set."""
     size = 2 + varint_size(term) + varint_size(index)
     if type:
         size += 2
@@ -119,9 +119,7 @@ def new_entries(term: int, after: int, payloads: Sequence[bytes]) -> list[Entry]
     """Normal entries for `payloads`, numbered from `after + 1`. 0.3 us an entry, sizes included."""
     first, end = after + 1, after + 1 + len(payloads)
     fixed = 2 + varint_size(term) + varint_size(first)
-    if varint_size(end) != varint_size(
-        first
-    ):  # a batch in which indexes grow by a digit: rare, so the plain way
+    if varint_size(end) != varint_size(first):  # rare: the index grows by a byte within this batch
         return [Entry(term, first + i, 0, data) for i, data in enumerate(payloads)]
     small, medium, empty = fixed + 2, fixed + 3, fixed
     return [
@@ -139,12 +137,12 @@ def new_entries(term: int, after: int, payloads: Sequence[bytes]) -> list[Entry]
 
 
 def payload_size(entries: Sequence[Entry]) -> int:
-    """Bytes of data alone, as `max_uncommitted_size` counts."""
+    """Return the size of the entries' data, which `max_uncommitted_bytes` limits."""
     return sum([len(e.data) for e in entries])
 
 
 def encoded_size(entries: Sequence[Entry]) -> int:
-    """Bytes of the entries' encodings, as all other limits count."""
+    """Return the entries' encoded size, which the message and apply limits use."""
     return sum([e.size for e in entries])
 
 
@@ -160,7 +158,7 @@ def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:
 
 @dataclass(frozen=True, slots=True)
 class ConfState:
-    """Who votes and who only learns. `voters_outgoing` is set while a joint change is under way."""
+    """The voters and learners. `voters_outgoing` is set during a joint change."""
 
     voters: tuple[int, ...] = ()
     learners: tuple[int, ...] = ()
@@ -190,9 +188,7 @@ class SnapshotMetadata:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The state machine after applying `metadata.index`; index 0 means "no snapshot". `data` is the
-    application's.
-    """
+    """The application's state after `metadata.index`. Index 0 means that there is no snapshot."""
 
     metadata: SnapshotMetadata = field(default_factory=SnapshotMetadata)
     data: bytes = b""
@@ -207,9 +203,8 @@ class Snapshot:
 
 
 class HardState:
-    """What must be on disk before anything that follows from it is said: term, vote, and (for speed only)
-    commit.
-    """
+    """The persistent state. Term and vote must be durable before any message that depends on them is sent.
+    The commit index is stored only for speed."""
 
     __slots__ = ("commit", "term", "vote")
 
@@ -219,7 +214,7 @@ class HardState:
         self.commit = commit
 
     def __bool__(self) -> bool:
-        """False for a state in which nothing has happened yet."""
+        """False for the empty initial state."""
         return bool(self.term or self.vote or self.commit)
 
     def __eq__(self, other: object) -> bool:
@@ -236,7 +231,7 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class SoftState:
-    """What may be forgotten in a crash: who leads, and what we are."""
+    """The volatile state: the current leader and our role."""
 
     lead: int = NONE
     role: Role = Role.StateFollower

@@ -1,4 +1,4 @@
-"""The end of the log that is not known to be on disk yet.
+"""Holds the tail of the log that is not yet known to be on disk.
 
 New entries, and a snapshot received from the leader, wait here until the caller says they are stable.
 `in_progress` is how far they have been handed out to be written:
@@ -27,7 +27,7 @@ class Unstable:
         self.snapshot_in_progress = False
         self._logger = logger
 
-    # What is here
+    # Reading
 
     def term(self, index: int) -> int | None:
         """The term at `index`, or None if it is not here."""
@@ -57,16 +57,15 @@ class Unstable:
         return None if self.snapshot_in_progress else self.snapshot
 
     def accept(self) -> None:
-        """Everything here has been handed out to be written."""
+        """Mark all entries and the snapshot as handed out for writing."""
         self.in_progress = self.offset + len(self.entries)
         self.snapshot_in_progress = self.snapshot is not None
 
-    # What comes back
+    # Completed writes
 
     def stable_to(self, index: int, term: int) -> None:
-        """Entries up to `index` are on disk, and no write under way can overwrite them; ignored if they
-        have changed.
-        """
+        """Drop the entries up to `index`, which are now on disk, unless they have been replaced. The caller
+        must ensure that no pending write can overwrite them."""
         found = self.term(index)
         if found is None:
             self._logger.info(f"entry at index {index} missing from unstable log; ignoring")
@@ -87,17 +86,17 @@ class Unstable:
             self.snapshot = None
             self.snapshot_in_progress = False
 
-    # What comes in
+    # New entries and snapshots
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Start over behind `snapshot`."""
+        """Replace all entries with `snapshot`."""
         self.offset = self.in_progress = snapshot.index + 1
         self.entries = []
         self.snapshot = snapshot
         self.snapshot_in_progress = False
 
     def append(self, entries: list[Entry]) -> None:
-        """Add entries, in the place of whatever is here from the first of them on."""
+        """Append entries, replacing any from their first index on."""
         first = entries[0].index
         if first == self.offset + len(self.entries):
             self.entries += entries

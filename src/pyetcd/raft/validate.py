@@ -1,8 +1,7 @@
-"""Messages from outside that no correct member sends are refused before they can change anything.
+"""Rejects messages that no correct member sends, before they can change any state.
 
-etcd's raft trusts its peers: a heartbeat that commits more than there is, a proposal without entries or a
-membership change that cannot be read stop the process, some of them at every start from then on. Here each
-is an `InvalidMessage`.
+etcd's raft trusts its peers. A heartbeat that commits past the log, an empty proposal or a malformed
+membership change crashes it, in some cases again at every restart. Here each raises `InvalidMessage`.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ _RESPONSES: Final = frozenset(
 
 
 class BeyondLog(InvalidMessage):
-    """A heartbeat commits more than the log has, which ends with `last_index`."""
+    """A heartbeat's commit index is beyond our log, which ends at `last_index`."""
 
     def __init__(self, commit: int, last_index: int) -> None:
         super().__init__(
@@ -64,12 +63,12 @@ class BeyondLog(InvalidMessage):
         self.last_index = last_index
 
 
-TERM_LEAP_MAX: Final = 1 << 48  # an election a millisecond takes 8,900 years to get so far
+TERM_LEAP_MAX: Final = 1 << 48  # one election per millisecond would take 8,900 years to reach this
 _WITHOUT_TERM: Final = frozenset((_M.MsgProp, _M.MsgReadIndex, _M.MsgTransferLeader, _M.MsgForgetLeader))
 
 
 def check(raft: Raft, message: Message) -> None:
-    """Raises InvalidMessage, or LocalMessage and PeerNotFound, which are such."""
+    """Raise InvalidMessage, or one of its subclasses, if the message must be rejected."""
     type = message.type
     if type in _LOCAL:
         raise LocalMessage
@@ -78,14 +77,14 @@ def check(raft: Raft, message: Message) -> None:
     if type not in _WITHOUT_TERM:
         if not message.term:
             raise InvalidMessage(f"{type.name} without a term")
-        if message.term > raft.term + TERM_LEAP_MAX:  # after the last term there is no election
+        if message.term > raft.term + TERM_LEAP_MAX:  # running out of terms would prevent all elections
             raise InvalidMessage(f"{type.name} of term {message.term}, ours is {raft.term}")
         if message.from_ in (
             NONE,
             APPEND_THREAD,
             APPLY_THREAD,
             raft.id,
-        ):  # what we tell ourselves never leaves `Node.stable`
+        ):  # messages to ourselves never leave `Node.stable`
             raise InvalidMessage(f"{type.name} from {message.from_:x}, which sends none")
     if type is _M.MsgApp:
         _check_append(message)
@@ -105,7 +104,7 @@ def check(raft: Raft, message: Message) -> None:
 
 
 def _check_append(message: Message) -> None:
-    """Entries follow on one another, and terms never fall (Raft paper, figure 3, log matching)."""
+    """Indexes must be consecutive and terms must not decrease (Raft paper, figure 3, log matching)."""
     index, term = message.index, message.log_term
     for entry in message.entries:
         index += 1
@@ -115,14 +114,14 @@ def _check_append(message: Message) -> None:
 
 
 def _check_append_response(raft: Raft, message: Message) -> None:
-    """Nobody has more of a leader's log than there is."""
+    """A follower cannot acknowledge more entries than the leader has."""
     leading = raft.role is Role.StateLeader and message.term == raft.term
     if leading and not message.reject and message.index > raft.log.last_index():
         raise InvalidMessage(f"MsgAppResp for {message.index} of {raft.log.last_index()} entries")
 
 
 def _check_snapshot(raft: Raft, message: Message) -> None:
-    """There is one, of a term there has been, and its configuration is one."""
+    """The snapshot must be present, not from a future term, and have a valid configuration."""
     snapshot = message.snapshot
     if snapshot is None or not snapshot.index:
         raise InvalidMessage("MsgSnap without a snapshot")
@@ -139,9 +138,8 @@ def _check_snapshot(raft: Raft, message: Message) -> None:
 
 
 def _check_heartbeat(raft: Raft, message: Message) -> None:
-    """A leader tells us to commit what we have acknowledged. If we have not got it, it is no leader of
-    ours, or our log was lost, and we must not go on as if it had not been.
-    """
+    """A heartbeat commits only entries that we have acknowledged. If we lack them, either the sender is not
+    our leader or our log was lost, and we must not carry on as usual."""
     last_index = raft.log.last_index()
     if message.term >= raft.term and message.commit > last_index:
         raise BeyondLog(message.commit, last_index)
