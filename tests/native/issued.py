@@ -112,7 +112,9 @@ def named_in(tag: int, name: bytes, by: Issued) -> tuple[bytes, bytes]:
     """Return a certificate and its key as PEM. The common name has exactly this string type and content."""
     stand_in = "x" * len(name)
     leaf = issue(Form(stand_in), by)
-    signed = leaf.certificate.tbs_certificate_bytes.replace(element(0x0C, stand_in.encode()), element(tag, name))
+    signed = leaf.certificate.tbs_certificate_bytes.replace(
+        element(0x0C, stand_in.encode()), element(tag, name)
+    )
     return ssl.DER_cert_to_PEM_cert(_signed(signed, by.key)).encode(), leaf.key_pem
 
 

@@ -9,6 +9,7 @@ from wire_harness import CERTS
 
 OK = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"
 
+
 @contextmanager
 def scripted(*scripts, close=True):
     """Serve one script per connection: read each request's head and send the script's next bytes."""

@@ -354,8 +354,11 @@ def test_the_systems_authorities_are_those_of_a_file_and_of_directories(
     client.server.dial(f"localhost:{port}", "GET", "/", [], tls=ClientTls())
     assert client.wait("RESPONSE")
 
+
 @pytest.mark.parametrize(("tag", "encoding"), [(0x0C, "utf-8"), (0x14, "latin-1"), (0x1E, "utf-16-be")])
-def test_a_common_name_is_the_same_in_every_string_type(server: Harness, client: Harness, tag: int, encoding: str) -> None:
+def test_a_common_name_is_the_same_in_every_string_type(
+    server: Harness, client: Harness, tag: int, encoding: str
+) -> None:
     own = issue(Form(hosts=HOSTS), ROOT)
     port = listen_tcp(server.server, 0, Tls(own.pem, own.key_pem, ROOT.pem))
     cert, key = named_in(tag, "müller".encode(encoding), ROOT)
@@ -365,7 +368,9 @@ def test_a_common_name_is_the_same_in_every_string_type(server: Harness, client:
     assert list(meta.certificate_names) == ["müller"]
 
 
-@pytest.mark.parametrize(("tag", "name"), [(0x0C, b"m\xfcller"), (0x1E, b"\0r\0o\0o\0t!"), (0x1E, b"\0a\xd8\0")])
+@pytest.mark.parametrize(
+    ("tag", "name"), [(0x0C, b"m\xfcller"), (0x1E, b"\0r\0o\0o\0t!"), (0x1E, b"\0a\xd8\0")]
+)
 def test_a_common_name_that_cannot_be_decoded_is_refused(tag: int, name: bytes) -> None:
     with pytest.raises(ValueError, match="x509: malformed certificate"):
         Tls(*named_in(tag, name, ROOT))

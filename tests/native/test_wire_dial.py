@@ -1,14 +1,11 @@
 """Outgoing HTTP/1.1 requests: complete or streamed, on pooled or dedicated connections."""
 
 import socket
-import ssl
-import threading
 import time
-from contextlib import contextmanager, suppress
 
 import pytest
 from scripted_servers import OK, closing_after_each_answer, scripted
-from wire_harness import CERTS, Harness, eventually, listen_tcp, listen_unix, pem, serving
+from wire_harness import Harness, eventually, listen_tcp, listen_unix, pem, serving
 
 from pyetcd._native import ClientTls, HttpResponse, Limits, Server, Tls, Wake
 

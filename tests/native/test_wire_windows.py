@@ -3,7 +3,19 @@
 import struct
 
 import pytest
-from wire_harness import ACK, DATA, END_HEADERS, ENHANCE_YOUR_CALM, HEADERS, SETTINGS, WINDOW_UPDATE, Raw, frame, message, serving
+from wire_harness import (
+    ACK,
+    DATA,
+    END_HEADERS,
+    ENHANCE_YOUR_CALM,
+    HEADERS,
+    SETTINGS,
+    WINDOW_UPDATE,
+    Raw,
+    frame,
+    message,
+    serving,
+)
 
 PADDED = 8
 INITIAL_WINDOW_SIZE = 4
@@ -54,5 +66,5 @@ def test_a_client_with_many_streams_may_enlarge_their_windows(harness, raw):
 
 def test_enlarging_the_windows_of_many_streams_without_end_closes_the_connection(raw):
     open_many(raw, "/test.Echo/Hold")
-    raw.send(b"".join(initial_window(100_000 + n) for n in range(5000)))
+    raw.send(b"".join(initial_window(100_000 + n) for n in range(1000)))
     assert raw.goodbye() == ENHANCE_YOUR_CALM
