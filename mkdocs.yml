@@ -1,4 +1,4 @@
-# The documentation site, built by `make docs` into build/site. Nothing in it is fetched, neither when it is built nor when it is read.
+# The documentation site, built by `make docs` into build/site. Neither building nor reading it needs the network.
 site_name: pyetcd
 site_description: etcd v3.7 in Python
 docs_dir: docs
@@ -56,13 +56,14 @@ nav:
   - Operations:
       - operations/index.md
       - Clusters: operations/clusters.md
-      - Backup and disaster: operations/backup.md
+      - Backup and recovery: operations/backup.md
       - Space: operations/space.md
       - Versions: operations/versions.md
-      - Security: operations/security.md
+      - TLS and users: operations/security.md
       - Monitoring: operations/monitoring.md
-      - Looking into a cluster: operations/data.md
+      - Inspecting a cluster: operations/data.md
       - Tuning and systemd: operations/tuning.md
+  - Troubleshooting: troubleshooting.md
   - In Python: embedding.md
   - Reference:
       - etcd: reference/etcd.md
@@ -74,6 +75,8 @@ nav:
       - Errors: reference/errors.md
       - Metrics: reference/metrics.md
       - Compatibility: compatibility.md
+      - Limits: limits.md
+  - Performance: performance.md
   - Threat model: security.md
   - Design: design.md
   - Testing: testing.md

@@ -1,6 +1,6 @@
-"""The pages of the documentation that are made from the code: flags, commands, the API, errors, metrics.
+"""Generates the reference pages from the code: flags, commands, the API, errors and metrics.
 
-They are made whenever the site is built and lie nowhere else, so that they cannot go stale.
+Each build of the site generates them again. They are not committed, so they cannot go stale.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from reference import api_pages, command_pages, server_pages
 
 
 def pages() -> dict[str, str]:
-    """Path below `docs/` -> Markdown."""
+    """Return the Markdown of each page by its path below `docs/`."""
     return {
         "reference/etcd.md": server_pages.flags(),
         "reference/etcdctl.md": command_pages.etcdctl(),

@@ -1,7 +1,6 @@
-"""The gRPC services, the gateway's paths, the messages and the errors.
+"""Generates the pages for services, messages and errors.
 
-Made from the `.proto` files with their comments, and from the tables of the gateway's paths, of who may call
-what, and of errors.
+The sources are the `.proto` files with their comments, the table of RPCs and the table of errors.
 """
 
 from __future__ import annotations
@@ -32,28 +31,28 @@ SERVICE, METHOD, MESSAGE, ENUM, FIELD, VALUE = 6, 2, 4, 5, 2, 2  # as descriptor
 
 SERVICES_HEAD = """# API: services and paths
 
-*Made from the `.proto` files in `src/pyetcd/proto`, and from the tables of the gateway and of permissions.*
+*Generated from the `.proto` files in `src/pyetcd/proto` and the table in `src/pyetcd/api/rpcs.py`.*
 
-gRPC and the JSON gateway share the client port. A path of the gateway takes a POST with the request as JSON
-([Messages](messages.md)): bytes in base64, 64-bit numbers as text or as numbers, names in either spelling.
-Streams are lines of JSON. [Errors](errors.md) come with gRPC's code; the gateway gives them with HTTP's.
+gRPC and the JSON gateway share the client port. A gateway path takes a POST with the request as JSON
+([Messages](messages.md)). Bytes are base64, and 64-bit integers may be strings or numbers. A stream is one
+JSON object per line. [Errors](errors.md) have a gRPC code, which the gateway maps to an HTTP status.
 
-*Who may* is what is asked of the caller while authentication is on: **nobody in particular**; **a user**,
-any; **root**; **keys**: whoever may read or write the keys concerned.
+The column *permission* applies while authentication is on. **keys** means that the caller needs read or write
+permission for the keys involved.
 """
 MESSAGES_HEAD = """# API: messages
 
-*Made from the `.proto` files in `src/pyetcd/proto`.*
+*Generated from the `.proto` files in `src/pyetcd/proto`.*
 
-Field numbers and types are etcd's; in JSON the names stand as here or in camel case.
+Field numbers and types are etcd's. JSON accepts the names as shown or in camel case.
 """
 ERRORS_HEAD = """# API: errors
 
-*Made from the one table of errors (`src/pyetcd/proto/errors.py`).* Codes and texts are etcd's.
+*Generated from the table of errors (`src/pyetcd/proto/errors.py`).* Codes and texts are etcd's.
 
 """
 WHO = {
-    Need.NOBODY: "nobody in particular",
+    Need.NOBODY: "none",
     Need.NAMED: "a user",
     Need.ROOT: "root",
     Need.KEYS: "keys",
@@ -98,7 +97,7 @@ def services() -> str:
                 remark = prose(comments.get((SERVICE, at, METHOD, number), ""))
                 where = "<br>".join(code(path) for path in paths.get(name, []))
                 rows.append((f"**{method.name}**", *_ends(method), where, WHO[RPCS[name]], remark))
-            columns = ("RPC", "request", "answer", "JSON path", "who may", "")
+            columns = ("RPC", "request", "response", "JSON path", "permission", "")
             parts.append(table(columns, rows))
     return "\n".join(parts)
 

@@ -1,4 +1,4 @@
-"""`etcdctl` and `etcdutl`: every command with its flags, from the trees that they parse by."""
+"""Generates the pages for `etcdctl`, `etcdutl` and the proxies from their command trees."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ from reference.markdown import block, code, prose, table
 
 ETCDCTL_HEAD = f"""# etcdctl: commands and flags
 
-*Made from the tree of commands that etcdctl itself parses by (`src/pyetcd/cli/etcdctl/tree.py`).*
+*Generated from the command tree (`src/pyetcd/cli/etcdctl/tree.py`).*
 
 Every global flag has a variable: `{PREFIX}` and the flag's name in capitals with underscores, as
-`{PREFIX}ENDPOINTS`. A variable counts where its flag was not given; both at once are refused.
-[Compatibility](../compatibility.md) names what differs from etcd's own etcdctl.
+`{PREFIX}ENDPOINTS`. Setting both a flag and its variable is an error.
+[Compatibility](../compatibility.md) lists the differences from Go's etcdctl.
 """
 ETCDUTL_HEAD = """# etcdutl: commands and flags
 
-*Made from the tree of commands that etcdutl itself parses by (`src/pyetcd/cli/etcdutl/tree.py`).*
+*Generated from the command tree (`src/pyetcd/cli/etcdutl/tree.py`).*
 
-It works on files: a stopped member's data directory, a snapshot. It talks to no server.
+etcdutl works on a stopped member's data directory or on a snapshot. It does not connect to a server.
 """
 
 
 PROXIES_HEAD = """# etcd gateway, etcd grpc-proxy: flags
 
-*Made from the tree of commands that they parse by (`src/pyetcd/cli/etcd/proxies.py`).*
+*Generated from the command tree (`src/pyetcd/cli/etcd/proxies.py`).*
 
-`etcd gateway` forwards TCP connections to members, whatever is spoken on them. `etcd grpc-proxy` speaks gRPC
-to both sides. [Compatibility](../compatibility.md) says what of them is there.
+`etcd gateway` forwards TCP connections to members, whatever their protocol. `etcd grpc-proxy` speaks gRPC
+to both sides. [Compatibility](../compatibility.md) lists the differences from etcd's proxies.
 """
 
 
@@ -67,7 +67,7 @@ def _page(root: Command, head: str) -> str:
 
 
 def _between(command: Command, root: Command) -> list[Flag]:
-    """Flags that groups of commands share."""
+    """Return the flags that a command inherits from its groups, without the global ones."""
     shared: list[Flag] = []
     above = command.parent
     while above is not None and above is not root:

@@ -1,4 +1,4 @@
-"""The few forms of Markdown that generated pages are made of."""
+"""Markdown helpers for the generated pages."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ def _row(cells: Sequence[str]) -> str:
 
 
 def code(text: str) -> str:
-    """Inline code; nothing for nothing. Bars would end the cell."""
+    """Format non-empty text as inline code. Escape bars, which would end a table cell."""
     return f"`{text}`".replace("|", "\\|") if text else ""
 
 
 def prose(text: str) -> str:
-    """A sentence of the code as text: what Markdown or HTML would take for its own is not."""
+    """Escape the characters that Markdown or HTML would interpret."""
     for character in ("\\", "<", "*", "_", "|", "[", "$"):
         text = text.replace(character, "\\" + character if character != "<" else "&lt;")
     return text

@@ -1,4 +1,4 @@
-"""`etcd`'s flags from the table that its parser uses, and the metrics of a member from its own registry."""
+"""Generates the pages for `etcd`'s flags and a member's metrics."""
 
 from __future__ import annotations
 
@@ -12,28 +12,27 @@ from reference.markdown import code, prose, table
 
 HEAD = """# etcd: flags, variables, configuration file
 
-*Made from the table that the parser itself uses (`src/pyetcd/cli/etcd/flag_table.py`).*
+*Generated from the table of flags (`src/pyetcd/cli/etcd/flag_table.py`).*
 
-A setting comes from the command line, or from the environment variable beside it, or from the file that
-`--config-file` (or `ETCD_CONFIG_FILE`) names: YAML or JSON.
+A setting comes from a flag, from its environment variable, or from the YAML or JSON file that
+`--config-file` (or `ETCD_CONFIG_FILE`) names.
 
-- With a file, flags and variables count for nothing, but for those that only print (`--version`, `--help`).
-- A variable and a flag for the same thing are refused, as etcd refuses them.
-- Durations are Go's on the command line (`1h30m`, `500ms`), and whole numbers of nanoseconds in the file.
-- Lists of URLs are one text with commas in it, in the file too; what is a *list* below is a YAML list there.
-- A bare boolean flag means `true`. The last of several wins; `--feature-gates` adds up.
+- With a file, all flags and variables except `--version` and `--help` are ignored.
+- Setting both a flag and its variable is an error, as in etcd.
+- Durations use Go's syntax in flags (`1h30m`, `500ms`), and whole nanoseconds in the file.
+- URLs are one comma-separated string, also in the file. The type *list* is a YAML list there.
+- A bare boolean flag means `true`. If a flag is repeated, the last wins; `--feature-gates` accumulates.
 
-[Compatibility](../compatibility.md#flags) says of each flag whether it acts as in etcd.
+[Compatibility](../compatibility.md#flags) shows which flags differ from etcd's.
 """
 
 METRICS_HEAD = """# Metrics of a member
 
-*Made from the tables that a member registers its metrics by (`src/pyetcd/member/metrics.py`).*
+*Generated from the table of metrics (`src/pyetcd/member/metrics.py`).*
 
 Names, types and labels are etcd's; names that begin with `pyetcd_` are ours.
-[Compatibility](../compatibility.md#metrics) lists the state of each, and those of gRPC calls, peers and the
-process beside these;
-[Monitoring](../operations/monitoring.md) says which to alarm on.
+[Compatibility](../compatibility.md#metrics) also lists the metrics of gRPC calls, peers and the process.
+[Monitoring](../operations/monitoring.md#alerts) suggests alerts.
 
 """
 
@@ -55,27 +54,27 @@ KINDS = {
 }
 OFF_FILE = ("config-file", "version")
 TOLD = {  # etcd's help does not list these with the others
-    "config-file": "The file with the settings, in YAML or JSON. Flags and variables are left aside then.",
-    "version": "Print the versions and end.",
+    "config-file": "The file with the settings, in YAML or JSON. Flags and variables are then ignored.",
+    "version": "Print the versions and exit.",
 }
 
 
 def flags() -> str:
     nested = nested_keys()
     first = [flag for flag in FLAGS if not flag.section and flag.kind is not Kind.IGNORED]
-    parts = [HEAD, "## What to do\n", *(_flag(flag, nested) for flag in first)]
+    parts = [HEAD, "## General\n", *(_flag(flag, nested) for flag in first)]
     for section in SECTIONS:
         shown = [flag for flag in FLAGS if flag.section == section]
         parts.append(f"## {section}\n")
         if section == UNSAFE:
-            parts.append("These may break what consensus promises: for saving data, not for running.\n")
+            parts.append("These flags can break the guarantees of consensus. Avoid them in normal use.\n")
         parts += [_flag(flag, nested) for flag in shown]
         if section == "Features":
             parts.append(_gates())
     ignored = [f"`--{flag.name}`" for flag in FLAGS if flag.kind is Kind.IGNORED]
     if ignored:
-        told = "Taken, and without effect since long before 3.7: "
-        parts.append(f"## Once there\n\n{told}{', '.join(ignored)}.\n")
+        told = "These flags are accepted and ignored, as in etcd: "
+        parts.append(f"## Obsolete\n\n{told}{', '.join(ignored)}.\n")
     return "\n".join(parts)
 
 
@@ -114,4 +113,4 @@ def metrics() -> str:
             told[words[2]] = words[3]
         elif words[1] == "TYPE":
             rows.append((code(words[2]), words[3], prose(told[words[2]])))
-    return METRICS_HEAD + table(("name", "type", "what it tells"), sorted(rows))
+    return METRICS_HEAD + table(("name", "type", "description"), sorted(rows))

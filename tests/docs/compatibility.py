@@ -1,4 +1,4 @@
-"""docs/compatibility.md as data: the tables by their headings."""
+"""Reads the tables of docs/compatibility.md by their headings."""
 
 from __future__ import annotations
 
@@ -6,20 +6,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 PAGE = Path(__file__).parents[2] / "docs" / "compatibility.md"
-STATES = (
-    "works",
-    "accepted",
-    "absent",
-    "missing: issue 5",
-    "missing: issue 6",
-    "missing: issue 7",
-    "beyond etcd",
-)
+STATES = ("works", "accepted", "absent", "beyond etcd")
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One line of a table: its first cell without backticks, the rest by the names of the columns."""
+    """A table row. `name` is its first cell without backticks; `cells` maps column names to cells."""
 
     name: str
     cells: dict[str, str]
@@ -30,11 +22,11 @@ class Row:
 
     @property
     def is_missing(self) -> bool:
-        return self.state.startswith("missing") or self.state == "absent"
+        return self.state == "absent"
 
 
 def table(heading: str) -> dict[str, Row]:
-    """All rows below a heading, its subheadings included. Each name is there once and has a state."""
+    """Return the rows under a heading and its subheadings. Each must have a unique name and a state."""
     rows: dict[str, Row] = {}
     columns: list[str] = []
     level = 0

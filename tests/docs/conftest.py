@@ -1,4 +1,4 @@
-"""The servers are those of tests/interop, Go's executables those of tests/clusters."""
+"""Makes the helpers of tests/interop and tests/clusters importable."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Runs what a page shows: the ```console blocks of one page, in one shell, in an empty directory.
+"""Runs the ```console blocks of one page, in one shell, in an empty directory.
 
-`$ ` begins a command, `> ` continues it, every other line is output. In output `…` stands for anything within
-a line, a line that is nothing but `…` for any lines; what differs from run to run (IDs, times, sizes) is
-compared as such. A command whose output ends with `^C` is stopped as soon as it has printed the rest.
+`$ ` begins a command, `> ` continues it, and every other line is expected output. In the output, `…` matches
+any text within a line, and a line with only `…` matches any number of lines. Any ID, time or size matches any
+other. If the output ends with `^C`, the command is stopped once it has printed the rest.
 
-The ports of a page are moved to free ones: 2379, 2380 and 2381 stand for one free port each, and with a digit
-before them (12379, 22380) for others. `etcd`, `etcdctl` and `etcdutl` are ours; `go-etcd` and `go-etcdctl`
-those of Go etcd. Servers print to files, and a command that leaves one running is over when it is ready.
+The ports 2379, 2380 and 2381 are replaced with free ones, also with 1, 2 or 3 in front (12379, 22380).
+`etcd`, `etcdctl` and `etcdutl` are pyetcd's, and `go-etcd` is Go etcd. Servers log to files. After a command
+that starts a server, the next command waits until that server is ready.
 """
 
 from __future__ import annotations
@@ -29,7 +29,9 @@ PATIENCE = {"ETCDCTL_COMMAND_TIMEOUT": "30s", "ETCDCTL_DIAL_TIMEOUT": "20s"}  # 
 READY = b"ready to serve client requests"
 FENCE = re.compile(r"^(?P<indent> *)```(?P<language>\S*)")
 PORTS = ("2379", "2380", "2381")
-PORT_DIGITS = ("", "1", "2", "3", "4", "5")
+PORT_DIGITS = ("", "1", "2", "3")
+# Below the pages' own ports and, even with a 3 in front, below those that Linux gives to other sockets.
+FREE_PORTS = range(1100, 2379)
 VARYING = (
     (re.compile(r"\b[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+Z?"), "<time>"),
     (re.compile(r"\b[0-9a-f]{13,16}\b"), "<id>"),
@@ -44,7 +46,7 @@ SHIM = Path(__file__).with_name("shim.sh").read_text()
 
 @dataclass(slots=True)
 class Step:
-    """A command and what it is to print. `line`: where it stands in the page."""
+    """A command, its expected output, and its line number in the page."""
 
     line: int
     command: str
@@ -56,7 +58,7 @@ class Step:
 
 
 def blocks(text: str, language: str) -> list[tuple[int, list[str]]]:
-    """Line number and lines of each fenced block of a language, without its indent."""
+    """Return the line number and the dedented lines of each fenced block in this language."""
     found: list[tuple[int, list[str]]] = []
     inside: str | None = None
     indent = 0
@@ -88,7 +90,7 @@ def steps(text: str) -> list[Step]:
 
 
 def pattern_of(expected: list[str]) -> re.Pattern[str]:
-    """Whole output, line for line."""
+    """Return a pattern for a command's whole output."""
     parts = []
     for line in expected:
         if line.strip() == "…":
@@ -105,7 +107,7 @@ def settled(text: str) -> str:
 
 
 class Console:
-    """One shell. Close it: everything it has started ends with it."""
+    """One shell. Closing it kills the servers that it has started."""
 
     def __init__(self, directory: Path, programs: Mapping[str, Path]) -> None:
         self.directory = directory / "here"
@@ -147,7 +149,7 @@ class Console:
         return directory
 
     def run(self, step: Step) -> None:
-        """AssertionError where the output is not what the page shows."""
+        """Run a command. Raise AssertionError if its output differs from the page."""
         expected = step.expected[:-1] if step.stopped else step.expected
         whole = pattern_of(expected)
         command = self._moved(step.command)
@@ -161,7 +163,7 @@ class Console:
         assert whole.fullmatch(shown), "\n".join(told)
 
     def logs(self) -> str:
-        """What servers printed last."""
+        """Return the last log lines of each server."""
         texts = (path.read_text(errors="replace").splitlines()[-6:] for path in sorted(self._logs.iterdir()))
         return "\n".join("\n".join(lines) for lines in texts)
 
@@ -172,7 +174,7 @@ class Console:
         return text
 
     def _ask(self, command: str) -> str:
-        """Its output, once it is over."""
+        """Run a command to its end, and return its output."""
         self._count += 1
         mark = f"--- over {self._count} ---"
         self._send(f"{{ {command}\n}} </dev/null\necho '{mark}'\n")
@@ -180,7 +182,7 @@ class Console:
         return text.removesuffix(mark + "\n")
 
     def _until(self, command: str, whole: re.Pattern[str]) -> str:
-        """Its output up to where it matches; then it is stopped."""
+        """Run a command until its output matches, then stop it and return the output."""
         self._send(f"{{ {command}\n}} </dev/null &\necho \"--- pid $! ---\"\n")
         pids: list[int] = []
 
@@ -218,7 +220,7 @@ class Console:
         return data.decode(errors="replace")
 
     def _wait_ready(self, pid: int) -> None:
-        """Until the server is ready, or has ended, or it is no server."""
+        """Wait until the process is ready, has ended, or turns out not to be a server."""
         log = self._logs / str(pid)
         deadline = time.monotonic() + SECONDS
         while not (log.exists() and READY in log.read_bytes()):
@@ -234,7 +236,7 @@ class Console:
 
     def _back(self, text: str) -> str:
         for port, own in self._ports.items():
-            text = re.sub(rf"(?<=:)([1-5]?){own}\b", rf"\g<1>{port}", text)
+            text = re.sub(rf"(?<=:)([1-3]?){own}\b", rf"\g<1>{port}", text)
         return text
 
     def close(self) -> None:
@@ -251,7 +253,7 @@ class Console:
 
 
 def _fields(pid: int) -> list[str]:
-    """Of /proc/PID/stat, from the state on; nothing once it is gone."""
+    """Return the fields of /proc/PID/stat from the state on, or none if the process is gone."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
@@ -268,7 +270,7 @@ def _is_running(pid: int) -> bool:
 
 
 def _may_serve(pid: int) -> bool:
-    """It is etcd, or still the shell that is about to become it, or between the two."""
+    """Whether the process is etcd, or a shell that may still exec it."""
     try:
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:
@@ -277,11 +279,11 @@ def _may_serve(pid: int) -> bool:
 
 
 def free_ports(count: int) -> list[str]:
-    """Of four digits, free alone and with each of the digits before them that pages use."""
+    """Return four-digit ports that are also free with each of `PORT_DIGITS` in front."""
     chance = Random()
     found: list[str] = []
     while len(found) < count:
-        port = str(chance.randrange(1100, 5500))
+        port = str(chance.choice(FREE_PORTS))
         if port not in found and all(_is_free(int(digit + port)) for digit in PORT_DIGITS):
             found.append(port)
     return found

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Where the page leaves ports to their defaults, they are those of this run; what a server prints goes to a file.
+# Replaces the default ports with this run's free ones, and sends a server's output to a file.
 program={program} client={client} peer={peer} logs={logs} kind={kind}
 given=" $* "
 case $kind in

@@ -1,4 +1,8 @@
-"""Every command that README and the pages of the site show is run, and prints what they show."""
+"""Runs every command of the README and the site, and compares its output with the page.
+
+An operations page that opens with an emergency procedure has a file of the same name in `incidents/`. That
+file causes the emergency on the example cluster first, so the page itself needs no setup.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from console import Console, blocks, steps
+from console import Console, Step, blocks, steps
 from go_programs import go_program
 
 ROOT = Path(__file__).parents[2]
@@ -15,7 +19,11 @@ BIN = Path(sys.executable).parent
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 SHOWN = [page for page in PAGES if steps(page.read_text())]
 TOUR = {"README.md", "docs/tour.md"}
-# Shells and prompts under other names would be commands that nobody runs.
+OPERATIONS = ROOT / "docs" / "operations"
+INCIDENTS = {OPERATIONS / path.name: path for path in Path(__file__).with_name("incidents").glob("*.md")}
+# A busy test machine must not cause elections in the middle of a procedure.
+STEADY_LEADER = Step(0, "export ETCD_ELECTION_TIMEOUT=3000")
+# Only `console` blocks are run, so commands in these languages would go untested.
 NOT_RUN = ("sh", "bash", "shell", "zsh", "shell-session")
 
 
@@ -23,7 +31,14 @@ def name_of(page: Path) -> str:
     return str(page.relative_to(ROOT))
 
 
-@pytest.mark.timeout(400)  # where Go's etcd is to be built first
+def incident_of(page: Path) -> list[Step]:
+    if page not in INCIDENTS:
+        return []
+    example_cluster = steps((OPERATIONS / "index.md").read_text())
+    return [STEADY_LEADER, *example_cluster, *steps(INCIDENTS[page].read_text())]
+
+
+@pytest.mark.timeout(400)  # Go etcd may have to be built first
 @pytest.mark.parametrize("page", SHOWN, ids=name_of)
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) -> None:
     text = page.read_text()
@@ -34,7 +49,7 @@ def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) 
         programs["go-etcd-3.6"] = go_program("etcd36")
     console = Console(tmp_path, programs)
     try:
-        for step in steps(text):
+        for step in incident_of(page) + steps(text):
             console.run(step)
     finally:
         console.close()
@@ -52,3 +67,8 @@ def test_pages_show_commands_only_where_they_are_run() -> None:
 
 def test_readme_and_the_tour_show_commands() -> None:
     assert {name_of(page) for page in SHOWN} >= TOUR
+
+
+def test_every_incident_has_a_page_that_resolves_it() -> None:
+    assert INCIDENTS
+    assert set(INCIDENTS) <= set(SHOWN)

@@ -1,5 +1,4 @@
-"""docs/compatibility.md says what is so: each row is compared with the code, with a running member, or with
-the names that real etcd 3.7.4 has."""
+"""Compares each row of docs/compatibility.md with the code, a running member, or the names in etcd 3.7.4."""
 
 from __future__ import annotations
 
@@ -21,18 +20,18 @@ from pyetcd.member.features import FEATURES
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
 HERE = Path(__file__).parent
-REAL_FLAGS = set((HERE / "flags_of_etcd.txt").read_text().split())  # those of `etcd --help` that it takes
+REAL_FLAGS = set((HERE / "flags_of_etcd.txt").read_text().split())  # the flags that Go etcd accepts
 REAL_FAMILIES = dict(line.split() for line in (HERE / "families_of_etcd.txt").read_text().splitlines())
-# Of three members: what one alone does not show.
+# A single member does not export these.
 OF_CLUSTERS = {name for name in REAL_FAMILIES if name.startswith("etcd_network_")}
-OF_REFUSALS = {"pyetcd_wire_refusals_total"}  # there once there has been one
-NOT_THIS_METHOD = 501  # what the gateway says to a GET of a path it knows
-WITHOUT_OBJECT = {"v2-deprecation"}  # etcd, too, takes and does not use it; it has a line of its own
+OF_REFUSALS = {"pyetcd_wire_refusals_total"}  # appears after the first refusal
+NOT_THIS_METHOD = 501  # the gateway's status for a GET of a known path
+WITHOUT_OBJECT = {"v2-deprecation"}  # etcd ignores it too; it has its own warning
 
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcd]:
-    """At the level debug, since some paths are there only then."""
+    """A member at log level debug, because some paths exist only then."""
     etcd = Etcd(tmp_path_factory.mktemp("member"), metrics="extensive", log_level="debug")
     yield etcd
     etcd.close()
@@ -48,7 +47,7 @@ def all_rpcs() -> set[str]:
 
 
 def ended(member: Etcd, name: str) -> grpc.StatusCode:
-    """How a call ends whose request is no message."""
+    """Return the status code of a call with a malformed request."""
     try:
         list(member.channel.stream_stream(f"/{name}")(iter([b"\xff"]), timeout=10))
     except grpc.RpcError as error:
@@ -89,7 +88,7 @@ def test_a_path_of_the_client_port_is_served_just_where_it_is_not_listed_as_miss
 
 
 def test_a_path_of_the_peer_port_is_served_just_where_it_is_not_listed_as_missing(member: Etcd) -> None:
-    """A path nobody knows is answered 404 to every method."""
+    """An unknown path answers 404 to every method."""
     assert {status(member.peer_url + "/nothing", method) for method in ("GET", "POST")} == {404}
     for path, row in table("HTTP paths of the peer ports").items():
         found = {status(member.peer_url + path, method, b"") for method in ("GET", "POST")}
@@ -129,7 +128,7 @@ def test_every_metric_family_of_etcd_is_listed_with_its_type_and_there(member: E
     assert {name: row.cells["type"] for name, row in rows.items() if row.state == "works"} == REAL_FAMILIES
     member.put(b"k", b"v")
     member.range(b"k")
-    assert status(member.client_url + "/readyz") == 200  # health checks are told of once made
+    assert status(member.client_url + "/readyz") == 200  # their metrics appear after the first check
     with urllib.request.urlopen(member.client_url + "/metrics", timeout=20) as response:
         lines = response.read().decode().splitlines()
     found = {line.split()[2]: line.split()[3] for line in lines if line.startswith("# TYPE ")}

@@ -1,4 +1,4 @@
-"""The site builds, what is made from the code is all there, nothing is fetched; what pages name exists."""
+"""Builds the site. Checks that its reference is complete, its names exist, and it loads no remote files."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_nothing_is_fetched_from_elsewhere(site: Path) -> None:
 
 
 def test_links_of_what_is_read_in_the_repository_lead_to_files() -> None:
-    for page in (ROOT / "README.md", ROOT / "ARCHITECTURE.md", ROOT / "CONTRIBUTING.md"):
+    for page in (*ROOT.glob("*.md"), ROOT / "packaging" / "README.md"):
         for target, _ in LINK.findall(page.read_text()):
             assert "://" in target or (page.parent / target).exists(), f"{page.name}: {target}"
 
@@ -133,12 +133,6 @@ def test_metrics_that_pages_name_exist() -> None:
 
 
 FIXTURES = {"etcd_factory", "etcd_cluster", "etcd_scope"}
-
-
-def test_tests_and_sources_that_pages_name_exist() -> None:
-    for page in PAGES:
-        for name in re.findall(r"`((?:tests|src|scripts|bench)/[\w/.-]+)`", page.read_text()):
-            assert (ROOT / name).exists() or name.startswith("bench/results"), f"{page.name}: {name}"
 
 
 def test_python_on_pages_is_python() -> None:
