@@ -134,12 +134,12 @@ def test_console_format_is_zaps(memory: Memory) -> None:
 
 
 def test_a_storm_of_one_message_is_thinned(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(logs.time, "time_ns", lambda: 5_000_000_000)
+    monkeypatch.setattr("time.time_ns", lambda: 5_000_000_000)
     for _ in range(350):
         log.info("again")
     log.info("other")
     assert len(memory.lines) == 100 + 2 + 1
-    monkeypatch.setattr(logs.time, "time_ns", lambda: 6_000_000_000)
+    monkeypatch.setattr("time.time_ns", lambda: 6_000_000_000)
     log.info("again")
     assert len(memory.lines) == 104
 
@@ -284,7 +284,7 @@ def test_a_flush_gives_up_in_time(disk: Disk) -> None:
 def test_an_output_that_hangs_is_closed_by_nobody_and_gets_no_lines_out_of_order(
     disk: Disk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(logs, "_CLOSE_SECONDS", 0.01)
+    monkeypatch.setattr("pyetcd.logs.lines._CLOSE_SECONDS", 0.01)
     logs.setup("info", "json", [disk])
     with logs.aside():
         log.info("one")

@@ -27,6 +27,14 @@ def test_what_is_no_integer_is_refused_in_gos_words(text: str) -> None:
     assert str(caught.value) == f'strconv.ParseInt: parsing "{text}": invalid syntax'
 
 
+def test_thousands_of_digits_are_out_of_range_unless_they_are_leading_zeros() -> None:
+    assert gotext.parse_int("0" * 5000 + "7", 10) == 7
+    with pytest.raises(gotext.GoValueError, match="value out of range"):
+        gotext.parse_uint("1" + "0" * 5000, 2)
+    with pytest.raises(gotext.GoValueError, match="invalid duration"):
+        gotext.parse_duration_ns("9" * 5000 + "s")
+
+
 def test_a_number_out_of_range_is_told_apart() -> None:
     assert gotext.parse_int(str(gotext.INT64_MIN), 10) == gotext.INT64_MIN
     assert gotext.parse_uint("f" * 16, 16) == gotext.UINT64_MAX
@@ -69,7 +77,7 @@ def test_every_duration_reads_back(ns: int) -> None:
         ("5", 'time: missing unit in duration "5"'),
         ("5x", 'time: unknown unit "x" in duration "5x"'),
         (".s", 'time: invalid duration ".s"'),
-        ("1.2.3s", 'time: invalid duration "1.2.3s"'),
+        ("1.2.3s", 'time: missing unit in duration "1.2.3s"'),
     ],
 )
 def test_a_bad_duration_is_refused_in_gos_words(text: str, error: str) -> None:

@@ -1,20 +1,22 @@
-"""How Go writes and reads durations, numbers, booleans and quoted text.
+"""Formats and parses durations, numbers, booleans, sizes and quoted text as Go does.
 
-etcd's flags, log fields, configuration errors and metrics are Go's own forms of values. Clients' scripts
-parse them, so they are matched here once, for every room: `1h0m0s`, `strconv.ParseUint: parsing "x": invalid
-syntax`, `"a\\n"`.
+etcd's flags, log fields, errors and metrics use Go's text forms, and users' scripts parse them: `1h0m0s`,
+`strconv.ParseUint: parsing "x": invalid syntax`, `"a\\n"`. The server and the client programs share this
+implementation. It imports nothing, not even `re` or `typing`, because etcdctl loads it on every run.
+
+Text may contain any bytes. Those that are not UTF-8 are represented as surrogates, as in `sys.argv`.
 """
 
 from __future__ import annotations
 
-import re
-from typing import Final
+INT64_MIN = -(1 << 63)
+INT64_MAX = (1 << 63) - 1
+UINT64_MAX = (1 << 64) - 1
+UINT32_MAX = (1 << 32) - 1
 
-INT64_MAX: Final = 2**63 - 1
-
-_TRUE: Final = frozenset(("1", "t", "T", "true", "TRUE", "True"))
-_FALSE: Final = frozenset(("0", "f", "F", "false", "FALSE", "False"))
-_UNIT_NS: Final = {
+_TRUE = frozenset(("1", "t", "T", "true", "TRUE", "True"))
+_FALSE = frozenset(("0", "f", "F", "false", "FALSE", "False"))
+_UNIT_NS = {
     "ns": 1,
     "us": 1_000,
     "µs": 1_000,
@@ -24,15 +26,10 @@ _UNIT_NS: Final = {
     "m": 60_000_000_000,
     "h": 3_600_000_000_000,
 }
-_NUMBER: Final = re.compile(r"([0-9]*)(?:\.([0-9]*))?")
-_UNIT: Final = re.compile(r"[^0-9.]*")
-_INTEGER: Final = re.compile(
-    r"(?P<sign>[+-]?)(?:0[xX](?P<hex>(?:_?[0-9a-fA-F])+)|0[bB](?P<bin>(?:_?[01])+)|0[oO](?P<oct>(?:_?[0-7])+)"
-    r"|0(?P<old>(?:_?[0-7])+)|(?P<dec>0|[1-9](?:_?[0-9])*))"
-)
-_SIZE_UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
-_BASES: Final = {"hex": 16, "bin": 2, "oct": 8, "old": 8, "dec": 10}
-_ESCAPES: Final = {
+_DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
+_SIZE_UNITS = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
+_BASES = {"0x": 16, "0b": 2, "0o": 8}
+_ESCAPES = {
     "\\": "\\\\",
     '"': '\\"',
     "\a": "\\a",
@@ -42,6 +39,21 @@ _ESCAPES: Final = {
     "\r": "\\r",
     "\t": "\\t",
     "\v": "\\v",
+}
+_UNESCAPES = {escape[1]: rune for rune, escape in _ESCAPES.items()}
+_JSON_ESCAPES = {
+    '"': '\\"',
+    "\\": "\\\\",
+    "\b": "\\b",
+    "\f": "\\f",
+    "\n": "\\n",
+    "\r": "\\r",
+    "\t": "\\t",
+    "<": "\\u003c",
+    ">": "\\u003e",
+    "&": "\\u0026",
+    "\u2028": "\\u2028",
+    "\u2029": "\\u2029",
 }
 
 
@@ -94,26 +106,33 @@ def parse_duration_ns(text: str) -> int:
         raise wrong
     total = 0
     while rest:
-        number = _NUMBER.match(rest)
-        assert number is not None, "the pattern matches the empty string"
-        whole, fraction = number.group(1), number.group(2) or ""
+        whole, rest = _leading_digits(rest)
+        fraction, rest = _leading_digits(rest[1:]) if rest.startswith(".") else ("", rest)
         if not whole and not fraction:
             raise wrong
-        rest = rest[number.end() :]
-        unit = _UNIT.match(rest)
-        assert unit is not None, "the pattern matches the empty string"
-        if unit.end() == 0:
+        end = next((at for at, rune in enumerate(rest) if rune in ".0123456789"), len(rest))
+        unit, rest = rest[:end], rest[end:]
+        if not unit:
             raise GoValueError(f"time: missing unit in duration {quote(text)}")
-        scale = _UNIT_NS.get(unit.group())
+        scale = _UNIT_NS.get(unit)
         if scale is None:
-            raise GoValueError(f"time: unknown unit {quote(unit.group())} in duration {quote(text)}")
-        rest = rest[unit.end() :]
-        total += int(whole or "0") * scale
+            raise GoValueError(f"time: unknown unit {quote(unit)} in duration {quote(text)}")
+        total += _magnitude(whole, 10) * scale
         if fraction:
             total += int(fraction[:18]) * scale // 10 ** len(fraction[:18])
         if total > INT64_MAX + (sign < 0):
             raise wrong
     return sign * total
+
+
+def _leading_digits(text: str) -> tuple[str, str]:
+    rest = text.lstrip("0123456789")
+    return text[: len(text) - len(rest)], rest
+
+
+def _magnitude(digits: str, base: int) -> int:
+    # `int` refuses thousands of digits. The first 65 already exceed 64 bits in any base.
+    return int(digits.lstrip("0")[:65] or "0", base)
 
 
 def parse_bool(text: str) -> bool:
@@ -125,33 +144,48 @@ def parse_bool(text: str) -> bool:
     raise GoValueError(f"strconv.ParseBool: parsing {quote(text)}: invalid syntax")
 
 
-def parse_int(text: str, bits: int = 64) -> int:
-    """A signed integer with Go's base prefixes and underscores. GoValueError worded as strconv.ParseInt's."""
-    value = _integer(text, "ParseInt", signed=True)
-    if not -(1 << (bits - 1)) <= value < 1 << (bits - 1):
-        raise GoRangeError(f"strconv.ParseInt: parsing {quote(text)}: value out of range")
-    return value
+def parse_int(text: str, bits: int = 64, *, base: int = 0) -> int:
+    """Parse as `strconv.ParseInt` does. Base 0 allows prefixes and underscores. Raises GoValueError."""
+    return _integer(text, base, "ParseInt", -(1 << (bits - 1)), (1 << (bits - 1)) - 1)
 
 
-def parse_uint(text: str, bits: int = 64) -> int:
-    """An unsigned integer, likewise. GoValueError worded as strconv.ParseUint's."""
-    value = _integer(text, "ParseUint", signed=False)
-    if value >= 1 << bits:
-        raise GoRangeError(f"strconv.ParseUint: parsing {quote(text)}: value out of range")
-    return value
+def parse_uint(text: str, bits: int = 64, *, base: int = 0) -> int:
+    """Parse as `strconv.ParseUint` does. Raises GoValueError."""
+    return _integer(text, base, "ParseUint", 0, (1 << bits) - 1)
 
 
-def _integer(text: str, function: str, *, signed: bool) -> int:
-    match = _INTEGER.fullmatch(text)
-    if match is None or (match["sign"] and not signed) or len(text) > 100:
+def _integer(text: str, base: int, function: str, low: int, high: int) -> int:
+    digits = text.lower()
+    sign = 1
+    if low < 0 and digits[:1] in ("+", "-"):
+        sign = -1 if digits[0] == "-" else 1
+        digits = digits[1:]
+    if base == 0:
+        base, digits = _base_of(digits)
+    allowed = _DIGITS[:base]
+    if not digits or any(digit not in allowed for digit in digits):
         raise GoValueError(f"strconv.{function}: parsing {quote(text)}: invalid syntax")
-    kind = next(kind for kind in _BASES if match[kind] is not None)
-    value = int(match[kind].replace("_", ""), _BASES[kind])
-    return -value if match["sign"] == "-" else value
+    value = sign * _magnitude(digits, base)
+    if not low <= value <= high:
+        raise GoRangeError(f"strconv.{function}: parsing {quote(text)}: value out of range")
+    return value
 
 
-def quote(text: str) -> str:
-    """Text in double quotes as Go's `%q` prints it."""
+def _base_of(digits: str) -> tuple[int, str]:
+    """The base a literal's prefix names, and the digits without it and without underscores in good places."""
+    base = _BASES.get(digits[:2], 10)
+    if base != 10:
+        digits = digits[2:].removeprefix("_")
+    elif digits[:1] == "0" and len(digits) > 1:
+        base, digits = 8, digits[1:].removeprefix("_")
+    pieces = digits.split("_")
+    return (base, "".join(pieces)) if all(pieces) else (base, "")
+
+
+def quote(text: str | bytes) -> str:
+    """Format as Go's `%q` does. Bytes that are not UTF-8 appear as `\\xff`."""
+    if isinstance(text, bytes):
+        text = text.decode("utf-8", "surrogateescape")
     if text.isprintable() and "\\" not in text and '"' not in text:
         return f'"{text}"'
     return '"' + "".join(_ESCAPES.get(rune) or _rune(rune) for rune in text) + '"'
@@ -159,13 +193,81 @@ def quote(text: str) -> str:
 
 def _rune(rune: str) -> str:
     code = ord(rune)
-    if rune == " " or (rune.isprintable() and not 0xD800 <= code < 0xE000):
+    if rune.isprintable():
         return rune
     if 0xDC80 <= code < 0xDD00:  # a byte that was no UTF-8, as the interpreter hands it to us
         return f"\\x{code - 0xDC00:02x}"
     if code < 0x80:
         return f"\\x{code:02x}"
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
+
+
+def quote_rune(rune: str) -> str:
+    """Format a single rune as Go's `%q` does."""
+    inner = {'"': '"', "'": "\\'"}.get(rune) or quote(rune)[1:-1]
+    return f"'{inner}'"
+
+
+def unquote(text: str) -> tuple[str, str]:
+    """Read a quoted Go string from the start of `text`; returns its value and what follows it."""
+    if text[:1] != '"':
+        raise GoValueError("expected quoted string")
+    out: list[str] = []
+    at = 1
+    while True:
+        if at >= len(text) or text[at] == "\n":
+            raise GoValueError("unexpected EOF")
+        if text[at] == '"':
+            # Bytes written as escapes may form runes together with their neighbours.
+            data = "".join(out).encode("utf-8", "surrogateescape")
+            return data.decode("utf-8", "surrogateescape"), text[at + 1 :]
+        if text[at] != "\\":
+            out.append(text[at])
+            at += 1
+            continue
+        rune, at = _unescaped(text, at + 1)
+        out.append(rune)
+
+
+def _unescaped(text: str, at: int) -> tuple[str, int]:
+    """The rune or byte of the escape whose letter stands at `at`."""
+    letter = text[at : at + 1]
+    if letter in _UNESCAPES:
+        return _UNESCAPES[letter], at + 1
+    length, base = {"x": (2, 16), "u": (4, 16), "U": (8, 16)}.get(letter, (3, 8))
+    start = at if base == 8 else at + 1
+    digits = text[start : start + length].lower()
+    if not letter or len(digits) < length or any(digit not in _DIGITS[:base] for digit in digits):
+        raise GoValueError("invalid syntax")
+    code = int(digits, base)
+    if letter in "uU":
+        if code > 0x10FFFF or 0xD800 <= code < 0xE000:
+            raise GoValueError("invalid syntax")
+        return chr(code), start + length
+    if code > 0xFF:
+        raise GoValueError("invalid syntax")
+    return (chr(code) if code < 0x80 else chr(0xDC00 + code)), start + length
+
+
+def json_string(text: str) -> str:
+    """A string as encoding/json writes it, with HTML's characters escaped."""
+    if text.isascii() and text.isidentifier():  # as names of fields are
+        return f'"{text}"'
+    return '"' + "".join(map(_json_rune, text)) + '"'
+
+
+def zap_string(text: str) -> str:
+    """A string as zap writes it: as encoding/json, but HTML's characters stay."""
+    return '"' + "".join(rune if rune in "<>&" else _json_rune(rune) for rune in text) + '"'
+
+
+def _json_rune(rune: str) -> str:
+    escape = _JSON_ESCAPES.get(rune)
+    if escape is not None:
+        return escape
+    if rune < " ":
+        return f"\\u{ord(rune):04x}"
+    return "\\ufffd" if "\ud800" <= rune <= "\udfff" else rune
 
 
 def decimal_size(size: int) -> str:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from pyetcd import logs
 from pyetcd.cluster.dns import LookupFailed, Record, lookup, name_servers
-from pyetcd.proxy.gotext import dial_error
+from pyetcd.proxy.dial_errors import dial_error
 
 CHECK_SECONDS = 5.0
 

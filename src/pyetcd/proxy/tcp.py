@@ -14,7 +14,7 @@ from collections.abc import Coroutine
 from datetime import timedelta
 
 from pyetcd import logs
-from pyetcd.proxy.gotext import dial_error
+from pyetcd.proxy.dial_errors import dial_error
 from pyetcd.proxy.remotes import Remote, Remotes
 
 WRITE_BUFFER_BYTES = 256 << 10  # unsent bytes of one direction beyond which its source is not read

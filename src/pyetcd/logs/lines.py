@@ -1,0 +1,336 @@
+"""Formats log lines, samples repeated messages and hands the lines to the sinks.
+
+Other rooms use these names through `pyetcd.logs`, whose docstring states the rules.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import sys
+import time
+import traceback
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from datetime import timedelta
+from types import FrameType
+from typing import Final
+
+from pyetcd.logs.gotext import duration
+from pyetcd.logs.sinks import Outlet, Sink, Writer
+
+DEBUG: Final = 0
+INFO: Final = 1
+WARN: Final = 2
+ERROR: Final = 3
+FATAL: Final = 4
+
+_NAMES: Final = ("debug", "info", "warn", "error", "fatal")
+LEVELS: Final[Mapping[str, int]] = {name: number for number, name in enumerate(_NAMES)}
+_ALIASES: Final = {"panic": "fatal", "dpanic": "fatal", "warning": "warn"}
+FORMATS: Final = ("json", "console")
+
+_LOGGERS: Final = ("raft",)  # rooms that etcd's lines name
+_PACKAGE: Final = os.path.dirname(os.path.dirname(__file__))
+_PYTHON: Final = os.path.dirname(os.__file__)
+_SAMPLE_FIRST: Final = 100
+_SAMPLE_EVERY: Final = 100
+_SAMPLE_MESSAGES_MAX: Final = 4096
+_CLOSE_SECONDS: Final = 1.0  # for an output that is slow to take what is left
+
+Fields = Mapping[str, object]
+
+
+class Log:
+    """The log of one room. Each call writes one line and returns, `fatal` too: leaving is up to the caller.
+
+    `exc` is for a failure nobody foresaw: its message goes under `error` (unless the fields have one) and its
+    traceback under `stacktrace`. A failure that is part of life goes into the fields as `{"error": error}`.
+    """
+
+    __slots__ = ("_out", "logger", "room")
+
+    def __init__(self, room: str, out: _Output) -> None:
+        self.room = room
+        self.logger = room if room in _LOGGERS else ""
+        self._out = out
+
+    def debug(self, msg: str, fields: Fields | None = None, exc: BaseException | None = None) -> None:
+        if self._out.level <= DEBUG:
+            self._out.write(self, DEBUG, msg, fields, exc, sys._getframe(1))
+
+    def info(self, msg: str, fields: Fields | None = None, exc: BaseException | None = None) -> None:
+        if self._out.level <= INFO:
+            self._out.write(self, INFO, msg, fields, exc, sys._getframe(1))
+
+    def warn(self, msg: str, fields: Fields | None = None, exc: BaseException | None = None) -> None:
+        if self._out.level <= WARN:
+            self._out.write(self, WARN, msg, fields, exc, sys._getframe(1))
+
+    def error(self, msg: str, fields: Fields | None = None, exc: BaseException | None = None) -> None:
+        if self._out.level <= ERROR:
+            self._out.write(self, ERROR, msg, fields, exc, sys._getframe(1))
+
+    def fatal(self, msg: str, fields: Fields | None = None, exc: BaseException | None = None) -> None:
+        self._out.write(self, FATAL, msg, fields, exc, sys._getframe(1))
+
+    def enabled(self, level: int) -> bool:
+        """Whether lines of this level are written: ask before building costly fields."""
+        return self._out.level <= level
+
+
+class _Output:
+    """Where all logs of the process write: level, format, sinks, and the memory of recent messages."""
+
+    def __init__(self) -> None:
+        self.level: int = INFO
+        self.console = False
+        self.outlets: list[Outlet] = [Outlet(Writer(2), self._lost_line)]
+        self._loops = 0  # that must not wait
+        self._callers: dict[str, str] = {}
+        self._clock = _Clock()
+        self._seen: dict[tuple[int, str], int] = {}
+        self._seen_second = 0
+
+    def write(
+        self,
+        log: Log,
+        level: int,
+        msg: str,
+        fields: Fields | None,
+        exc: BaseException | None,
+        frame: FrameType,
+    ) -> None:
+        now_ns = time.time_ns()
+        if not self._sampled(level, msg, now_ns // 1_000_000_000):
+            return
+        if exc is not None:
+            fields = _with_error(fields, exc)
+        data = self._line(log, level, now_ns, msg, fields, frame)
+        for outlet in self.outlets:
+            outlet.write(level, data)
+
+    def _line(
+        self, log: Log, level: int, now_ns: int, msg: str, fields: Fields | None, frame: FrameType
+    ) -> bytes:
+        filename = frame.f_code.co_filename
+        if filename.startswith(_PYTHON) and not filename.startswith(_PACKAGE):
+            caller = f"{log.room}/compiled:0"  # such code has no frame; this one is the loop's or a thread's
+        else:
+            caller = f"{self._caller(filename)}:{frame.f_lineno}"
+        stamp = self._clock.text(now_ns)
+        if self.console:
+            line = _console_line(_NAMES[level], stamp, log.logger, caller, msg, fields)
+        else:
+            line = _json_line(_NAMES[level], stamp, log.logger, caller, msg, fields)
+        return line.encode("utf-8", "replace")
+
+    def _lost_line(self, count: int) -> bytes:
+        fields = {"lost-lines": count}
+        return self._line(get("logs"), WARN, time.time_ns(), "log lines were lost", fields, sys._getframe(1))
+
+    def set_sinks(self, sinks: Sequence[Sink]) -> None:
+        known = {id(outlet.sink): outlet for outlet in self.outlets}
+        self.outlets = [
+            known.pop(id(sink)) if id(sink) in known else Outlet(sink, self._lost_line) for sink in sinks
+        ]
+        if self._loops:
+            for outlet in self.outlets:
+                outlet.go_aside()
+        for outlet in known.values():
+            outlet.close(_CLOSE_SECONDS)
+
+    def forked(self) -> None:
+        self._loops = 0
+        for outlet in self.outlets:
+            outlet.forked()
+
+    def loop_begins(self) -> None:
+        self._loops += 1
+        for outlet in self.outlets:
+            outlet.go_aside()
+
+    def loop_ends(self) -> None:
+        self._loops -= 1
+        if not self._loops:
+            for outlet in self.outlets:
+                outlet.come_back(_CLOSE_SECONDS)
+
+    def _sampled(self, level: int, msg: str, second: int) -> bool:
+        if second != self._seen_second or len(self._seen) >= _SAMPLE_MESSAGES_MAX:
+            self._seen_second = second
+            self._seen.clear()
+        key = (level, msg)
+        count = self._seen[key] = self._seen.get(key, 0) + 1
+        return count <= _SAMPLE_FIRST or (count - _SAMPLE_FIRST) % _SAMPLE_EVERY == 0
+
+    def _caller(self, filename: str) -> str:
+        short = self._callers.get(filename)
+        if short is None:
+            short = self._callers[filename] = "/".join(filename.rsplit("/", 2)[-2:])
+        return short
+
+
+class _Clock:
+    """Timestamps as etcd writes them, local zone with microseconds; the part above a second is made once a
+    second.
+    """
+
+    def __init__(self) -> None:
+        self._made = (-1, "", "")  # second, head, zone: one thing, since threads share it
+
+    def text(self, now_ns: int) -> str:
+        second, rest = divmod(now_ns, 1_000_000_000)
+        made, head, zone = self._made
+        if second != made:
+            local = time.localtime(second)
+            head = time.strftime("%Y-%m-%dT%H:%M:%S", local)
+            zone = time.strftime("%z", local) if local.tm_gmtoff else "Z"
+            self._made = (second, head, zone)
+        return f"{head}.{rest // 1000:06d}{zone}"
+
+
+def _with_error(fields: Fields | None, exc: BaseException) -> Fields:
+    merged: dict[str, object] = dict(fields) if fields else {}
+    merged.setdefault("error", exc)
+    if exc.__traceback__ is not None:
+        merged["stacktrace"] = "".join(traceback.format_exception(exc)).rstrip("\n")
+    return merged
+
+
+def _render(value: object) -> object:
+    """A field's value as something JSON has a form for. Called by the encoder for what it does not know."""
+    if isinstance(value, timedelta):
+        return duration(value / timedelta(seconds=1))
+    if isinstance(value, BaseException):
+        return str(value) or type(value).__name__
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value).decode("utf-8", "replace")
+    if isinstance(value, Mapping):
+        return {str(key): item for key, item in value.items()}
+    if isinstance(value, Sequence | set | frozenset):
+        return list(value)
+    return str(value)
+
+
+_compact = json.JSONEncoder(
+    ensure_ascii=False, separators=(",", ":"), default=_render, check_circular=False, allow_nan=False
+).encode
+_spaced = json.JSONEncoder(ensure_ascii=False, default=_render, check_circular=False, allow_nan=False).encode
+
+
+def _encode(encode: Callable[[object], str], fields: Fields) -> str:
+    try:
+        return encode(fields)
+    except (TypeError, ValueError, RecursionError):
+        # Keys that are no strings, cycles, NaN: rare, and a line with a poorer value beats no line.
+        return encode(_plain(fields, 8))
+
+
+def _plain(value: object, depth: int) -> object:
+    """`value` in a form that always encodes: NaN and infinities as zap's strings, nothing deeper than
+    `depth`.
+    """
+    if depth == 0:
+        return f"<{type(value).__name__}>"
+    if isinstance(value, float):
+        if math.isfinite(value):
+            return value
+        return "NaN" if math.isnan(value) else ("+Inf" if value > 0 else "-Inf")
+    if value is None or isinstance(value, str | int):
+        return value
+    rendered = value if isinstance(value, dict | list) else _render(value)
+    if isinstance(rendered, dict):
+        return {str(key): _plain(item, depth - 1) for key, item in rendered.items()}
+    if isinstance(rendered, list):
+        return [_plain(item, depth - 1) for item in rendered]
+    return rendered
+
+
+def _json_line(
+    level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None
+) -> str:
+    named = f'"logger":"{logger}",' if logger else ""
+    head = f'{{"level":"{level}","ts":"{stamp}",{named}"caller":{_compact(caller)},"msg":{_compact(msg)}'
+    if not fields:
+        return head + "}\n"
+    return f"{head},{_encode(_compact, fields)[1:]}\n"
+
+
+def _console_line(
+    level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None
+) -> str:
+    """zap's console encoding: tabs between, spaced JSON for the fields, a stack trace on lines of its own."""
+    if logger:
+        caller = f"{logger}\t{caller}"
+    if not fields:
+        return f"{stamp}\t{level}\t{caller}\t{msg}\n"
+    stack = fields.get("stacktrace")
+    if stack is None:
+        return f"{stamp}\t{level}\t{caller}\t{msg}\t{_encode(_spaced, fields)}\n"
+    rest = {key: value for key, value in fields.items() if key != "stacktrace"}
+    return f"{stamp}\t{level}\t{caller}\t{msg}\t{_encode(_spaced, rest)}\n{stack}\n"
+
+
+_output = _Output()
+os.register_at_fork(after_in_child=_output.forked)
+_logs: dict[str, Log] = {}
+
+
+def get(room: str) -> Log:
+    """The log of a room; the same object for the same name."""
+    log = _logs.get(room)
+    if log is None:
+        log = _logs[room] = Log(room, _output)
+    return log
+
+
+def setup(level: str, log_format: str, sinks: Sequence[Sink]) -> None:
+    """Set the process's level, format (`json` or `console`) and outputs. KeyError for an unknown level."""
+    assert log_format in FORMATS, log_format
+    _output.level = LEVELS[level]
+    _output.console = log_format == "console"
+    _output.set_sinks(sinks)
+
+
+def level_named(text: str) -> str | None:
+    """The level that an operator means, in any case and by zap's names too; None: there is none such."""
+    level = text.lower()
+    level = _ALIASES.get(level, level)
+    return level if level in LEVELS else None
+
+
+def set_level(level: str) -> None:
+    """Change the level of a running process. KeyError for an unknown one."""
+    _output.level = LEVELS[level]
+
+
+@contextmanager
+def aside() -> Iterator[None]:
+    """For as long as a loop runs that must not wait: threads write the lines meanwhile. A process that is
+    killed there may lose those of its last milliseconds, so signals should end it in good order.
+    """
+    _output.loop_begins()
+    try:
+        yield
+    finally:
+        _output.loop_ends()
+
+
+def ago(seconds: float) -> str:
+    """The moment so many seconds before now, as lines are dated."""
+    return _Clock().text(time.time_ns() - round(seconds * 1e9))
+
+
+def flush(timeout_seconds: float = 1.0) -> None:
+    """Before leaving: give outputs that are slow this long to take what is left."""
+    until = time.monotonic() + timeout_seconds
+    for outlet in _output.outlets:
+        outlet.flush(max(until - time.monotonic(), 0.0))
+
+
+def stopwatch() -> Callable[[], str]:
+    """What tells how long ago this was, as a field of a line."""
+    began = time.monotonic()
+    return lambda: duration(time.monotonic() - began)
