@@ -22,7 +22,7 @@ from pyetcd._native import Channel, ClientStream, RpcError
 from pyetcd.cluster.endpoints import Target
 from pyetcd.member.config import DiscoveryConfig
 from pyetcd.member.discovery import Compacted, Registered, RegistryError
-from pyetcd.proto import errors
+from pyetcd.proto import errors, retries
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import (
     AuthenticateRequest,
@@ -39,11 +39,6 @@ from pyetcd.storage.files import Files
 
 RETRY_SECONDS: Final = 0.1
 LISTEN_SECONDS: Final = 0.5  # of each wait for a watch's next message
-CLIENT_API_VERSION: Final = "3.7"
-HEALTH: Final = "/grpc.health.v1.Health/Check"
-STALE_TOKEN: Final = ("etcdserver: invalid auth token", "etcdserver: revision of auth store is old")
-AUTH_NOT_ENABLED: Final = "etcdserver: authentication is not enabled"
-TOO_LATE: Final = "context deadline exceeded"
 
 Answer = TypeVar("Answer", bound=Message)
 T = TypeVar("T")
@@ -135,7 +130,7 @@ class EtcdRegistry:
                 await asyncio.sleep(RETRY_SECONDS)
 
     def _begin_watch(self, payload: bytes) -> ClientStream:
-        stream = self._channel().stream("/etcdserverpb.Watch/Watch", self._metadata())
+        stream = self._channel().stream("/etcdserverpb.Watch/Watch", retries.metadata(self._token))
         stream.send(payload)
         return stream
 
@@ -158,7 +153,7 @@ class EtcdRegistry:
 
     def _is_alive(self) -> bool:
         try:
-            self._channel().unary(HEALTH, b"", [], self._config.keepalive_timeout_seconds)
+            self._channel().unary(retries.HEALTH, b"", [], self._config.keepalive_timeout_seconds)
         except RpcError as error:
             return error.code not in (errors.UNAVAILABLE, errors.DEADLINE_EXCEEDED_CODE)
         return True
@@ -182,14 +177,14 @@ class EtcdRegistry:
                 continue
             except RpcError as error:
                 failure = error
-            if failure.message in STALE_TOKEN and not renewed and self._user:
+            if retries.credentials_are_stale(failure.message) and not renewed and self._user:
                 renewed = True
                 await self._authenticate(left)
                 continue
-            if failure.code != errors.UNAVAILABLE or not (reads or failure.unsent):
+            if not retries.may_resend(failure.code, failure.message, reads=reads, unsent=failure.unsent):
                 raise RegistryError(_said(failure))
             await self._next_try(end)
-        raise RegistryError(TOO_LATE)
+        raise RegistryError(retries.TOO_LATE)
 
     async def _next_try(self, end: float) -> None:
         self._turn()
@@ -197,7 +192,7 @@ class EtcdRegistry:
         await asyncio.sleep(min(RETRY_SECONDS, max(left, 0)))
 
     def _once(self, path: str, payload: bytes, seconds: float) -> bytes:
-        return self._channel().unary(path, payload, self._metadata(), seconds)
+        return self._channel().unary(path, payload, retries.metadata(self._token), seconds)
 
     async def _authenticate(self, seconds: float) -> None:
         self._token = ""
@@ -205,14 +200,10 @@ class EtcdRegistry:
         try:
             answer = await self._call("Auth/Authenticate", request, AuthenticateResponse, seconds, reads=True)
         except RegistryError as error:
-            if str(error) != AUTH_NOT_ENABLED:
+            if str(error) != retries.AUTH_NOT_ENABLED:
                 raise
         else:
             self._token = answer.token
-
-    def _metadata(self) -> list[tuple[str, str]]:
-        metadata = [("client-api-version", CLIENT_API_VERSION)]
-        return [*metadata, ("token", self._token)] if self._token else metadata
 
     def _turn(self) -> None:
         """To the next endpoint, after the present one failed."""
@@ -284,12 +275,8 @@ def _parse(kind: type[Answer], data: bytes) -> Answer:
 def _said(error: RpcError) -> str:
     """As clientv3 says it."""
     if error.code == errors.DEADLINE_EXCEEDED_CODE:
-        return TOO_LATE
-    if error.message.startswith("etcdserver: "):
-        return error.message
-    known = error.code < len(errors.CODE_NAMES)
-    name = errors.CODE_NAMES[error.code] if known else f"Code({error.code})"
-    return f"rpc error: code = {name} desc = {error.message}"
+        return retries.TOO_LATE
+    return retries.error_text(error.code, error.message)
 
 
 def _registered(kv: KeyValue) -> Registered:

@@ -13,9 +13,8 @@ from typing import Final
 
 from pyetcd._native import Calls, Channel
 from pyetcd.cluster.endpoints import Target
-from pyetcd.proto.errors import UNAVAILABLE
+from pyetcd.proto.retries import HEALTH, never_sent
 
-HEALTH: Final = "/grpc.health.v1.Health/Check"  # any answer will do, also that there is no such method
 NOT_CONNECTED: Final = "connection error: "  # how gRPC begins when there is no connection
 PROBE_SECONDS: Final = 20.0
 FIRST_PAUSE_SECONDS: Final = 0.25
@@ -116,7 +115,7 @@ class Endpoints:
             return False
         if endpoint not in self._all:
             return True
-        if code == UNAVAILABLE and unsent:
+        if never_sent(code, unsent):
             self._failed(endpoint, text)
         else:
             endpoint.is_ready, endpoint.failure, endpoint.pause = True, "", FIRST_PAUSE_SECONDS

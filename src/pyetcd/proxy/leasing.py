@@ -43,7 +43,8 @@ from pyetcd.proxy.kv import COMPACT, DELETE_RANGE, PUT, RANGE, TXN, written
 from pyetcd.proxy.leased_keys import REVOKE, Held, LeasedKeys
 from pyetcd.proxy.members import GRANT
 from pyetcd.proxy.namespace import prefix_end, prefixed_span
-from pyetcd.proxy.upstream import TOO_LATE, Upstream, status_text
+from pyetcd.proto.retries import TOO_LATE
+from pyetcd.proxy.upstream import Upstream, status_text
 
 TTL_SECONDS: Final = 60
 RETRY_SECONDS: Final = 1.0

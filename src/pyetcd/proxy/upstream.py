@@ -15,24 +15,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyetcd._native import Calls, Wake
-from pyetcd.proto.errors import (
-    CODE_NAMES,
-    DEADLINE_EXCEEDED_CODE,
-    OK,
-    RESOURCE_EXHAUSTED,
-    UNAVAILABLE,
-    EtcdError,
-)
+from pyetcd.proto import retries
+from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proxy.calls import ENDED, Caller, Done, Handle, Stream
 from pyetcd.proxy.endpoints import Dial, Endpoint, Endpoints
 
 NEWS_PER_TURN: Final = 512
 WAITING_MAX: Final = 10_000  # calls that wait for an endpoint
 UNDER_WAY_MAX: Final = 100_000
-RETRIES_MAX: Final = 100
-RETRY_SECONDS: Final = 0.025
-API_VERSION: Final = "3.7"
-TOO_LATE: Final = "context deadline exceeded"
 TOO_MANY: Final = "grpc-proxy: too many calls wait for the cluster"
 
 
@@ -155,9 +145,7 @@ class Upstream:
         endpoint = self.endpoints.pick()
         if endpoint is None or endpoint.channel is None:
             raise EtcdError(UNAVAILABLE, self.endpoints.failure or "no endpoint has answered yet")
-        metadata = _metadata(caller)
-        if has_leader:
-            metadata.append(("hasleader", "true"))
+        metadata = retries.metadata(caller.token, has_leader=has_leader)
         number = self._calls.open(endpoint.channel, path, metadata, self._left(caller))
         line = self._lines[number] = Line(self._calls, self._lines, number, endpoint, owner)
         return line
@@ -202,7 +190,7 @@ class Upstream:
             return
         left = self._left(call.caller)
         if left is not None and left <= 0:
-            call.end(None, DEADLINE_EXCEEDED_CODE, TOO_LATE)
+            call.end(None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE)
             return
         endpoint = self.endpoints.pick()
         if endpoint is None or endpoint.channel is None:
@@ -219,21 +207,23 @@ class Upstream:
         call.attempts += 1
         call.endpoint = endpoint
         call.number = self._calls.unary(
-            endpoint.channel, call.path, call.payload, _metadata(call.caller), left
+            endpoint.channel, call.path, call.payload, retries.metadata(call.caller.token), left
         )
         self._under_way[call.number] = call
 
     def _failed(self, call: Call, code: int, text: str, unsent: bool) -> None:
         """Try again where that harms nobody, else tell."""
-        never_left = code == UNAVAILABLE and unsent
+        never_left = retries.never_sent(code, unsent)
         endpoint, call.endpoint = call.endpoint, None
         if code == UNAVAILABLE and endpoint is not None and (never_left or text not in _ANSWERS):
             self.endpoints.lost(endpoint)
-        if never_left and endpoint is not None and call.attempts <= len(self.endpoints.names):
+        if not retries.may_resend(code, text, reads=call.reads, unsent=unsent):
+            call.end(None, code, text)
+        elif never_left and endpoint is not None and call.attempts <= len(self.endpoints.names):
             self._attempt(call)
-        elif code == UNAVAILABLE and call.reads and call.attempts < RETRIES_MAX:
+        elif call.reads and call.attempts < retries.ATTEMPTS_MAX:
             call.attempts += endpoint is None
-            call.timer = self.loop.call_later(RETRY_SECONDS, self._attempt, call)
+            call.timer = self.loop.call_later(retries.RETRY_SECONDS, self._attempt, call)
         else:
             call.end(None, code, text)
 
@@ -277,14 +267,4 @@ _ANSWERS: Final = frozenset(
 
 def status_text(code: int, text: str) -> str:
     """A status as etcd's client prints it: its own texts bare, others with their code."""
-    if text.startswith("etcdserver: ") or text in (TOO_LATE, "context canceled"):
-        return text
-    name = CODE_NAMES[code] if code < len(CODE_NAMES) else f"Code({code})"
-    return f"rpc error: code = {name} desc = {text}"
-
-
-def _metadata(caller: Caller) -> list[tuple[str, str]]:
-    metadata = [("client-api-version", API_VERSION)]
-    if caller.token:
-        metadata.append(("token", caller.token))
-    return metadata
+    return text if text == "context canceled" else retries.error_text(code, text)

@@ -21,34 +21,25 @@ from pyetcd._native import Channel, RpcError
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
 from pyetcd.cluster.endpoints import Target
-from pyetcd.proto import lite
+from pyetcd.proto import lite, retries
+from pyetcd.proto.retries import INTERNAL, UNAVAILABLE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyetcd._native import ClientStream
     from pyetcd.cli.etcdctl.settings import Settings
 
-API_VERSION = "3.7"
-RETRIES_MAX = 100
 LONGEST_DIAL_SECONDS = 20.0
-RETRY_SECONDS = 0.025  # after each round over a quorum of the endpoints
 REDIAL_SECONDS = (0.05, 1.0)  # the first pause after no endpoint could be reached, and the longest
 LOGGER = "etcd-client"
 
 CANCELED = 1
 DEADLINE_EXCEEDED = 4
 RESOURCE_EXHAUSTED = 8
-UNAVAILABLE = 14
-INTERNAL = 13
 
-AUTH_NOT_ENABLED = "etcdserver: authentication is not enabled"
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
-STALE_CALLER = ("etcdserver: invalid auth token", "etcdserver: revision of auth store is old")
-USER_EMPTY = "etcdserver: user name is empty"
-LEARNER = "etcdserver: rpc not supported for learner"
 NOT_CONNECTED = "connection error: "  # how gRPC begins when there is no connection
 FIRST_ROUND_SECONDS = 0.5  # for one of several endpoints to answer, before the next is tried
-HEALTH = "/grpc.health.v1.Health/Check"
 IN_GOS_WORDS = {  # what the wire says of a connection that comes to nothing, and what Go would
     "error reading from server: ": "",
     "stream closed because of a broken pipe": "EOF",
@@ -67,16 +58,11 @@ class CallError(Exception):
         self.unsent = unsent
 
     def __str__(self) -> str:
-        if self.message.startswith("etcdserver: ") or self.message == "context deadline exceeded":
-            return self.message
-        return self.as_grpc()
+        return retries.error_text(self.code, self.message)
 
     def as_grpc(self) -> str:
-        """With its code, as gRPC's own text has it."""
-        from pyetcd.proto import errors
-
-        name = errors.CODE_NAMES[self.code] if self.code < len(errors.CODE_NAMES) else f"Code({self.code})"
-        return f"rpc error: code = {name} desc = {self.message}"
+        """Return the text with its status code, as gRPC prints it."""
+        return retries.grpc_text(self.code, self.message)
 
 
 class Deadline:
@@ -140,9 +126,7 @@ class Client:
             # The server may have been started again since, and not know the token: only calls are told so.
             self._authenticate(deadline)
         self._streams += 1
-        metadata = self._metadata()
-        if has_leader:
-            metadata.append(("hasleader", "true"))
+        metadata = retries.metadata(self._token, has_leader=has_leader)
         return self._channel(deadline).stream(path, metadata, deadline.left())
 
     @property
@@ -162,8 +146,9 @@ class Client:
     def _once(self, path: str, payload: bytes, deadline: Deadline) -> bytes:
         """One attempt at the present endpoint. CallError when it fails."""
         _check_size(len(payload), self.settings.send_bytes_max, "trying to send message larger than max")
+        metadata = retries.metadata(self._token)
         try:
-            answer = self._channel(deadline).unary(path, payload, self._metadata(), deadline.left())
+            answer = self._channel(deadline).unary(path, payload, metadata, deadline.left())
         except RpcError as error:
             raise CallError(error.code, error.message, unsent=error.unsent) from None
         if self.settings.recv_bytes_max > 0:
@@ -179,7 +164,7 @@ class Client:
                 return self._once(path, payload, deadline)
             except CallError as error:
                 failure = error
-            if failure.code == UNAVAILABLE and failure.unsent:
+            if retries.never_sent(failure.code, failure.unsent):
                 self.next_endpoint()
                 unreachable += 1
                 if unreachable % len(self._targets) == 0:
@@ -190,28 +175,28 @@ class Client:
                 failure = CallError(DEADLINE_EXCEEDED, f"latest balancer error: {failure.message}")
             self._note(path, attempt, failure)
             if deadline.passed() and failure.code in (CANCELED, DEADLINE_EXCEEDED):
-                raise CallError(DEADLINE_EXCEEDED, "context deadline exceeded")
+                raise CallError(DEADLINE_EXCEEDED, retries.TOO_LATE)
             stale = path != AUTHENTICATE and self._caller_is_stale(failure)
             if stale and self._has_login():
                 self._authenticate(deadline)
             attempt += 1
-            if not (stale or self._may_repeat(failure, reads)) or attempt >= RETRIES_MAX:
+            if not (stale or self._may_repeat(failure, reads)) or attempt >= retries.ATTEMPTS_MAX:
                 raise failure
             self.next_endpoint()
             if attempt % (len(self._targets) // 2 + 1) == 0:
-                deadline.sleep(RETRY_SECONDS)
+                deadline.sleep(retries.RETRY_SECONDS)  # after each round over a quorum of the endpoints
 
     def _may_repeat(self, failure: CallError, reads: bool) -> bool:
-        if failure.message == LEARNER and len(self._targets) > 1:
-            return True
-        return reads and failure.code == UNAVAILABLE
+        return retries.may_resend(
+            failure.code, failure.message, reads=reads, unsent=failure.unsent, skip_learners=self.has_others
+        )
 
     def _caller_is_stale(self, failure: CallError) -> bool:
         """What was known of the caller, its rights, say, has changed meanwhile: nothing has been done, and it
         is asked again, also by a name in a certificate."""
         if self.settings.token:
             return False
-        return failure.message in STALE_CALLER or (failure.message == USER_EMPTY and self._has_login())
+        return retries.credentials_are_stale(failure.message, can_log_in=self._has_login())
 
     def _has_login(self) -> bool:
         return bool(self.settings.username and self.settings.password)
@@ -224,16 +209,10 @@ class Client:
         try:
             answer = self._call(AUTHENTICATE, _encoded(request), deadline, False)
         except CallError as error:
-            if error.message != AUTH_NOT_ENABLED:
+            if error.message != retries.AUTH_NOT_ENABLED:
                 raise
             return
         self._token = lite.decode("etcdserverpb.AuthenticateResponse", answer).text("token")
-
-    def _metadata(self) -> list[tuple[str, str]]:
-        metadata = [("client-api-version", API_VERSION)]
-        if self._token:
-            metadata.append(("token", self._token))
-        return metadata
 
     def _channel(self, deadline: Deadline) -> Channel:
         """The present endpoint's. CallError when it is no address, or does not answer in time."""
@@ -295,7 +274,7 @@ class Client:
 def _silence(channel: Channel, seconds: float) -> str | None:
     """Why the server at the other end does not answer, in gRPC's words; None when it does, with whatever."""
     try:
-        channel.unary(HEALTH, b"", [], seconds)
+        channel.unary(retries.HEALTH, b"", [], seconds)
     except RpcError as error:
         if error.code == DEADLINE_EXCEEDED:
             return f'{NOT_CONNECTED}desc = "error reading server preface: i/o timeout"'

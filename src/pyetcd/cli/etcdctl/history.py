@@ -15,7 +15,7 @@ from collections import deque
 
 from pyetcd._native import RpcError
 from pyetcd.cli.etcdctl import differences
-from pyetcd.cli.etcdctl.client import UNAVAILABLE, CallError, Deadline
+from pyetcd.cli.etcdctl.client import CallError, Deadline
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.output_json import JsonPrinter, as_object
 from pyetcd.cli.etcdctl.output_simple import SimplePrinter, lease_id
@@ -23,6 +23,7 @@ from pyetcd.cli.etcdctl.watcher import COMPACTED, WATCH
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
+from pyetcd.proto.retries import TOO_LATE, UNAVAILABLE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -167,7 +168,7 @@ class Past:
                     deadline = Deadline(self._seconds)
                 elif not answer.flag("created") and answer.child("header").number("revision") >= self._head:
                     return 0
-            raise CallError(UNAVAILABLE, "context deadline exceeded")
+            raise CallError(UNAVAILABLE, TOO_LATE)
         except RpcError as error:
             raise CallError(error.code, error.message) from None
         finally:

@@ -9,11 +9,12 @@ import time
 
 from pyetcd._native import RpcError
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl.client import INTERNAL, UNAVAILABLE, CallError, Deadline
+from pyetcd.cli.etcdctl.client import CallError, Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session, hex_id
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
 from pyetcd.proto.lite import Message
+from pyetcd.proto.retries import may_reopen
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -112,7 +113,7 @@ def _keep_alive_once(session: Session, lease: int) -> Message:
         try:
             answer = renewal(session.client.stream(KEEP_ALIVE, Deadline()), lease, None)
         except (RpcError, CallError) as error:
-            if error.code not in (UNAVAILABLE, INTERNAL):
+            if not may_reopen(error.code):
                 raise Exit(BAD_CONNECTION, str(CallError(error.code, error.message))) from None
             session.client.next_endpoint()
             time.sleep(RETRY_SECONDS / 10)

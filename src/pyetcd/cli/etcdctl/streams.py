@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 from pyetcd._native import RpcError
-from pyetcd.cli.etcdctl.client import (
-    DEADLINE_EXCEEDED,
-    NOT_CONNECTED,
-    REDIAL_SECONDS,
-    UNAVAILABLE,
-    CallError,
-)
+from pyetcd.cli.etcdctl.client import DEADLINE_EXCEEDED, NOT_CONNECTED, REDIAL_SECONDS, CallError
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.proto import lite
+from pyetcd.proto.retries import TOO_LATE, UNAVAILABLE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -52,11 +47,11 @@ def messages(client: Client, path: str, request: lite.Message, deadline: Deadlin
         except CallError as error:
             failure = error
         if failure.code == DEADLINE_EXCEEDED and deadline.passed():
-            raise CallError(DEADLINE_EXCEEDED, "context deadline exceeded")
+            raise CallError(DEADLINE_EXCEEDED, TOO_LATE)
         unreached = failure.code == UNAVAILABLE and failure.message.startswith(NOT_CONNECTED)
         if received or not unreached:
             raise failure
         client.next_endpoint()
         deadline.sleep(REDIAL_SECONDS[0])
         if deadline.passed():
-            raise CallError(DEADLINE_EXCEEDED, "context deadline exceeded")
+            raise CallError(DEADLINE_EXCEEDED, TOO_LATE)

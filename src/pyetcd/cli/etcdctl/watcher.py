@@ -5,10 +5,11 @@ from __future__ import annotations
 import time
 
 from pyetcd._native import RpcError
-from pyetcd.cli.etcdctl.client import INTERNAL, UNAVAILABLE, CallError, Deadline
+from pyetcd.cli.etcdctl.client import CallError, Deadline
 from pyetcd.cli.etcdctl.output import WatchAnswer
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
+from pyetcd.proto.retries import UNAVAILABLE, may_reopen
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ class Watcher:
                 failure = error
             if self._closed:
                 return
-            if failure.code not in (UNAVAILABLE, INTERNAL) or failure.message == NO_LEADER:
+            if not may_reopen(failure.code) or failure.message == NO_LEADER:
                 yield _ended(str(failure))
                 return
             self._client.next_endpoint()
