@@ -7,10 +7,9 @@ import sys
 import time
 
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl import output
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import Health, emit, flush
-from pyetcd.cli.etcdctl.session import Session
+from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto import lite
@@ -79,7 +78,7 @@ def _ask(settings: Settings, endpoint: str, method: str, request: Message) -> Me
 
 def endpoint_status(call: Invocation) -> None:
     settings = settings_of(call)
-    printer = output.printer(settings)
+    printer = printer_for(settings)
     statuses: list[tuple[str, Message]] = []
     endpoints = asked_endpoints(call, settings)
     for endpoint in endpoints:
@@ -96,7 +95,7 @@ def endpoint_status(call: Invocation) -> None:
 
 def endpoint_hash_kv(call: Invocation) -> None:
     settings = settings_of(call)
-    printer = output.printer(settings)
+    printer = printer_for(settings)
     hashes: list[tuple[str, Message]] = []
     last = ""
     for endpoint in asked_endpoints(call, settings):
@@ -113,7 +112,7 @@ def endpoint_hash_kv(call: Invocation) -> None:
 
 def endpoint_health(call: Invocation) -> None:
     settings = settings_of(call)
-    printer = output.printer(settings)
+    printer = printer_for(settings)
     endpoints = asked_endpoints(call, settings)
     if len(endpoints) == 1:
         healths = [_health(settings, endpoints[0])]

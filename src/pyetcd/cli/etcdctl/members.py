@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl import output
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.kv import serializable
 from pyetcd.cli.etcdctl.output import emit
-from pyetcd.cli.etcdctl.session import Session
+from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.lite import Message
@@ -99,7 +98,7 @@ def move_leader(call: Invocation) -> None:
     except gotext.GoValueError as error:
         raise Exit(BAD_ARGS, str(error)) from None
     settings = Settings(call)
-    printer = output.printer(settings)
+    printer = printer_for(settings)
     Client(settings).close()  # whoever may not log in is told so before anything is asked
     deadline = Deadline(settings.command_timeout)
     try:

@@ -1,7 +1,7 @@
 """Answers on stdout, in the format asked for.
 
 A `Printer` has one method for each kind of answer; what a format cannot show ends the program with exit
-code 4, as in etcdctl. Only the module of the format in use is loaded.
+code 4, as in etcdctl. `session.printer_for` chooses the format.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from pyetcd.cli.exits import BAD_FEATURE, Exit
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyetcd.cli.etcdctl.settings import Settings
     from pyetcd.proto.lite import Message
 
 
@@ -156,30 +155,3 @@ class Printer:
 
     def endpoint_hash_kv(self, hashes: list[tuple[str, Message]]) -> None:
         raise self.unsupported()
-
-
-def printer(settings: Settings) -> Printer:
-    """The printer for `--write-out`."""
-    if settings.format == "simple":
-        from pyetcd.cli.etcdctl.output_simple import SimplePrinter
-
-        return SimplePrinter("simple", settings.hex)
-    if settings.format == "json":
-        from pyetcd.cli.etcdctl.output_json import JsonPrinter
-
-        return JsonPrinter("json", settings.hex)
-    if settings.format == "yaml":
-        from pyetcd.cli.etcdctl.output_yaml import YamlPrinter
-
-        return YamlPrinter("yaml", settings.hex)
-    if settings.format == "fields":
-        from pyetcd.cli.etcdctl.output_fields import FieldsPrinter
-
-        return FieldsPrinter("fields", settings.hex)
-    if settings.format == "protobuf":
-        from pyetcd.cli.etcdctl.output_protobuf import ProtobufPrinter
-
-        return ProtobufPrinter("protobuf", settings.hex)
-    from pyetcd.cli.etcdctl.output_table import TablePrinter
-
-    return TablePrinter("table", settings.hex)

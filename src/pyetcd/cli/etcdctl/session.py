@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl import output
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
@@ -13,6 +12,7 @@ from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyetcd.cli.command import Invocation
+    from pyetcd.cli.etcdctl.output import Printer
     from pyetcd.proto.lite import Message
 
 
@@ -22,7 +22,7 @@ class Session:
     def __init__(self, call: Invocation) -> None:
         self.settings = Settings(call)
         self.deadline = Deadline(self.settings.command_timeout)
-        self.printer = output.printer(self.settings)
+        self.printer = printer_for(self.settings)
         self.client = Client(self.settings)
 
     def call(
@@ -41,6 +41,33 @@ class Session:
             return self.client.call(path, request, answer_type, deadline or self.deadline, reads=reads)
         except CallError as error:
             raise Exit(code, failure.format(error)) from None
+
+
+def printer_for(settings: Settings) -> Printer:
+    """Return the printer for `--write-out`. Only the module of that format is imported."""
+    if settings.format == "simple":
+        from pyetcd.cli.etcdctl.output_simple import SimplePrinter
+
+        return SimplePrinter("simple", settings.hex)
+    if settings.format == "json":
+        from pyetcd.cli.etcdctl.output_json import JsonPrinter
+
+        return JsonPrinter("json", settings.hex)
+    if settings.format == "yaml":
+        from pyetcd.cli.etcdctl.output_yaml import YamlPrinter
+
+        return YamlPrinter("yaml", settings.hex)
+    if settings.format == "fields":
+        from pyetcd.cli.etcdctl.output_fields import FieldsPrinter
+
+        return FieldsPrinter("fields", settings.hex)
+    if settings.format == "protobuf":
+        from pyetcd.cli.etcdctl.output_protobuf import ProtobufPrinter
+
+        return ProtobufPrinter("protobuf", settings.hex)
+    from pyetcd.cli.etcdctl.output_table import TablePrinter
+
+    return TablePrinter("table", settings.hex)
 
 
 def raw(argument: str) -> bytes:
