@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from pyetcd.cli.flag import Flag
 
 PREFIX = "ETCDCTL_"
+VERBATIM = ("ETCDCTL_USER", "ETCDCTL_PASSWORD", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
 DEFAULT_SEND_BYTES = 2 * 1024 * 1024
 NS = 1e-9
 
@@ -150,6 +151,8 @@ def _apply_environment(call: Invocation) -> None:
                 caller="flags/flag.go:86",
             )
             raise Exit(ERROR)
+        if name in known:
+            value = _without_line_end(name, value)
         if name not in known or not value:
             notes.warn(
                 "unrecognized environment variable",
@@ -161,6 +164,22 @@ def _apply_environment(call: Invocation) -> None:
                 inherited[name].set(value)
             except gotext.GoValueError:
                 continue
+
+
+def _without_line_end(name: str, value: str) -> str:
+    """Drop the trailing blanks and the carriage return that an environment file may leave in a variable.
+
+    A password or a key may really end in them. It stays unchanged, and a carriage return causes a warning.
+    """
+    if name not in VERBATIM:
+        return value.rstrip(" \t\r")
+    if value.endswith("\r"):
+        notes.warn(
+            "environment variable ends with a carriage return (was its file saved with CRLF line ends?)",
+            {"environment-variable": name},
+            caller="flags/flag.go:94",
+        )
+    return value
 
 
 def _print_flags(call: Invocation) -> None:
@@ -177,7 +196,9 @@ def _file_name(call: Invocation, flag: str) -> str:
 
 def _credentials(call: Invocation) -> tuple[str, str, str]:
     """User, password, token; at most one of the user and the token is set."""
-    user, password, token = call.text("user"), call.text("password"), call.text("auth-jwt-token")
+    user, password = call.text("user"), call.text("password")
+    # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
+    token = call.text("auth-jwt-token").strip("\ufeff\udcff\udcfe \t\r\n")
     if token:
         return "", "", token
     return *name_and_password(user, password, "Password: "), ""
@@ -205,9 +226,21 @@ def ask_password(prompt: str) -> str:
             raise Exit(CANCELED_PROMPT) from None
     emit(prompt)
     flush()
-    line = sys.stdin.buffer.readline().decode("utf-8", "surrogateescape")
-    emit("\n")
-    return line.strip()
+    try:
+        return read_password()
+    finally:
+        emit("\n")
+
+
+def read_password() -> str:
+    """Return the next line of stdin without surrounding blanks. Raise Exit if an empty line precedes text."""
+    from pyetcd.cli.etcdctl.stdin import STDIN
+
+    password = STDIN.read_line().strip()
+    if not password and STDIN.peek_word():
+        cause = f"line {STDIN.number} of standard input is empty, but text follows"
+        raise Exit(BAD_ARGS, f"empty password: {cause} (remove the empty line)")
+    return password
 
 
 def _tls(call: Invocation, cert: str, key: str, ca: str) -> Tls | None:

@@ -1,4 +1,10 @@
-"""`txn`: comparisons and two lists of requests, read from stdin, each list ended by an empty line."""
+"""`txn`: reads comparisons, success requests and failure requests from stdin and sends the transaction.
+
+An empty line ends each of the three lists. Editors trim empty lines from the end of a file, so the end of a
+regular file also ends a transaction that has a request. The end of a pipe does not: its writer may have died,
+and half a transaction must never be sent. Surplus empty lines would move requests to another list. They are
+reported where the input shows them.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +15,7 @@ from pyetcd.cli.etcdctl import kv, words
 from pyetcd.cli.etcdctl.client import Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session
+from pyetcd.cli.etcdctl.stdin import STDIN
 from pyetcd.cli.etcdctl.tree import del_command, get_command, put_command
 from pyetcd.cli.exits import BAD_ARGS, INVALID_INPUT, Exit
 from pyetcd.cli.usage import usage_text
@@ -16,10 +23,11 @@ from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from pyetcd.cli.command import Invocation
 
+LAYOUT = "comparisons, success requests and failure requests each end with exactly one empty line"
 RESULTS = {"=": 0, ">": 1, "<": 2, "!=": 3}
 TARGETS = {
     "ver": (0, "version"),
@@ -38,30 +46,43 @@ def txn(call: Invocation) -> None:
     if call.args:
         raise Exit(BAD_ARGS, "txn command does not accept argument")
     session = Session(call)
-    asks = call.on("interactive")
-    request = Message("etcdserverpb.TxnRequest")
-    request.values["compare"] = [parse_compare(line) for line in _lines(asks, "compares:")]
-    for branch in ("success", "failure"):
-        lines = _lines(asks, f"{branch} requests (get, put, del):")
-        request.values[branch] = [parse_operation(line) for line in lines]
+    request = _read_request(call.on("interactive"))
     # A transaction has no deadline of its own, as in etcdctl: what it waits for was typed by hand.
     answer = session.call("/etcdserverpb.KV/Txn", request, "etcdserverpb.TxnResponse", deadline=Deadline())
     session.printer.txn(answer)
 
 
-def _lines(asks: bool, prompt: str) -> Iterator[str]:
-    """The lines up to the next empty one."""
+def _read_request(asks: bool) -> Message:
+    compares = [parse_compare(line) for line in _lines(asks, "compares:")]
+    success: list[Message] = []
+    failure: list[Message] = []
+    for name, branch in (("success", success), ("failure", failure)):
+        for line in _lines(asks, f"{name} requests (get, put, del):", lambda: bool(success or failure)):
+            if "(" in line and line.partition("(")[0] in TARGETS:
+                cause = f"line {STDIN.number} is a comparison, but an empty line has ended the comparisons"
+                raise Exit(INVALID_INPUT, f"invalid txn request: {line} ({cause})")
+            branch.append(parse_operation(line))
+    if STDIN.peek_word().partition("(")[0] in ("get", "put", "del", *TARGETS):
+        cause = f"the transaction ends at line {STDIN.number}, but more follows"
+        raise Exit(INVALID_INPUT, f"too many empty lines: {cause} ({LAYOUT})")
+    return Message("etcdserverpb.TxnRequest", compare=compares, success=success, failure=failure)
+
+
+def _lines(asks: bool, prompt: str, has_request: Callable[[], bool] = lambda: False) -> Iterator[str]:
+    """Yield the lines of one list. Raise Exit if the input ends too early."""
     if asks:
         emit(prompt + "\n")
         flush()
     while True:
-        line = sys.stdin.buffer.readline().decode("utf-8", "surrogateescape")
-        if not line.endswith("\n"):
-            raise Exit(INVALID_INPUT, "EOF")
-        line = line.strip()
-        if not line:
+        line = STDIN.read_line()
+        text = line.strip()
+        if not line.endswith("\n") and not (STDIN.is_file and (text or has_request())):
+            if STDIN.is_terminal or not STDIN.number:
+                raise Exit(INVALID_INPUT, "EOF")
+            raise Exit(INVALID_INPUT, f"EOF: an empty line is missing after line {STDIN.number} ({LAYOUT})")
+        if not text:
             return
-        yield line
+        yield text
 
 
 def parse_compare(line: str) -> Message:

@@ -5,12 +5,10 @@ They wait for a server as long as it takes, whatever `--command-timeout` says, a
 
 from __future__ import annotations
 
-import sys
-
 from pyetcd.cli.etcdctl.client import Deadline
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.session import Session
-from pyetcd.cli.etcdctl.settings import ask_password
+from pyetcd.cli.etcdctl.settings import ask_password, read_password
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.proto.lite import Message
 
@@ -108,7 +106,7 @@ def revoke_role(call: Invocation) -> None:
 def _password_of(call: Invocation, user: str) -> str:
     """Asked for twice, or with --interactive=false the first word on standard input."""
     if not call.on("interactive"):
-        words = sys.stdin.buffer.readline().decode("utf-8", "surrogateescape").split()
+        words = read_password().split()
         return words[0] if words else ""
     password = ask_password(f"Password of {user}: ")
     if not password:

@@ -151,11 +151,16 @@ def _interactive(call: Invocation, keys: list[str]) -> None:
 
 
 def _stdin_lines() -> Iterator[str]:
-    while True:
-        line = sys.stdin.buffer.readline().decode("utf-8", "surrogateescape")
-        if not line.endswith("\n"):
-            raise Exit(INVALID_INPUT, "error reading watch request line: EOF")
-        yield line[:-1]
+    """Yield the commands on stdin, then raise Exit. Only a terminal's empty lines count as commands."""
+    from pyetcd.cli.etcdctl.stdin import STDIN
+
+    while line := STDIN.read_line():
+        if STDIN.is_terminal and not line.endswith("\n"):
+            break
+        line = line.rstrip(" \t\r\n")
+        if line or STDIN.is_terminal:
+            yield line
+    raise Exit(INVALID_INPUT, "error reading watch request line: EOF")
 
 
 def _command_in(line: str, keys: list[str], watchers: list[Watcher]) -> Wanted | None:

@@ -1,0 +1,87 @@
+"""Reads lines of text from standard input, in the encodings that editors and Windows shells write.
+
+Transactions, passwords and interactive watches are read here. The value of a `put` is not, because it is
+bytes. UTF-16 is recognized as it is for PEM files: by a byte order mark, or by a zero byte in the first
+character. Anything else is UTF-8, and invalid bytes pass through as surrogates.
+
+The reader never waits for more than the line that it returns, because a person or a program may be waiting
+for the next prompt.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+import stat
+
+from pyetcd.cli.exits import INVALID_INPUT, Exit
+
+CHUNK_BYTES = 1 << 16
+_MARKS = (
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins with the mark of UTF-16, so it comes first
+    (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"),
+    (codecs.BOM_UTF16_BE, "utf-16-be"),
+)
+
+
+class LineReader:
+    """Decodes the lines of a file descriptor. `number` counts the lines returned so far."""
+
+    def __init__(self, fd: int) -> None:
+        self.number = 0
+        self._fd = fd
+        self._decoder: codecs.IncrementalDecoder | None = None
+        self._text = ""
+
+    @property
+    def is_terminal(self) -> bool:
+        return os.isatty(self._fd)
+
+    @property
+    def is_file(self) -> bool:
+        return stat.S_ISREG(os.fstat(self._fd).st_mode)
+
+    def read_line(self) -> str:
+        """Return the next line with its newline, if it has one, or "" at the end. Raises Exit."""
+        while "\n" not in self._text and self._fill():
+            pass
+        line, newline, self._text = self._text.partition("\n")
+        self.number += bool(line or newline)
+        # Files that were concatenated have byte order marks on later lines too.
+        return line.lstrip("\ufeff") + newline
+
+    def peek_word(self) -> str:
+        """Return the next word without consuming it, or "" if there is none. Does not wait for a pipe."""
+        while self.is_file and "\n" not in self._text.lstrip() and self._fill():
+            pass
+        words = self._text.split(maxsplit=1)
+        return words[0] if words else ""
+
+    def _fill(self) -> bool:
+        """Decode more input into the buffer. Return False at the end of the input."""
+        data = os.read(self._fd, CHUNK_BYTES)
+        if self._decoder is None:
+            while 0 < len(data) < 4 and b"\n" not in data and (more := os.read(self._fd, CHUNK_BYTES)):
+                data += more
+            encoding = _encoding(data)
+            errors = "surrogateescape" if encoding == "utf-8" else "strict"
+            self._decoder = codecs.getincrementaldecoder(encoding)(errors)
+        try:
+            self._text += self._decoder.decode(data, final=not data)
+        except UnicodeDecodeError as error:
+            problem = f"standard input begins as {error.encoding.upper()} but is damaged ({error.reason})"
+            raise Exit(INVALID_INPUT, f"{problem}: save it as UTF-8") from None
+        return bool(data)
+
+
+def _encoding(start: bytes) -> str:
+    for mark, encoding in _MARKS:
+        if start.startswith(mark):
+            return encoding
+    if len(start) >= 2 and start[:2].count(0) == 1:
+        return "utf-16-le" if start[0] else "utf-16-be"
+    return "utf-8"
+
+
+STDIN = LineReader(0)  # shared, because a password and a transaction may come from the same input
