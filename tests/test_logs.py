@@ -1,4 +1,4 @@
-"""Logs: lines in zap's shape, and outputs that never make their writer wait."""
+"""Log lines have zap's format, and outputs never block their caller."""
 
 import gzip
 import json

@@ -1,4 +1,4 @@
-"""Go's forms of values, read and printed."""
+"""Parsing and formatting of Go's text forms, as the command-line programs use them."""
 
 from __future__ import annotations
 

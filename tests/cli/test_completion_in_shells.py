@@ -1,4 +1,4 @@
-"""Completion scripts in real shells, on a terminal: what Tab makes of a line is what the program is given."""
+"""Runs the completion scripts in real shells on a terminal, and checks the arguments that Tab produces."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A progress bar is seen on terminals, and nowhere else."""
+"""The progress bar appears only on terminals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the tests of the proxies share: servers behind them, of either implementation."""
+"""Fixtures for the proxy tests: pyetcd and etcd members to put behind a proxy."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """One of ours."""
+    """A pyetcd member."""
     server = Etcd(tmp_path_factory.mktemp("member"))
     yield server
     server.close()
@@ -39,7 +39,7 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="module", params=["ours", "go"])
 def either(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """One of ours, and real etcd."""
+    """A pyetcd member or a real etcd member. The test runs once with each."""
     kind = Etcd if request.param == "ours" else MainEtcd
     server = kind(tmp_path_factory.mktemp("member"))
     yield server

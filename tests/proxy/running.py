@@ -1,4 +1,4 @@
-"""A proxy as a process: `etcd gateway start` or `etcd grpc-proxy start`."""
+"""Runs `etcd gateway start` or `etcd grpc-proxy start` as a process."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ SECONDS = 30.0
 
 
 class Proxy:
-    """Started when made, `flags` as on its command line; `close` it."""
+    """A proxy process. The constructor starts it with `flags`, and `close` kills it."""
 
     def __init__(self, kind: str, directory: Path, *flags: str, program: Path = OURS) -> None:
-        self.metrics = ""  # where its metrics are, if its maker says so
+        self.metrics = ""  # the metrics address, if the test sets one
         self.port = free_port()
         self.address = f"127.0.0.1:{self.port}"
         self.log = directory / f"proxy-{self.port}.log"
@@ -37,14 +37,14 @@ class Proxy:
         self.wait(READY)
 
     def wait(self, text: str) -> None:
-        """Until a line has `text`."""
+        """Wait until a log line contains `text`."""
         assert self.output.wait(text, SECONDS), f"{text!r} was not printed:\n{self.log.read_text()}"
 
     def lines(self) -> list[dict[str, object]]:
         return [json.loads(line) for line in self.log.read_text().splitlines() if line.startswith("{")]
 
     def line(self, message: str) -> dict[str, object]:
-        """The first line of this message; waits for it."""
+        """Wait for the first log line with this message and return it."""
         self.wait(f'"{message}"')
         return next(line for line in self.lines() if line["msg"] == message)
 
@@ -54,7 +54,7 @@ class Proxy:
 
 
 def both_etcdctls_work(address: str) -> None:
-    """Ours puts there, the real one gets."""
+    """Assert that the real etcdctl reads a key that ours has put at this address."""
     assert Etcdctl(address)("put", "k", "v").text == "OK\n"
     real = subprocess.run(
         [str(real_program("etcdctl")), "--endpoints", address, "get", "k"],

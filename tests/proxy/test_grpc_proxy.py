@@ -1,4 +1,4 @@
-"""`etcd grpc-proxy start` before a member of either kind: what passes, what is shared, what is hidden."""
+"""The gRPC proxy in front of pyetcd and etcd: forwarding, sharing and namespaces."""
 
 from __future__ import annotations
 

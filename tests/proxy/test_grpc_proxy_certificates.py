@@ -1,5 +1,7 @@
-"""Certificates of the gRPC proxy are replaced while it is used: what it dials and who dials it meets the new
-ones, and nobody else notices."""
+"""Replaces the certificates of a running gRPC proxy.
+
+New connections in both directions use the new certificates. Existing connections are not affected.
+"""
 
 from __future__ import annotations
 

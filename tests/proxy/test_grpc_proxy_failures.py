@@ -1,4 +1,4 @@
-"""The gRPC proxy when endpoints go, with certificates on both sides, and with what it generates itself."""
+"""The gRPC proxy with failing endpoints, with TLS on both sides, and with self-generated certificates."""
 
 from __future__ import annotations
 

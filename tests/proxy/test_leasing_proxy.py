@@ -1,4 +1,4 @@
-"""`--experimental-leasing-prefix`: reads without the cluster, never a stale one, beside etcd's proxy."""
+"""`--experimental-leasing-prefix`: local reads are never stale, even alongside etcd's proxy."""
 
 from __future__ import annotations
 

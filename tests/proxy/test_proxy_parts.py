@@ -1,4 +1,4 @@
-"""Parts of the proxies that need no process: the cache, the turn of endpoints, ranges within a namespace."""
+"""Unit tests of the proxies' cache, endpoint rotation and namespace ranges."""
 
 from __future__ import annotations
 

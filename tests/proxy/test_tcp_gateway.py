@@ -1,4 +1,4 @@
-"""`etcd gateway start`: connections reach live endpoints in turn; mistakes are told in etcd's words."""
+"""The TCP gateway sends connections to live endpoints in turn, and reports errors in etcd's wording."""
 
 from __future__ import annotations
 

@@ -1,9 +1,13 @@
-"""Commands with subcommands and flags, read the way cobra and pflag read them.
+"""Parses commands, subcommands and flags as cobra and pflag do.
 
-What scripts depend on: flags may stand anywhere, before the subcommand too; `--flag value`,
-`--flag=value`, `-f value`, `-fvalue`; `--` ends them; a subcommand may be shortened to a prefix that fits
-only one; errors have cobra's words. argparse can do little of this and takes longer to import than a
-whole run may take.
+Scripts depend on these rules:
+
+* Flags may appear anywhere, even before the subcommand. `--` ends them.
+* The forms are `--flag value`, `--flag=value`, `-f value` and `-fvalue`.
+* A subcommand may be shortened to any unique prefix.
+* Errors use cobra's wording.
+
+argparse supports little of this, and importing it takes longer than a whole run may take.
 """
 
 from __future__ import annotations
@@ -23,11 +27,11 @@ class FlagError(Exception):
 
 
 class ArgumentError(FlagError):
-    """Arguments the command cannot do with. The message is cobra's."""
+    """The command does not accept these arguments. The message is cobra's."""
 
 
 class UnknownCommand(Exception):
-    """No subcommand of this name. The message is cobra's, suggestions included."""
+    """There is no subcommand of this name. The message is cobra's, suggestions included."""
 
 
 class HelpWanted(Exception):
@@ -39,12 +43,12 @@ class HelpWanted(Exception):
 
 
 class Command:
-    """A command and what belongs to it. Without `run` it only groups its subcommands.
+    """A command with its flags and subcommands. Without `run`, it only groups its subcommands.
 
-    `use` begins with the name. `flags` are its own; `persistent` ones hold for its subcommands too.
-    Suggestions keep the order of `commands`, help sorts them. `check` raises ArgumentError for arguments
-    that are no good. Without `flags_in_use`, the usage does not say that there are flags. With `whole_name`
-    nothing but the name is taken for it, and it is not suggested.
+    `use` begins with the name. `flags` apply to this command, and `persistent` flags to its subcommands too.
+    Suggestions follow the order of `commands`, whereas help sorts them. `check` raises ArgumentError for
+    invalid arguments. `flags_in_use` adds `[flags]` to the usage line. A command with `whole_name` cannot be
+    abbreviated and is never suggested.
     """
 
     def __init__(
@@ -91,7 +95,7 @@ class Command:
         return self.parent.root if self.parent else self
 
     def inherited_flags(self) -> list[Flag]:
-        """The persistent flags of all commands above."""
+        """Return the persistent flags of all ancestors."""
         flags: list[Flag] = []
         above = self.parent
         while above is not None:
@@ -103,7 +107,7 @@ class Command:
         return [*self.flags, *self.persistent, *self.inherited_flags()]
 
     def find(self, name: str) -> Command | None:
-        """The subcommand of this name, or the only one whose name begins so."""
+        """Return the subcommand with this name or unique prefix, or None."""
         for command in self.commands:
             if command.name == name:
                 return command
@@ -141,7 +145,7 @@ class Invocation:
 
 
 def resolve(root: Command, argv: list[str]) -> tuple[Command, list[str]]:
-    """The command that `argv` (without the program's name) calls, and its flags and arguments."""
+    """Return the command that `argv` selects, and the remaining words. `argv` lacks the program's name."""
     command, rest = root, argv
     while True:
         words = _without_flags(command, rest)
@@ -157,7 +161,7 @@ def resolve(root: Command, argv: list[str]) -> tuple[Command, list[str]]:
 
 
 def exactly(count: int) -> Callable[[Command, list[str]], None]:
-    """A `check` for commands of so many arguments."""
+    """Return a `check` that requires exactly `count` arguments."""
 
     def check(command: Command, args: list[str]) -> None:
         if len(args) != count:
@@ -170,13 +174,13 @@ exactly_one = exactly(1)
 
 
 def one_or_two(command: Command, args: list[str]) -> None:
-    """A `check` for commands of one argument, or two."""
+    """Require one or two arguments."""
     if not 1 <= len(args) <= 2:
         raise ArgumentError(f"accepts between 1 and 2 arg(s), received {len(args)}")
 
 
 def at_least(count: int) -> Callable[[Command, list[str]], None]:
-    """A `check` for commands of so many arguments or more."""
+    """Return a `check` that requires at least `count` arguments."""
 
     def check(command: Command, args: list[str]) -> None:
         if len(args) < count:
@@ -186,9 +190,9 @@ def at_least(count: int) -> Callable[[Command, list[str]], None]:
 
 
 def _without_flags(command: Command, args: list[str]) -> list[tuple[int, str]]:
-    """The words among `args` that are neither flags nor their values, with their places.
+    """Return the words that are neither flags nor flag values, with their positions.
 
-    As in cobra, a flag that is unknown here is taken to have a value behind it.
+    As in cobra, an unknown flag is assumed to take a value.
     """
     flags = command.all_flags()
     words: list[tuple[int, str]] = []
@@ -228,7 +232,7 @@ def _is_close(name: str, other: str) -> bool:
 
 
 def _distance(a: str, b: str) -> int:
-    """Levenshtein's."""
+    """Return the Levenshtein distance."""
     row = list(range(len(b) + 1))
     for i, x in enumerate(a, 1):
         diagonal, row[0] = row[0], i
@@ -238,7 +242,7 @@ def _distance(a: str, b: str) -> int:
 
 
 def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
-    """Set the command's flags from `args`; what is left are its arguments. FlagError or HelpWanted."""
+    """Set the command's flags from `args` and keep the rest as arguments. Raises FlagError or HelpWanted."""
     by_name = {flag.name: flag for flag in reversed(command.all_flags())}
     by_letter = {flag.shorthand: flag for flag in by_name.values() if flag.shorthand}
     rest = list(args)
@@ -284,7 +288,7 @@ def _long_flag(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
 
 
 def _short_flags(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
-    """`-w json`, `-wjson`, `-w=json`, and several switches in one word. Go looks at bytes, not at letters."""
+    """Parse `-w json`, `-wjson`, `-w=json` or several switches in one word, byte by byte as Go does."""
     letters = word[1:].encode("utf-8", "surrogateescape")
     while letters:
         seen, letter, letters = letters, chr(letters[0]), letters[1:]

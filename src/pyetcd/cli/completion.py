@@ -1,4 +1,4 @@
-"""The command `completion`, which prints a script that teaches a shell the program's commands and flags."""
+"""Declares the `completion` command, which prints a shell completion script."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Completion scripts, made from the tree of commands.
+"""Generates shell completion scripts from a command tree.
 
-The scripts are static: they hold the names of all commands and flags, and the values of flags that have a
-known few, so that completing a word starts no Python. Any other word is left to the shell, which offers file
-names.
+The scripts are static, so completing a word does not start Python. They contain all command names, flag names
+and flag choices. For any other word the shell offers file names.
 """
 
 from __future__ import annotations
@@ -28,28 +27,28 @@ def script(root: Command, shell: str) -> str:
 
 
 def _commands(command: Command, path: str = "") -> Iterator[tuple[str, Command]]:
-    """All commands with the path that leads to them: "" for the root, " lease grant"."""
+    """Yield each command with its path, such as " lease grant". The root's path is empty."""
     yield path, command
     for sub in sorted(command.commands, key=lambda each: each.name):
         yield from _commands(sub, f"{path} {sub.name}")
 
 
 def _names(command: Command) -> list[str]:
-    """Of subcommands; those of shells and of commands may follow `completion` and `help`."""
+    """Return the subcommand names. `completion` takes shell names instead, and `help` command names."""
     if command.name == "completion":
         return list(SHELLS)
     return sorted(sub.name for sub in (command.root if command.name == "help" else command).commands)
 
 
 def _words(command: Command) -> list[str]:
-    """What may follow: names and all flags, those of the commands above included."""
+    """Return the words that may follow a command: names and flags, including inherited flags."""
     return [*_names(command), *sorted({f"--{flag.name}" for flag in command.all_flags()})]
 
 
 def _choices(root: Command) -> Iterator[tuple[str, str, Flag]]:
-    """Flags with a known few values: the path of their command, how the flag is written, the flag.
+    """Yield the command path, the spelling and the flag for each flag that has choices.
 
-    Those of the root hold for every command; their path is "".
+    The root's flags apply to every command and have an empty path.
     """
     for path, command in _commands(root):
         for flag in [*command.flags, *command.persistent]:
@@ -60,7 +59,7 @@ def _choices(root: Command) -> Iterator[tuple[str, str, Flag]]:
 
 
 def _values(root: Command, step: str) -> list[str]:
-    """`case` branches by path and flag: `step` shows how to offer the values."""
+    """Return a `case` branch for each flag with choices. `step` is the template that offers them."""
     lines = []
     for path, name, flag in _choices(root):
         pattern = f'"{path} {name}"' if path else f'*" {name}"'
@@ -69,7 +68,7 @@ def _values(root: Command, step: str) -> list[str]:
 
 
 def _walk(root: Command, step: str) -> list[str]:
-    """`case` branches that follow the commands on the line: `step` shows how to go on to a path."""
+    """Return `case` branches that track the command path. `step` is the template that records a path."""
     return [f'            "{path}") {step.format(path)} ;;' for path, _ in _commands(root) if path]
 
 

@@ -1,4 +1,4 @@
-"""Flags and their values, as pflag has them, and short names for the kinds that commands use."""
+"""Flags and their values as in pflag, with a short constructor for each common kind."""
 
 from __future__ import annotations
 
@@ -14,8 +14,12 @@ SECOND_NS = 1_000_000_000
 
 
 class Flag:
-    """One flag. `kind`: `string`, `bool`, `int`, `uint` (64 bits each), `uint32`, `duration` (nanoseconds),
-    `strings` (a list with commas). `choices` are what a shell offers as values; others may be good, too."""
+    """One flag and its current value.
+
+    `kind` is `string`, `bool`, `int` or `uint` (both 64 bits), `uint32`, `duration` (nanoseconds) or
+    `strings` (a comma-separated list). `choices` are offered by shell completion and do not restrict the
+    value.
+    """
 
     __slots__ = (
         "changed",
@@ -52,7 +56,7 @@ class Flag:
         self.changed = False
 
     def set(self, text: str) -> None:
-        """Take a value from the command line or the environment. GoValueError when it is none."""
+        """Parse and store a value from the command line or the environment. Raises GoValueError."""
         if self.kind == "bool":
             self.value = gotext.parse_bool(text)
         elif self.kind == "int":
@@ -71,7 +75,7 @@ class Flag:
         self.changed = True
 
     def shown(self, value: FlagValue) -> str:
-        """A value as pflag prints it."""
+        """Format a value as pflag prints it."""
         if isinstance(value, bool):
             return "true" if value else "false"
         if isinstance(value, list):
@@ -82,7 +86,7 @@ class Flag:
 
 
 def split_list(text: str) -> list[str]:
-    """The first line of `text` as comma-separated values with optional quotes (Go's encoding/csv)."""
+    """Split the first line of `text` into comma-separated values, as Go's encoding/csv does."""
     line = text.split("\n", 1)[0]
     if not line:
         return []
@@ -134,7 +138,7 @@ def text(
 
 
 def needed(name: str, usage: str, kind: str = "string", shorthand: str = "") -> Flag:
-    """A flag without which the command does not run."""
+    """Return a required flag."""
     flag = Flag(name, kind, "" if kind == "string" else 0, usage, shorthand)
     flag.required = True
     return flag

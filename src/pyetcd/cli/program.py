@@ -1,7 +1,7 @@
-"""From a command line to a command, and from what it raises to an exit code.
+"""Runs the command that a command line selects, and turns its exceptions into an exit code.
 
-What etcdctl and etcdutl have in common. They differ in what `--help` prints, and in that etcdutl says twice
-why a command line is no good, since both cobra and its main function do.
+etcdctl and etcdutl share this module. They differ in their help texts. etcdutl also prints a usage error
+twice, because in Go both cobra and the main function print it.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def later(package: str, module: str, function: str) -> Callable[[command.Invocation], None]:
-    """A command's function, imported when it runs."""
+    """Return a function that imports a command's implementation and runs it."""
 
     def run(call: command.Invocation) -> None:
         chosen: Callable[[command.Invocation], None] = getattr(import_module(f"{package}.{module}"), function)
@@ -35,7 +35,7 @@ def main(
     *,
     twice: bool = False,
 ) -> int:
-    """Run the program with these arguments (its name first; None: the process's); returns the exit code."""
+    """Run the program and return its exit code. `arguments` has the form of `sys.argv`, its default."""
     argv = list(sys.argv if arguments is None else arguments)[1:]
     try:
         code = _run(tree, argv, help_of, twice)
@@ -52,9 +52,9 @@ def main(
 
 
 def _is_of_output(error: OSError) -> bool:
-    """Whether standard output could not be written; if so, what is left for it is dropped.
+    """Return whether the error came from writing to stdout. If so, discard the pending output.
 
-    All else that a command opens and cannot write has a name, or is told of by the command.
+    Any other write error either carries a file name or is reported by the command itself.
     """
     import errno
 
@@ -102,7 +102,7 @@ def _fail(text: str) -> int:
 
 
 def _die_by(name: str) -> int:
-    """End as a program that does not handle the signal, so that shells see what happened."""
+    """Terminate by the signal's default action, so that the shell sees the cause."""
     import signal
 
     number = signal.Signals[name]

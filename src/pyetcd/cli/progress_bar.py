@@ -1,7 +1,7 @@
-"""A progress bar for people who wait: on a terminal only, so that logs and pipes hold nothing of it.
+"""Draws a progress bar on stderr if that is a terminal, so that logs and pipes stay clean.
 
-It is drawn at most five times a second, on stderr, over itself. A terminal that cannot move its cursor (no
-`TERM`, or `dumb`) is treated as none.
+The bar is redrawn in place, at most five times a second. It is not drawn on a terminal that cannot move its
+cursor (`TERM` is unset or `dumb`).
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 EVERY_SECONDS = 0.2
 BAR_WIDTH_MAX = 40
-COLUMNS = 80  # where the terminal does not say
+COLUMNS = 80  # used if the terminal reports no width
 
 
 class ProgressBar:
-    """Of `total` units: bytes, or a plain count. May be advanced from one thread at a time."""
+    """Shows progress towards `total` bytes or items. Only one thread may advance it at a time."""
 
     def __init__(self, total: int, *, in_bytes: bool = False, out: TextIO | None = None) -> None:
         self._out = sys.stderr if out is None else out
@@ -45,7 +45,7 @@ class ProgressBar:
             self._draw("")
 
     def expect(self, total: int) -> None:
-        """The total, where it was not known at first."""
+        """Set the total once it is known."""
         self._total = total
 
     def close(self) -> None:

@@ -1,5 +1,7 @@
-"""What helps a member whose data is damaged: the server says it when it refuses to start, `etcdutl` when it
-has found the damage."""
+"""Advice for a member with damaged data.
+
+The server prints it when it refuses to start, and `etcdutl` when it finds damage.
+"""
 
 from typing import Final
 

@@ -1,6 +1,6 @@
-"""A whole terminal to draw on, by curses, which is given back as it was however the program goes on.
+"""Draws on the whole terminal with curses, and restores the terminal afterwards, even after an error.
 
-Only `Screen` loads curses, so that a Python without it lacks just this.
+Only `Screen` imports curses, so everything else works in a Python that lacks it.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ class NoScreen(Exception):
 
 
 class Screen:
-    """The terminal, while this is entered; NoScreen when it cannot be."""
+    """A context manager that takes over the terminal. Entering it raises NoScreen if that is impossible."""
 
-    _drawn = (0, 0)  # the size when it was drawn last
+    _drawn = (0, 0)  # the size at the last draw
 
     def __enter__(self) -> Screen:
         if not (sys.stdin.isatty() and sys.stdout.isatty()):
@@ -35,8 +35,8 @@ class Screen:
             import curses
 
             for name in ("COLUMNS", "LINES"):
-                os.environ.pop(name, None)  # curses would believe them, for good
-            curses.setupterm()  # initscr would end the program
+                os.environ.pop(name, None)  # curses would use them even after a resize
+            curses.setupterm()  # raises an error where initscr would end the program
         except ImportError:
             raise NoScreen("this Python has no curses") from None
         except curses.error as error:
@@ -56,7 +56,7 @@ class Screen:
                 self._styles[BAD] |= curses.color_pair(1)
             curses.curs_set(0)
         except curses.error:
-            pass  # it cannot hide its cursor, or has no colours
+            pass  # the terminal cannot hide its cursor or has no colours
         except BaseException:
             curses.endwin()
             raise
@@ -68,33 +68,33 @@ class Screen:
         curses.endwin()
 
     def size(self) -> tuple[int, int]:
-        """Columns and rows."""
+        """Return the number of columns and rows."""
         rows, columns = self._window.getmaxyx()
         return columns, rows
 
     def draw(self, lines: Sequence[Line]) -> None:
-        """These lines, and nothing else. They fit."""
+        """Replace the screen's contents with these lines, which must fit."""
         import curses
 
         encoding = self._window.encoding
         if self.size() == self._drawn:
             self._window.erase()
         else:
-            self._window.clear()  # a terminal whose size changes moves about what is on it
+            self._window.clear()  # a resized terminal rearranges its contents
         self._drawn = self.size()
         for at, (style, text) in enumerate(lines):
             shown = text.encode(encoding, "replace").decode(encoding)
             try:
                 self._window.addstr(at, 0, shown, self._styles[style])
             except curses.error:
-                pass  # so says curses of the last place on a screen, or of one that has just become smaller
+                pass  # curses raises this for the last cell, and if the screen has just shrunk
         self._window.refresh()
 
     def key(self, seconds: float) -> str:
-        """What is typed within that time: a character, or nothing, as when the size changes."""
+        """Wait up to `seconds` for an ASCII character. Return "" after a timeout or a resize."""
         began = time.monotonic()
         self._window.timeout(max(0, int(seconds * 1000)))
         code = self._window.getch()
-        if code < 0:  # where the terminal is gone, this comes at once, and again and again
+        if code < 0:  # a closed terminal returns this at once, so avoid a busy loop
             time.sleep(max(0.0, began + seconds - time.monotonic()))
         return chr(code) if 0 <= code < 0x80 else ""

@@ -1,5 +1,6 @@
-"""Tables in box-drawing characters, as etcd's tools draw them: header centred and in capitals, cells to the
-right, one below the other what a cell has of lines.
+"""Draws tables with box-drawing characters, as etcd's tools do.
+
+Headers are centred and in capitals. Cells are right-aligned and may have several lines.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ REGIONAL_INDICATORS = ("\U0001f1e6", "\U0001f1ff")
 
 
 def table(header: list[str], rows: list[list[str]]) -> str:
-    """The drawn table, a newline at its end."""
+    """Return the table as text that ends with a newline."""
     titles = [title.replace("_", " ").upper() for title in header]
     cells = [[_lines(cell) for cell in row] for row in rows]
     widths = [
@@ -53,7 +54,7 @@ def _right(text: str, width: int) -> str:
 
 
 def columns_of(text: str) -> int:
-    """Columns on a terminal."""
+    """Return the text's width in terminal columns."""
     if text.isascii() and text.isprintable():
         return len(text)
     from unicodedata import category, east_asian_width
@@ -68,6 +69,6 @@ def columns_of(text: str) -> int:
 
 
 def _without_colours(text: str) -> str:
-    """Without terminal escapes such as `ESC[31m`."""
+    """Remove terminal escapes such as `ESC[31m`."""
     first, *rest = text.split("\x1b[")
     return first + "".join(part.lstrip("0123456789;")[1:] for part in rest)

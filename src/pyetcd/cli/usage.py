@@ -26,13 +26,13 @@ _KIND_NAMES = {
 
 
 def help_text(command: Command, footer: str = "") -> str:
-    """What `--help` prints: the description, the usage and a last line of the program's own."""
+    """Return the text of `--help`: the description, the usage and the program's footer."""
     description = (command.long or command.short).strip()
     return f"{description}\n\n{usage_text(command)}{footer}"
 
 
 def explain(call: Invocation, help_of: Callable[[Command], str]) -> None:
-    """What the command `help` does: the help of the command that its arguments name."""
+    """Run the `help` command, which prints the help of the command named by its arguments."""
     root = call.command.parent
     assert root is not None, "help is a command of the root"
     try:
@@ -40,7 +40,7 @@ def explain(call: Invocation, help_of: Callable[[Command], str]) -> None:
     except UnknownCommand:
         topic = " ".join(f"`{arg}`" for arg in call.args)
         for flag in root.flags:
-            flag.hidden = flag.hidden or flag.name == "help"  # cobra has not made it by then
+            flag.hidden = flag.hidden or flag.name == "help"  # cobra has not added this flag yet
         sys.stderr.write(f"Unknown help topic [{topic}]\n{usage_text(root)}")
         return
     sys.stdout.write(help_of(command))
@@ -83,7 +83,7 @@ def _subcommands(command: Command) -> list[str]:
 
 
 def flags_text(flags: list[Flag]) -> str:
-    """One line a flag, sorted by name, descriptions in a column."""
+    """Format one line per flag, sorted by name, with aligned descriptions."""
     heads = {flag.name: _head(flag) for flag in flags}
     width = max(len(head) for head in heads.values())
     ordered = sorted(flags, key=lambda flag: flag.name)

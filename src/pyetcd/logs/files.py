@@ -1,12 +1,12 @@
-"""Log files: appended to, rotated by size when asked.
+"""Appends to log files, and optionally rotates them by size.
 
-Everybody may read a file of lines, as far as the umask lets them, as log shippers do. One that is rotated or
-private is made for its owner alone. Who has since got another mode or owner keeps them when it is rotated.
+A plain log file is as readable as the umask allows, so that log shippers can read it. A rotated or private
+file is created for its owner only. Rotation preserves a mode or owner that was changed later.
 
-Rotation follows the rules and names of the library etcd uses (lumberjack): a line that would make the file
-larger than the limit first renames it to `name-2026-11-24T00-00-00.000.ext` beside it; backups beyond a
-number or an age are removed; with `compress` a backup becomes `….gz`. Compressing is left to a gzip process,
-so that nobody waits for it. A disk that is full or gone costs lines, never the process.
+Rotation follows lumberjack, the library that etcd uses. Before a line would exceed the size limit, the file
+is renamed to `name-2026-11-24T00-00-00.000.ext`. Backups beyond a number or an age are removed. With
+`compress`, a gzip process turns a backup into `….gz` in the background. A full or missing disk loses lines
+but never ends the process.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _STAMP_LENGTH: Final = len("2026-11-24T00-00-00.000")
 
 
 class Rotation(NamedTuple):
-    """When to rotate and what to keep; 0 for age or backups means no bound."""
+    """The rotation settings. An age or backup count of 0 means no limit."""
 
     max_megabytes: int = 100
     max_age_days: int = 0
@@ -36,7 +36,7 @@ class Rotation(NamedTuple):
 
 
 class File:
-    """A log file. OSError when it cannot be opened at the start."""
+    """A sink that writes to a file. The constructor raises OSError if it cannot open the file."""
 
     def __init__(self, path: str, rotation: Rotation | None = None, *, private: bool = False) -> None:
         self._path = path
@@ -52,7 +52,7 @@ class File:
         return self.write_all(line)
 
     def write_all(self, data: bytes) -> bool:
-        """Append whole lines; False when the disk has not taken all of it."""
+        """Append whole lines. Return False if they were not written completely."""
         if (
             self._rotation is not None
             and self._size_bytes + len(data) > self._limit_bytes
@@ -95,7 +95,7 @@ class File:
         return f"{stem}-{stamp}{extension}"
 
     def _backups(self) -> list[tuple[str, str]]:
-        """`(stamp, path)` of the rotated files, oldest first."""
+        """Return `(stamp, path)` for each rotated file, oldest first."""
         folder, name = os.path.split(self._path)
         stem, extension = os.path.splitext(name)
         found: list[tuple[str, str]] = []
@@ -141,4 +141,4 @@ def _inherit(fd: int, old: os.stat_result) -> None:
         os.fchown(fd, old.st_uid, old.st_gid)
         os.fchmod(fd, old.st_mode & 0o777)
     except OSError:
-        pass  # only its owner, or root, can do that: lines matter more
+        pass  # only the owner or root may do this, and logging must go on

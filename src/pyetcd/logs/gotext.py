@@ -66,12 +66,12 @@ class GoRangeError(GoValueError):
 
 
 def duration(seconds: float) -> str:
-    """A time span as Go prints it: `1h0m0s`, `1.5s`, `250ms`, `10µs`, `0s`. Rounded to a nanosecond."""
+    """Format seconds as a Go duration, rounded to nanoseconds: `1h0m0s`, `1.5s`, `250ms`, `10µs`, `0s`."""
     return duration_ns(round(seconds * 1e9))
 
 
 def duration_ns(ns: int) -> str:
-    """`duration` for a whole number of nanoseconds, exact."""
+    """Format a whole number of nanoseconds as a Go duration, exactly."""
     if ns < 0:
         return "-" + duration_ns(-ns)
     if ns == 0:
@@ -95,9 +95,7 @@ def _decimal(value: int, unit: int) -> str:
 
 
 def parse_duration_ns(text: str) -> int:
-    """Nanoseconds of a Go duration, `1h15m30.918s`, `-1.5h`, `0`. GoValueError worded as
-    time.ParseDuration's.
-    """
+    """Parse `1h15m30.918s`, `-1.5h` or `0` as `time.ParseDuration` does. Raises GoValueError."""
     wrong = GoValueError(f"time: invalid duration {quote(text)}")
     sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
     if rest == "0":
@@ -136,7 +134,7 @@ def _magnitude(digits: str, base: int) -> int:
 
 
 def parse_bool(text: str) -> bool:
-    """GoValueError worded as strconv.ParseBool's."""
+    """Parse as `strconv.ParseBool` does. Raises GoValueError."""
     if text in _TRUE:
         return True
     if text in _FALSE:
@@ -172,7 +170,7 @@ def _integer(text: str, base: int, function: str, low: int, high: int) -> int:
 
 
 def _base_of(digits: str) -> tuple[int, str]:
-    """The base a literal's prefix names, and the digits without it and without underscores in good places."""
+    """Return a literal's base and bare digits. The digits are empty if an underscore is misplaced."""
     base = _BASES.get(digits[:2], 10)
     if base != 10:
         digits = digits[2:].removeprefix("_")
@@ -195,7 +193,7 @@ def _rune(rune: str) -> str:
     code = ord(rune)
     if rune.isprintable():
         return rune
-    if 0xDC80 <= code < 0xDD00:  # a byte that was no UTF-8, as the interpreter hands it to us
+    if 0xDC80 <= code < 0xDD00:  # the surrogate for a byte that was not UTF-8
         return f"\\x{code - 0xDC00:02x}"
     if code < 0x80:
         return f"\\x{code:02x}"
@@ -209,7 +207,7 @@ def quote_rune(rune: str) -> str:
 
 
 def unquote(text: str) -> tuple[str, str]:
-    """Read a quoted Go string from the start of `text`; returns its value and what follows it."""
+    """Parse the quoted Go string at the start of `text`. Return its value and the remaining text."""
     if text[:1] != '"':
         raise GoValueError("expected quoted string")
     out: list[str] = []
@@ -230,7 +228,7 @@ def unquote(text: str) -> tuple[str, str]:
 
 
 def _unescaped(text: str, at: int) -> tuple[str, int]:
-    """The rune or byte of the escape whose letter stands at `at`."""
+    """Return the rune or byte of the escape whose letter is at `at`, and the position after it."""
     letter = text[at : at + 1]
     if letter in _UNESCAPES:
         return _UNESCAPES[letter], at + 1
@@ -250,14 +248,14 @@ def _unescaped(text: str, at: int) -> tuple[str, int]:
 
 
 def json_string(text: str) -> str:
-    """A string as encoding/json writes it, with HTML's characters escaped."""
-    if text.isascii() and text.isidentifier():  # as names of fields are
+    """Encode a string as encoding/json does, which escapes HTML characters."""
+    if text.isascii() and text.isidentifier():  # the fast path for field names
         return f'"{text}"'
     return '"' + "".join(map(_json_rune, text)) + '"'
 
 
 def zap_string(text: str) -> str:
-    """A string as zap writes it: as encoding/json, but HTML's characters stay."""
+    """Encode a string as zap does: like encoding/json, but without escaping HTML characters."""
     return '"' + "".join(rune if rune in "<>&" else _json_rune(rune) for rune in text) + '"'
 
 
@@ -271,7 +269,7 @@ def _json_rune(rune: str) -> str:
 
 
 def decimal_size(size: int) -> str:
-    """Bytes as etcd logs them: 512 B, 16 kB, 2.1 MB."""
+    """Format a byte count as etcd's logs and tables do: 512 B, 16 kB, 2.1 MB."""
     if size < 10:
         return f"{size} B"
     scaled, unit = float(size), 0

@@ -1,7 +1,7 @@
-"""The systemd journal as an output: each line a datagram in the journal's native protocol.
+"""Sends each log line to the systemd journal, as a datagram in the journal's native protocol.
 
-The priority is that of the line's level. A line the journal does not take (it is restarting, or the line is
-longer than a datagram may be) goes to the fallback, standard error, as etcd does it.
+The line's level determines its priority. If the journal refuses a line, because it is restarting or the line
+is too long, the line goes to the fallback. As in etcd, that is standard error.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _PRIORITIES: Final = (7, 6, 4, 3, 2)
 
 
 class Journal:
-    """OSError when there is no journal on this machine."""
+    """A sink that writes to the journal. The constructor raises OSError if this machine has none."""
 
     def __init__(self, fallback: Sink, address: str = SOCKET) -> None:
         self._fallback = fallback

@@ -31,22 +31,22 @@ LEVELS: Final[Mapping[str, int]] = {name: number for number, name in enumerate(_
 _ALIASES: Final = {"panic": "fatal", "dpanic": "fatal", "warning": "warn"}
 FORMATS: Final = ("json", "console")
 
-_LOGGERS: Final = ("raft",)  # rooms that etcd's lines name
+_LOGGERS: Final = ("raft",)  # rooms whose lines have a `logger` field in etcd
 _PACKAGE: Final = os.path.dirname(os.path.dirname(__file__))
 _PYTHON: Final = os.path.dirname(os.__file__)
 _SAMPLE_FIRST: Final = 100
 _SAMPLE_EVERY: Final = 100
 _SAMPLE_MESSAGES_MAX: Final = 4096
-_CLOSE_SECONDS: Final = 1.0  # for an output that is slow to take what is left
+_CLOSE_SECONDS: Final = 1.0  # how long a slow output may take for its remaining lines
 
 Fields = Mapping[str, object]
 
 
 class Log:
-    """The log of one room. Each call writes one line and returns, `fatal` too: leaving is up to the caller.
+    """The logger of one room. Each call writes one line and returns. After `fatal`, the caller must exit.
 
-    `exc` is for a failure nobody foresaw: its message goes under `error` (unless the fields have one) and its
-    traceback under `stacktrace`. A failure that is part of life goes into the fields as `{"error": error}`.
+    Pass an unexpected failure as `exc`. Its message goes under `error`, unless the fields have that key, and
+    its traceback under `stacktrace`. Pass an expected failure in the fields, as `{"error": error}`.
     """
 
     __slots__ = ("_out", "logger", "room")
@@ -76,18 +76,18 @@ class Log:
         self._out.write(self, FATAL, msg, fields, exc, sys._getframe(1))
 
     def enabled(self, level: int) -> bool:
-        """Whether lines of this level are written: ask before building costly fields."""
+        """Return whether lines of this level are written. Check it before building costly fields."""
         return self._out.level <= level
 
 
 class _Output:
-    """Where all logs of the process write: level, format, sinks, and the memory of recent messages."""
+    """The state that all loggers of the process share: level, format, sinks and sampling counts."""
 
     def __init__(self) -> None:
         self.level: int = INFO
         self.console = False
         self.outlets: list[Outlet] = [Outlet(Writer(2), self._lost_line)]
-        self._loops = 0  # that must not wait
+        self._loops = 0  # the number of active `aside` blocks
         self._callers: dict[str, str] = {}
         self._clock = _Clock()
         self._seen: dict[tuple[int, str], int] = {}
@@ -116,7 +116,8 @@ class _Output:
     ) -> bytes:
         filename = frame.f_code.co_filename
         if filename.startswith(_PYTHON) and not filename.startswith(_PACKAGE):
-            caller = f"{log.room}/compiled:0"  # such code has no frame; this one is the loop's or a thread's
+            # Compiled code has no frame, so this one belongs to the loop or a thread.
+            caller = f"{log.room}/compiled:0"
         else:
             caller = f"{self._caller(filename)}:{frame.f_lineno}"
         stamp = self._clock.text(now_ns)
@@ -173,12 +174,10 @@ class _Output:
 
 
 class _Clock:
-    """Timestamps as etcd writes them, local zone with microseconds; the part above a second is made once a
-    second.
-    """
+    """Formats timestamps as etcd does, in local time with microseconds. It caches each second's text."""
 
     def __init__(self) -> None:
-        self._made = (-1, "", "")  # second, head, zone: one thing, since threads share it
+        self._made = (-1, "", "")  # second, head, zone: one tuple, so that threads replace it atomically
 
     def text(self, now_ns: int) -> str:
         second, rest = divmod(now_ns, 1_000_000_000)
@@ -200,7 +199,7 @@ def _with_error(fields: Fields | None, exc: BaseException) -> Fields:
 
 
 def _render(value: object) -> object:
-    """A field's value as something JSON has a form for. Called by the encoder for what it does not know."""
+    """Convert a value that the JSON encoder does not know into one that it does."""
     if isinstance(value, timedelta):
         return duration(value / timedelta(seconds=1))
     if isinstance(value, BaseException):
@@ -224,14 +223,12 @@ def _encode(encode: Callable[[object], str], fields: Fields) -> str:
     try:
         return encode(fields)
     except (TypeError, ValueError, RecursionError):
-        # Keys that are no strings, cycles, NaN: rare, and a line with a poorer value beats no line.
+        # Non-string keys, cycles and NaN are rare. A simplified value is better than a lost line.
         return encode(_plain(fields, 8))
 
 
 def _plain(value: object, depth: int) -> object:
-    """`value` in a form that always encodes: NaN and infinities as zap's strings, nothing deeper than
-    `depth`.
-    """
+    """Make `value` encodable: NaN and infinities become zap's strings, and nesting is cut at `depth`."""
     if depth == 0:
         return f"<{type(value).__name__}>"
     if isinstance(value, float):
@@ -261,7 +258,7 @@ def _json_line(
 def _console_line(
     level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None
 ) -> str:
-    """zap's console encoding: tabs between, spaced JSON for the fields, a stack trace on lines of its own."""
+    """Use zap's console format: tab-separated, fields as spaced JSON, a stack trace on separate lines."""
     if logger:
         caller = f"{logger}\t{caller}"
     if not fields:
@@ -279,7 +276,7 @@ _logs: dict[str, Log] = {}
 
 
 def get(room: str) -> Log:
-    """The log of a room; the same object for the same name."""
+    """Return the logger of a room. The same name always gives the same object."""
     log = _logs.get(room)
     if log is None:
         log = _logs[room] = Log(room, _output)
@@ -287,7 +284,7 @@ def get(room: str) -> Log:
 
 
 def setup(level: str, log_format: str, sinks: Sequence[Sink]) -> None:
-    """Set the process's level, format (`json` or `console`) and outputs. KeyError for an unknown level."""
+    """Set the level, the format (`json` or `console`) and the outputs. Raise KeyError for a bad level."""
     assert log_format in FORMATS, log_format
     _output.level = LEVELS[level]
     _output.console = log_format == "console"
@@ -295,21 +292,23 @@ def setup(level: str, log_format: str, sinks: Sequence[Sink]) -> None:
 
 
 def level_named(text: str) -> str | None:
-    """The level that an operator means, in any case and by zap's names too; None: there is none such."""
+    """Return the canonical name of a level, or None. Any letter case and zap's aliases are accepted."""
     level = text.lower()
     level = _ALIASES.get(level, level)
     return level if level in LEVELS else None
 
 
 def set_level(level: str) -> None:
-    """Change the level of a running process. KeyError for an unknown one."""
+    """Change the level of a running process. Raise KeyError for an unknown level."""
     _output.level = LEVELS[level]
 
 
 @contextmanager
 def aside() -> Iterator[None]:
-    """For as long as a loop runs that must not wait: threads write the lines meanwhile. A process that is
-    killed there may lose those of its last milliseconds, so signals should end it in good order.
+    """Let background threads write the lines, so that an event loop in this block never waits for them.
+
+    A killed process may lose the lines of its last milliseconds, so signals should trigger an orderly
+    shutdown.
     """
     _output.loop_begins()
     try:
@@ -319,18 +318,18 @@ def aside() -> Iterator[None]:
 
 
 def ago(seconds: float) -> str:
-    """The moment so many seconds before now, as lines are dated."""
+    """Return the log timestamp of the moment `seconds` ago."""
     return _Clock().text(time.time_ns() - round(seconds * 1e9))
 
 
 def flush(timeout_seconds: float = 1.0) -> None:
-    """Before leaving: give outputs that are slow this long to take what is left."""
+    """Wait up to the timeout for pending lines to be written. Call this before exiting."""
     until = time.monotonic() + timeout_seconds
     for outlet in _output.outlets:
         outlet.flush(max(until - time.monotonic(), 0.0))
 
 
 def stopwatch() -> Callable[[], str]:
-    """What tells how long ago this was, as a field of a line."""
+    """Return a function that gives the time since this call as a Go duration."""
     began = time.monotonic()
     return lambda: duration(time.monotonic() - began)

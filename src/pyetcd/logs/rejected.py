@@ -1,6 +1,6 @@
-"""The line for a connection that was turned away at its handshake, in etcd's words (embed/config_logging.go).
+"""Logs a connection that was rejected during its handshake, as etcd's embed/config_logging.go does.
 
-Who only looks whether the port is open, and leaves without a word, is told at the level debug.
+A connection that closes without sending anything, such as a port check, is logged at debug level.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from pyetcd.logs import Log
 
 
 def log_rejected(log: Log, endpoint: str, told: bytes) -> None:
-    """`endpoint`: client or peer. `told`: the payload of the wire's REJECTED event."""
+    """Log the payload `told` of the wire's REJECTED event. `endpoint` is "client" or "peer"."""
     address, server_name, addresses, names, error = told.decode(errors="replace").split("\0", 4)
     fields: dict[str, object] = {"remote-addr": address, "server-name": server_name}
     if addresses or names:

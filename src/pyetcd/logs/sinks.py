@@ -1,13 +1,12 @@
-"""Where log lines go: descriptors, files with rotation, the systemd journal; and who writes them.
+"""Defines the interface of log outputs, and decides which thread writes to them.
 
-An `Outlet` stands before each output. Rules that hold there:
+Each output has an `Outlet` in front of it. Rules:
 
-* While something runs that must not wait (see `go_aside`), a thread writes. Each output has its own, so that
-  a disk that hangs does not keep the lines from another output, where an operator may be looking.
-* Otherwise whoever logs writes, and a line has left when the call returns; but nobody waits for a reader: a
-  line that finds its pipe or terminal full is left to a thread.
-* A descriptor that has failed (closed pipe, full disk) loses lines, never the process.
-* Log files are created with permission 0600: they name keys and clients.
+* After `go_aside`, a background thread writes. Each output has its own thread, so a hung disk does not keep
+  lines from another output that an operator may be reading.
+* Otherwise the caller writes, and the line is out when the call returns. The caller never waits for a reader,
+  though: if a pipe or terminal is full, a thread takes over.
+* A failed descriptor (closed pipe, full disk) loses lines but never ends the process.
 """
 
 from __future__ import annotations
@@ -27,21 +26,19 @@ _PIPE_TAKES_BYTES: Final = 4096
 
 
 class Sink(Protocol):
-    """One output. `level` is a number of `logs` (0 debug … 4 fatal), `line` ends with a newline."""
+    """One output. `level` ranges from 0 (debug) to 4 (fatal). `line` ends with a newline."""
 
     def write(self, level: int, line: bytes) -> bool:
-        """Returns once the line is handed over, however long that takes. False: it is lost."""
+        """Write the line, blocking as long as necessary. Return False if it was lost."""
 
     def takes(self, line: bytes) -> bool:
-        """Whether there is room for this line now. A disk always has some."""
+        """Return whether the line can be written without waiting for a reader. That holds for any file."""
 
     def close(self) -> None: ...
 
 
 class Writer:
-    """A descriptor that may be a pipe or terminal with a slow reader: stdout, stderr, a FIFO. Not owned, not
-    closed.
-    """
+    """A sink for a descriptor that may have a slow reader: stdout, stderr or a FIFO. It never closes it."""
 
     def __init__(self, fd: int) -> None:
         self.fd = fd
@@ -53,7 +50,7 @@ class Writer:
         while rest:
             try:
                 rest = rest[os.write(self.fd, rest) :]
-            except BlockingIOError:  # who shares the descriptor has made it so
+            except BlockingIOError:  # another user of the descriptor has made it non-blocking
                 self._poll.poll()
             except OSError:
                 return False
@@ -63,7 +60,7 @@ class Writer:
         found = self._poll.poll(0)
         if not found:
             return False
-        if len(line) <= _PIPE_TAKES_BYTES or not found[0][1] & select.POLLOUT:  # a broken one keeps nobody
+        if len(line) <= _PIPE_TAKES_BYTES or not found[0][1] & select.POLLOUT:  # a broken pipe never blocks
             return True
         return stat.S_ISREG(os.fstat(self.fd).st_mode)
 
@@ -72,12 +69,12 @@ class Writer:
 
 
 class Outlet:
-    """One output, for lines of any thread. `lost`: the line that says how many are missing."""
+    """Passes lines from any thread to one sink. `lost(count)` builds the line that reports lost lines."""
 
     def __init__(self, sink: Sink, lost: Callable[[int], bytes]) -> None:
         self.sink: Final = sink
         self._lost = lost
-        self._lock = RLock()  # lines stay whole
+        self._lock = RLock()  # keeps lines from interleaving
         self._thread: SinkThread | None = None
 
     def write(self, level: int, line: bytes) -> None:
@@ -91,31 +88,31 @@ class Outlet:
             self._thread.put(level, line)
 
     def go_aside(self) -> None:
-        """From now on a thread writes."""
+        """Hand writing over to a background thread."""
         with self._lock:
             if self._thread is None:
-                from pyetcd.logs.thread import SinkThread  # programs that end soon do without
+                from pyetcd.logs.thread import SinkThread  # short-lived programs avoid this import
 
                 self._thread = SinkThread(self.sink, self._lost)
 
     def come_back(self, timeout_seconds: float) -> None:
-        """From now on whoever logs writes, unless the thread is still at it by then."""
+        """Let callers write again, unless the thread is still busy after the timeout."""
         with self._lock:
             if self._thread is not None and self._thread.end(timeout_seconds):
                 self._thread = None
 
     def flush(self, timeout_seconds: float) -> None:
-        """Wait until all lines are handed over, so long at most."""
+        """Wait up to the timeout for all lines to be written."""
         if self._thread is not None:
             self._thread.flush(timeout_seconds)
 
     def close(self, timeout_seconds: float) -> None:
-        """An output that hangs stays open: its thread may come back to it."""
+        """Close the sink. A hung sink stays open, because its thread may still use it."""
         self.come_back(timeout_seconds)
         if self._thread is None:
             self.sink.close()
 
     def forked(self) -> None:
-        """In a new process, which has none of the threads; what they have not written is theirs."""
+        """Reset after a fork. The child has no writer thread, and the parent writes the pending lines."""
         self._lock = RLock()
         self._thread = None

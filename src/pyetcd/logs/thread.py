@@ -1,8 +1,8 @@
-"""The thread that writes to one output, so that who logs never waits for a disk or a reader.
+"""Writes to one output in a background thread, so that logging never waits for a disk or a reader.
 
-Lines wait in order, 16 MiB of them at most. Those that do not fit are lost, the latest first: what led to the
-trouble is worth more than its echo. How many, stands in a line of its own at the place where they are
-missing; that goes for lines, too, that a full disk has refused.
+Up to 16 MiB of lines wait in order. When the queue is full, new lines are dropped, because the lines that led
+up to the trouble are worth more. A line at the gap reports how many were lost. Lines that a full disk refuses
+are counted too.
 """
 
 from __future__ import annotations
@@ -15,21 +15,21 @@ from typing import Final
 from pyetcd.logs.sinks import Sink
 
 WAITING_BYTES_MAX: Final = 16 << 20
-_WARN: Final = 2  # of `logs`
+_WARN: Final = 2  # equals logs.WARN
 
 
 class SinkThread:
-    """Writes to `sink` until `end`. `lost`: the line that says how many are missing."""
+    """Writes to `sink` until `end` is called. `lost(count)` builds the line that reports lost lines."""
 
     def __init__(self, sink: Sink, lost: Callable[[int], bytes]) -> None:
         self._sink = sink
         self._lost_line = lost
         self._changed = Condition()
-        self._waiting: deque[tuple[int, bytes, int]] = deque()  # level, line, for how many lines it stands
+        self._waiting: deque[tuple[int, bytes, int]] = deque()  # level, line, number of lines it represents
         self._bytes = 0
-        self._lost = 0  # and not told yet
+        self._lost = 0  # lost lines that have not been reported yet
         self._ending = False
-        # A process does not wait for a disk that hangs.
+        # A daemon thread lets the process exit even if the disk hangs.
         self._thread = Thread(target=self._run, name="etcd-log", daemon=True)
         self._thread.start()
 
@@ -58,7 +58,7 @@ class SinkThread:
                     if self._ending:
                         return
                     self._changed.wait()
-                level, line, lines = self._waiting[0]  # it waits until it is written
+                level, line, lines = self._waiting[0]  # it stays queued until it is written
             taken = self._write(level, line)
             with self._changed:
                 self._waiting.popleft()
@@ -72,16 +72,16 @@ class SinkThread:
     def _write(self, level: int, line: bytes) -> bool:
         try:
             return self._sink.write(level, line)
-        except Exception:  # of a program's own output; the lines after it are still to come
+        except Exception:  # a program's own sink may raise, and later lines must still be written
             return False
 
     def flush(self, timeout_seconds: float) -> bool:
-        """Whether all lines are handed over; waits so long at most."""
+        """Wait up to the timeout, and return whether all lines have been written."""
         with self._changed:
             return self._changed.wait_for(lambda: not self._waiting, timeout_seconds)
 
     def end(self, timeout_seconds: float) -> bool:
-        """Whether the thread has ended. If it has not by then, it stays and goes on."""
+        """Flush and stop the thread. If the flush times out, leave it running and return False."""
         if not self.flush(timeout_seconds):
             return False
         with self._changed:

@@ -1,11 +1,11 @@
-"""The cluster that `--discovery-endpoints` names, asked through gRPC channels that block.
+"""A small client for the discovery cluster that `--discovery-endpoints` names.
 
-A server has no client of its own but for this: four calls, at whichever endpoint answers. Every blocking call
-is short and runs in the executor, so that a start that waits for others can be ended at any time.
+It uses blocking gRPC channels. Every blocking call is short and runs in the executor, so a member that waits
+for others at startup can be stopped at any time.
 
-Promises are clientv3's: a call waits for an endpoint that can be reached up to its deadline; one that was
-answered with Unavailable is repeated only if it reads; a watch goes on at another endpoint where one is lost,
-also where it is silent and its server does not answer any more.
+A call waits for a reachable endpoint until its deadline. `proto.retries` decides whether a failed call may be
+sent again. A watch moves to the next endpoint when its stream breaks, or when it is silent and the server
+fails a health check.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage.files import Files
 
 RETRY_SECONDS: Final = 0.1
-LISTEN_SECONDS: Final = 0.5  # of each wait for a watch's next message
+LISTEN_SECONDS: Final = 0.5  # the length of each blocking wait for a watch message
 
 Answer = TypeVar("Answer", bound=Message)
 T = TypeVar("T")
 
 
 class _NoAddress(Exception):
-    """The present endpoint cannot be dialled."""
+    """The current endpoint is not a valid address."""
 
 
 class _Tls(NamedTuple):
@@ -56,7 +56,7 @@ class _Tls(NamedTuple):
 
 
 class EtcdRegistry:
-    """Fulfils `discovery.Registry`. `connect` first; `close` in the end."""
+    """Implements `discovery.Registry`. Call `connect` first and `close` last."""
 
     def __init__(self, config: DiscoveryConfig, files: Files, executor: Executor) -> None:
         self._config = config
@@ -70,10 +70,10 @@ class EtcdRegistry:
         self._user, self._password = _credentials(config)
 
     async def connect(self) -> None:
-        """Read certificates and log in. RegistryError."""
+        """Read the certificates and log in. Raises RegistryError."""
         self._tls = _read_tls(self._config, self._files)
         for at, target in enumerate(self._targets):
-            if not target.problem:  # where it is no address, that is so until the time is over
+            if not target.problem:  # an invalid address counts as unreachable
                 self._channels[at] = self._dial(target)
         if self._user and self._password:
             await self._authenticate(self._config.dial_timeout_seconds)
@@ -119,7 +119,7 @@ class EtcdRegistry:
     # Watching
 
     async def _open_watch(self, prefix: str, revision: int) -> ClientStream:
-        """At whichever endpoint can be reached, whenever that is."""
+        """Open the watch at the first reachable endpoint, retrying without a deadline."""
         create = WatchCreateRequest(key=prefix.encode(), range_end=_end(prefix), start_revision=revision)
         payload = WatchRequest(create_request=create).SerializeToString()
         while True:
@@ -135,7 +135,7 @@ class EtcdRegistry:
         return stream
 
     async def _next(self, stream: ClientStream) -> WatchResponse | None:
-        """The next message; None when the stream is lost."""
+        """Return the next message, or None if the stream is lost."""
         loop = asyncio.get_running_loop()
         heard = loop.time()
         while True:
@@ -163,7 +163,7 @@ class EtcdRegistry:
     async def _call(
         self, path: str, request: Message, response: type[Answer], seconds: float, *, reads: bool
     ) -> Answer:
-        """One call, at one endpoint after another until the time is over. RegistryError."""
+        """Make a call, trying the endpoints in turn for up to `seconds`. Raises RegistryError."""
         loop = asyncio.get_running_loop()
         end = loop.time() + seconds
         payload = request.SerializeToString()
@@ -206,7 +206,7 @@ class EtcdRegistry:
             self._token = answer.token
 
     def _turn(self) -> None:
-        """To the next endpoint, after the present one failed."""
+        """Switch to the next endpoint after the current one has failed."""
         self._current = (self._current + 1) % len(self._targets)
 
     def _channel(self) -> Channel:
@@ -216,7 +216,7 @@ class EtcdRegistry:
         return channel
 
     def _dial(self, target: Target) -> Channel:
-        """A channel, which connects when it is used. RegistryError where the certificates are none."""
+        """Return a channel that connects on first use. Raise RegistryError for invalid certificates."""
         tls = self._tls
         try:
             return Channel(
@@ -245,7 +245,7 @@ def _credentials(config: DiscoveryConfig) -> tuple[str, str]:
 
 
 def _read_tls(config: DiscoveryConfig, files: Files) -> _Tls | None:
-    """RegistryError where a file cannot be read."""
+    """Return the TLS settings, or None for plaintext. Raise RegistryError if a file cannot be read."""
     has_files = bool(config.cert or config.key or config.cacert)
     if not has_files and config.insecure_transport and not config.insecure_skip_tls_verify:
         return None
@@ -273,7 +273,7 @@ def _parse(kind: type[Answer], data: bytes) -> Answer:
 
 
 def _said(error: RpcError) -> str:
-    """As clientv3 says it."""
+    """Format the error as clientv3 does."""
     if error.code == errors.DEADLINE_EXCEEDED_CODE:
         return retries.TOO_LATE
     return retries.error_text(error.code, error.message)
@@ -288,6 +288,6 @@ def _text(data: bytes) -> str:
 
 
 def _end(prefix: str) -> bytes:
-    """The end of the range of all keys that begin with `prefix`, which ends with an ASCII character."""
+    """Return the range end for all keys with `prefix`, which must end with an ASCII character."""
     data = prefix.encode()
     return data[:-1] + bytes((data[-1] + 1,))

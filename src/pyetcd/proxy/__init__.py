@@ -1,1 +1,1 @@
-"""What stands between clients and a cluster: the TCP gateway and the gRPC proxy, as etcd has them."""
+"""etcd's two proxies: the TCP gateway (`tcp`) and the gRPC proxy (`server`)."""

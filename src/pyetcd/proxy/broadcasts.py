@@ -1,10 +1,12 @@
-"""Watchers of one range share a watch at the cluster, as far as they are at the same place.
+"""Lets watchers of the same range share one watch on the cluster.
 
-A broadcast is one such watch and its receivers. A new watcher joins one that is not ahead of it; else it gets
-one of its own. A broadcast that has caught up with another hands its receivers over to that and ends, unless
-it is popular: then the two would have been the same for long, and moving many costs more than it saves. These
-are etcd's rules (server/proxy/grpcproxy/watch_broadcast*.go), but for where a broadcast is: etcd takes the
-revision of the header, which runs ahead of the events while a watch catches up; here the events count.
+A broadcast is one such upstream watch with its receivers. A new watcher joins a broadcast that has not passed
+its start revision, or else gets a new one. A broadcast that catches up with another hands its receivers over
+and ends. A popular broadcast does not, because moving many receivers costs more than it saves.
+
+These are etcd's rules (server/proxy/grpcproxy/watch_broadcast*.go), with one difference. etcd takes a
+broadcast's position from the header revision, which runs ahead of the events while a watch catches up. We
+take it from the events.
 """
 
 from __future__ import annotations
@@ -18,25 +20,25 @@ from pyetcd.proxy.namespace import prefixed_span
 from pyetcd.proxy.watch_line import WatchLine
 from pyetcd.proxy.watch_news import News
 
-POPULAR: Final = 5  # receivers beyond which a broadcast stays by itself
+POPULAR: Final = 5  # a broadcast with at least this many receivers does not hand them over
 
 
 class Receiver(Protocol):
-    """One watcher of a client. `next_revision`: the first it has not seen; 0: whatever comes."""
+    """A consumer of a broadcast. `next_revision` is the first revision it has not seen, or 0 for "now"."""
 
     next_revision: int
 
     def tell(self, news: News) -> None: ...
 
     def tell_created(self) -> None:
-        """It begins at its revision, in a watch that is there already."""
+        """Confirm that the receiver has joined an existing watch, starting at its own revision."""
 
     def end(self, reason: str) -> None:
-        """Nothing comes any more."""
+        """Report that the watch has ended for good."""
 
 
 class Broadcast:
-    """One watch at the cluster."""
+    """One upstream watch and its receivers."""
 
     def __init__(self, ranges: Ranges, span: Span, line: WatchLine, next_revision: int) -> None:
         self._ranges = ranges
@@ -59,7 +61,7 @@ class Broadcast:
 
     def told(self, response: WatchResponse) -> None:
         if response.created and self.responses and not response.canceled:
-            return  # opened again, and the receivers know nothing of it
+            return  # the watch was reopened, which the receivers must not notice
         news = News(response, self._ranges.hidden)
         if news.last_revision:
             self.next_revision = news.last_revision + 1
@@ -83,14 +85,17 @@ class Broadcast:
         self._ranges.gone(self)
 
     def takes(self, receiver: Receiver) -> bool:
-        """Whether it can join: this has not passed what it wants, and is not waiting for 'now'."""
+        """Return whether the receiver can join without missing an event.
+
+        A broadcast that does not know its revision yet takes only receivers that also start "now".
+        """
         if self.next_revision > receiver.next_revision:
             return False
         return self.next_revision != 0 or receiver.next_revision == 0
 
 
 class Ranges:
-    """All broadcasts, by range. `seen`: told of what was seen to change."""
+    """All broadcasts, by range. `seen` is called for each response that has events."""
 
     def __init__(
         self, open_line: Callable[[str], WatchLine], namespace: bytes, seen: Callable[[News], None]
@@ -105,15 +110,15 @@ class Ranges:
 
     @property
     def watchers_shared(self) -> int:
-        """How many watchers need no watch of their own."""
+        """The number of watchers that need no upstream watch of their own."""
         return len(self._of) - sum(map(len, self._broadcasts.values()))
 
     def within(self, span: Span) -> Span:
-        """The range as the cluster knows it."""
+        """Return the range with the namespace prefix added."""
         return prefixed_span(self._namespace, *span)
 
     def add(self, receiver: Receiver, span: Span, token: str) -> None:
-        """Tell it what happens in the range from its revision on."""
+        """Subscribe the receiver to the range, starting at its next revision."""
         broadcasts = self._broadcasts.setdefault(span, [])
         for broadcast in broadcasts:
             if broadcast.takes(receiver):
@@ -129,7 +134,7 @@ class Ranges:
         broadcast.number = broadcast.line.add(broadcast)
 
     def remove(self, receiver: Receiver) -> None:
-        """Tell it nothing more."""
+        """Unsubscribe the receiver, and end its broadcast if it was the last."""
         broadcast = self._of.pop(receiver, None)
         if broadcast is None:
             return
@@ -138,14 +143,14 @@ class Ranges:
             self._end(broadcast)
 
     def gone(self, broadcast: Broadcast) -> None:
-        """Its watch is over."""
+        """Forget a broadcast whose upstream watch has ended."""
         for receiver in broadcast.receivers:
             self._of.pop(receiver, None)
         broadcast.receivers.clear()
         self._end(broadcast)
 
     def coalesce(self, broadcast: Broadcast) -> None:
-        """Hand its receivers over to another broadcast that does not miss anything for them."""
+        """Move the broadcast's receivers to another broadcast if they miss no event there."""
         if not 0 < len(broadcast.receivers) < POPULAR:
             return
         for other in self._broadcasts[broadcast.span]:

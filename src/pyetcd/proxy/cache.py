@@ -1,10 +1,11 @@
-"""Answers to ranges that clients may be given again: those that asked for serializable reads.
+"""Caches Range responses in order to answer serializable reads.
 
-An answer at the latest revision is forgotten when a key within its range is written or deleted through this
-proxy, or seen to change by a watch of it; what others write it does not know, as etcd's does not. One at an
-older revision stays until that revision is compacted through this proxy. Bounded by entries, as etcd's, and
-by bytes; the least recently used goes first. Answers are kept by whom they were given to, since what one
-user may read another may not.
+A response at the latest revision is dropped when a key in its range is written through this proxy, or when
+one of the proxy's watches sees such a key change. As in etcd, other writes go unnoticed. A response at an
+older revision stays until that revision is compacted through this proxy.
+
+The cache is bounded by entries, as in etcd, and also by bytes. It evicts the least recently used entry. The
+caller's token is part of the cache key, because users have different permissions.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ Span = tuple[bytes, bytes]
 
 
 class RangeCache:
-    """`hits`, `misses`: so far. `len()`: how many answers there are."""
+    """An LRU cache of encoded responses. `hits` and `misses` count the lookups so far."""
 
     def __init__(self) -> None:
         self._answers: OrderedDict[Key, tuple[bytes, Span | None]] = OrderedDict()
@@ -40,7 +41,7 @@ class RangeCache:
         return len(self._answers)
 
     def get(self, request: RangeRequest, token: str) -> bytes | None:
-        """None: it is not known. COMPACTED where it cannot be known any more."""
+        """Return the cached response, or None. Raise COMPACTED if the requested revision is compacted."""
         key = _key(request, token)
         if 0 < request.revision < self._compacted:
             self._remove(key)
@@ -55,7 +56,7 @@ class RangeCache:
         return known[0]
 
     def add(self, request: RangeRequest, token: str, answer: bytes, revision: int) -> None:
-        """`revision`: the answer's. One that is older than what was written here since is not kept."""
+        """Cache a response whose header has `revision`, unless a later write or compaction is known."""
         at_latest = request.revision <= 0
         if len(answer) > ENTRY_BYTES_MAX:
             return
@@ -75,7 +76,7 @@ class RangeCache:
             self._remove(next(iter(self._answers)))
 
     def invalidate(self, key: bytes, end: bytes = b"", revision: int = 0) -> None:
-        """Something in this range has changed, at `revision` where that is known, or is about to."""
+        """Drop the responses that overlap a changing range. `revision` is that of the change, if known."""
         self._written = max(self._written, revision)
         if not self._answers:
             return
@@ -113,7 +114,7 @@ class RangeCache:
 
 
 def _key(request: RangeRequest, token: str) -> Key:
-    """The same whether the request was serializable or not."""
+    """Return the cache key, which ignores whether the request was serializable."""
     if request.serializable:
         return token, request.SerializeToString(deterministic=True)
     copy = RangeRequest()
@@ -123,12 +124,12 @@ def _key(request: RangeRequest, token: str) -> Key:
 
 
 def _meet(one: Span, other: Span) -> bool:
-    """Whether two ranges have a key in common. Without an end it is one key; `\\0` is the end of all."""
+    """Return whether two ranges overlap. An empty end means one key, and `\\0` means no upper bound."""
     return _begins_before(one, other) and _begins_before(other, one)
 
 
 def _begins_before(one: Span, other: Span) -> bool:
-    """Whether `one` begins before `other` is over."""
+    """Return whether `one` begins before `other` ends."""
     key, end = other
     if not end:
         return one[0] <= key

@@ -1,4 +1,4 @@
-"""`--experimental-enable-grpc-logging`: a line for every request and every answer, as JSON."""
+"""`--experimental-enable-grpc-logging`: logs requests and responses as JSON."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _log = logs.get("etcdmain")
 
 
 class CallLog:
-    """`methods`: as the wire knows them."""
+    """Logs the messages of calls. `methods` lists the method paths in the wire's order."""
 
     def __init__(self, methods: Sequence[str]) -> None:
         self._methods: list[tuple[str, str, type[Message], type[Message]]] = []

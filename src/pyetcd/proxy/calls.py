@@ -1,7 +1,7 @@
-"""What a call through the proxy is, to everything between its client and the cluster.
+"""The interfaces through which a call passes from the proxy's client to the cluster.
 
-No task is made for a call: whoever begins one says with `done` what is to happen at its end, which comes
-once, perhaps before `begin` returns. `done(message, 0, "")` is an answer, `done(None, code, text)` a status.
+Calls use callbacks instead of tasks. `begin` takes a `done` callback and calls it once, possibly before it
+returns. `done(message, 0, "")` delivers a response, and `done(None, code, text)` an error status.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Answer = TypeVar("Answer", bound=Message)
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """For whom a call is made. `deadline`: loop time, None for no end."""
+    """The token and deadline of a call. `deadline` is in loop time, or None for no limit."""
 
     token: str = ""
     deadline: float | None = None
@@ -34,7 +34,7 @@ class Handle(Protocol):
     """A call under way."""
 
     def cancel(self) -> None:
-        """Its end is not told any more."""
+        """Cancel the call. Its `done` callback will not run."""
 
 
 class Ended:
@@ -47,17 +47,17 @@ ENDED = Ended()
 
 
 class Stream(Protocol):
-    """One to the cluster, as its owner sees it."""
+    """The callbacks of the owner of an upstream stream."""
 
     def on_message(self, message: bytes) -> None:
-        """Another message may come once the owner has said `read`."""
+        """Handle a message. The owner calls `Line.read` when it is ready for another."""
 
     def on_end(self, code: int, text: str) -> None:
-        """Nothing comes after it."""
+        """Handle the end of the stream. No callback follows."""
 
 
 class Kv(Protocol):
-    """Key-value calls. `path` is the method's, `payload` its request."""
+    """A layer that handles key-value calls. `path` names the method, and `payload` is the request."""
 
     def begin(self, path: str, payload: bytes, caller: Caller, done: Done) -> Handle: ...
 
@@ -65,7 +65,7 @@ class Kv(Protocol):
 async def ask(
     begin: Callable[[Done], Handle], answer: type[Answer], loop: asyncio.AbstractEventLoop
 ) -> Answer:
-    """A call that a coroutine waits for. EtcdError for a bad end; cancelled with its task."""
+    """Await a call's parsed response. Raise EtcdError if it fails. Cancelling the task cancels the call."""
     future: asyncio.Future[bytes] = loop.create_future()
 
     def done(message: bytes | None, code: int, text: str) -> None:

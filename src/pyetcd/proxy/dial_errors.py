@@ -1,4 +1,4 @@
-"""What Go's net package says, where the proxies say it."""
+"""Describes the proxies' connection failures in the wording of Go's net package."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pyetcd.cluster.urls import join_host_port
 
 
 def dial_error(host: str, port: int, error: OSError) -> str:
-    """Why a TCP connection could not be made."""
+    """Return the reason why a TCP connection could not be made."""
     if isinstance(error, socket.gaierror):
         return f"dial tcp: lookup {host}: no such host"
     where = f"dial tcp {join_host_port(host, port)}"
     if isinstance(error, TimeoutError):
         return f"{where}: i/o timeout"
-    reason = os.strerror(error.errno) if error.errno else str(error)  # asyncio has words of its own
+    reason = os.strerror(error.errno) if error.errno else str(error)  # asyncio rewords the message
     return f"{where}: connect: {reason.lower()}"

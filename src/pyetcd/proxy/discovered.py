@@ -1,8 +1,7 @@
-"""Endpoints that a domain names (`--discovery-srv`), for both proxies.
+"""Looks up endpoints in DNS (`--discovery-srv`) for both proxies.
 
-SRV records are asked for at the start only, before there is a loop, so everything here may block. Unless
-the user trusts the answer (`--insecure-discovery`), only endpoints with TLS that somebody listens at are
-kept, and the others are named in the log.
+The lookup runs once at startup, before the event loop, so it may block. Without `--insecure-discovery`, only
+https endpoints that accept a connection are kept. The others are logged.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ _log = logs.get("etcdmain")
 
 
 class NothingDiscovered(Exception):
-    """The text is etcd's."""
+    """The SRV lookups failed. The message is etcd's."""
 
 
 @dataclass(slots=True)
 class Discovered:
-    """Endpoints as URLs, and the record that each is from."""
+    """Endpoint URLs, and the SRV record of each."""
 
     endpoints: list[str] = field(default_factory=list)
     records: list[Record] = field(default_factory=list)
@@ -39,7 +38,7 @@ def discover(
     insecure: bool,
     servers: list[tuple[str, int]] | None = None,
 ) -> Discovered:
-    """What `domain` names; nothing without one. NothingDiscovered when the lookups fail."""
+    """Return the endpoints of `domain`, or none if it is empty. Raises NothingDiscovered."""
     if not domain:
         return Discovered()
     found = _look_up(domain, service_name, servers or name_servers())
@@ -78,7 +77,7 @@ def _look_up(domain: str, service_name: str, servers: list[tuple[str, int]]) -> 
 
 
 def _validated(endpoints: list[str], ca_file: str) -> tuple[list[str], str]:
-    """Those with TLS that accept a connection; what is wrong with the others."""
+    """Return the https endpoints that accept a connection, and a text with the problems of the others."""
     if ca_file:
         try:
             with open(ca_file, "rb"):

@@ -1,7 +1,7 @@
-"""The cluster's endpoints as this proxy knows them: which can be reached, and whose turn it is.
+"""Tracks which of the cluster's endpoints are reachable, and picks them round-robin.
 
-Each has one connection. Whether it answers is asked before calls are given to it, and again after a failure,
-with pauses that grow: calls go round those that answered, and none waits for one that does not.
+Each endpoint has one connection. It is probed before it gets any call, and again after a failure, with
+exponential backoff. Calls go only to endpoints that have passed the probe.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pyetcd._native import Calls, Channel
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto.retries import HEALTH, never_sent
 
-NOT_CONNECTED: Final = "connection error: "  # how gRPC begins when there is no connection
+NOT_CONNECTED: Final = "connection error: "  # the start of gRPC's message when it has no connection
 PROBE_SECONDS: Final = 20.0
 FIRST_PAUSE_SECONDS: Final = 0.25
 LONGEST_PAUSE_SECONDS: Final = 20.0
@@ -25,7 +25,7 @@ Dial = Callable[[Target], Channel]
 
 
 class Endpoint:
-    """One of them. `failure`: why it did not answer last time; empty while it is not known."""
+    """One endpoint. `failure` says why its last probe failed, and is otherwise empty."""
 
     __slots__ = ("channel", "failure", "is_ready", "name", "pause", "problem", "timer")
 
@@ -40,7 +40,7 @@ class Endpoint:
 
 
 class Endpoints:
-    """All of them. `changed` is called when one has become ready, or has failed."""
+    """All endpoints. `changed` is called when one becomes ready or fails."""
 
     def __init__(
         self, calls: Calls, dial: Dial, loop: asyncio.AbstractEventLoop, changed: Callable[[], None]
@@ -58,7 +58,7 @@ class Endpoints:
         return [endpoint.name for endpoint in self._all]
 
     def set(self, names: Sequence[str]) -> None:
-        """Know these from now on. Calls under way at others go on."""
+        """Replace the list of endpoints. Calls in flight at removed endpoints continue."""
         known = {endpoint.name: endpoint for endpoint in self._all}
         wanted = dict.fromkeys(names)
         self._all = [known.pop(name) if name in known else self._new(name) for name in wanted]
@@ -78,7 +78,7 @@ class Endpoints:
         return Endpoint(name, self._dial(target), "")
 
     def renew(self) -> None:
-        """Certificates have changed: what is dialled from now on is as `dial` makes it now."""
+        """Apply changed certificates to future connections, and probe failed endpoints at once."""
         for endpoint in self._all:
             if endpoint.channel is None:
                 continue
@@ -88,7 +88,7 @@ class Endpoints:
                 self._probe(endpoint)
 
     def pick(self) -> Endpoint | None:
-        """The next that is ready; None: none is."""
+        """Return the next ready endpoint, or None if none is ready."""
         for _ in self._all:
             self._turn = (self._turn + 1) % len(self._all)
             if self._all[self._turn].is_ready:
@@ -97,19 +97,19 @@ class Endpoints:
 
     @property
     def failure(self) -> str:
-        """Why none can be reached; empty while that is not sure."""
+        """The reason why no endpoint is reachable. It is empty unless all have failed."""
         if not self._all:
             return "no endpoints available"
         return self._all[0].failure if all(endpoint.failure for endpoint in self._all) else ""
 
     def lost(self, endpoint: Endpoint) -> None:
-        """Its connection has failed a call: ask whether it still answers."""
+        """Take an endpoint out of rotation after a connection failure, and probe it."""
         if endpoint.is_ready and endpoint in self._all:
             endpoint.is_ready = False
             self._probe(endpoint)
 
     def told(self, number: int, code: int, text: str, unsent: bool) -> bool:
-        """How a call has ended; `unsent`: it has never left. False: it was no probe."""
+        """Handle the result of a probe. Return False if call `number` was not a probe."""
         endpoint = self._probes.pop(number, None)
         if endpoint is None:
             return False

@@ -1,7 +1,7 @@
-"""What clients say to the proxy, handed to its services: one turn of the loop handles one batch.
+"""Dispatches client requests to the proxy's services, one batch per turn of the loop.
 
-A unary handler begins a call and says at its end what the client is to hear; a client that goes away cancels
-it. Answers gather in the `Outbox` and leave together at the end of the turn.
+A unary handler starts a call and passes the result to a callback. The call is cancelled if its client goes
+away. Responses gather in the `Outbox` and are sent together at the end of the turn.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _log = logs.get("proxy")
 
 
 class Watcher(Protocol):
-    """Is shown what passes (`--experimental-enable-grpc-logging`)."""
+    """Observes requests and responses, for `--experimental-enable-grpc-logging`."""
 
     def came(self, method: int, message: bytes, peer: str) -> None: ...
 
@@ -50,7 +50,10 @@ class Watcher(Protocol):
 
 
 class Front:
-    """Owns the calls of clients. `http`: takes plain requests; `replied`: takes answers to those we made."""
+    """Owns the clients' calls.
+
+    `http` handles plain HTTP requests. `replied` receives the responses to the proxy's own HTTP requests.
+    """
 
     def __init__(
         self,
@@ -75,11 +78,11 @@ class Front:
 
     @staticmethod
     def methods(unary: Sequence[str], streams: Sequence[str]) -> list[tuple[str, bool]]:
-        """As the wire wants them; their places are those of the handlers."""
+        """Return the method table for the wire. A method's index selects its handler."""
         return [(name, False) for name in unary] + [(name, True) for name in streams]
 
     def turn(self) -> bool:
-        """Handle one batch. True when there may be more."""
+        """Handle one batch of events. Return True if more may be waiting."""
         events = self._server.drain(EVENTS_PER_TURN)
         for kind, call, method, payload, meta in events:
             try:

@@ -1,8 +1,8 @@
-"""Plain HTTP of the proxy: its own health and metrics below `/proxy/`, the cluster's where a member has them.
+"""Serves the proxy's plain HTTP paths: health and metrics of the cluster and, under `/proxy/`, its own.
 
-`/metrics` is asked of one endpoint, the same as long as the proxy runs. `/health` reads a key through the
-proxy's own way to the cluster; `/proxy/health` does so through the address that clients are told, and watches
-as well, so it fails where clients would.
+`/metrics` is fetched from one endpoint, which is chosen at startup. `/health` reads a key over the proxy's
+connections to the cluster. `/proxy/health` reads and watches through the proxy's advertised address, so it
+fails when clients would fail.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ _log = logs.get("etcdhttp")
 
 
 class Health:
-    """Whether a read works: by `kv`, made of `upstream`."""
+    """Checks that a read through `kv` succeeds."""
 
     def __init__(self, upstream: Upstream, kv: Kv) -> None:
         self._upstream = upstream
         self._kv = kv
 
     async def reason(self) -> str:
-        """Why it does not; empty when it does."""
+        """Return why the read fails, or "" if it succeeds."""
         loop = self._upstream.loop
         caller = Caller("", loop.time() + GET_SECONDS)
         payload = RangeRequest(key=KEY).SerializeToString()
@@ -62,7 +62,7 @@ class Health:
 
 
 class ProxyHealth:
-    """Whether clients can read and watch through the proxy. `own`: the way to its advertised address."""
+    """Checks that clients can read and watch through the proxy. `own` connects to its advertised address."""
 
     def __init__(self, own: Upstream | None, kv: Kv | None) -> None:
         self._own = own
@@ -88,7 +88,7 @@ class ProxyHealth:
 
 
 class _Created:
-    """A watch that wants to know no more than that it is there, or is not to be."""
+    """A watch that only signals when it has been created or has failed."""
 
     def __init__(self) -> None:
         self.happened = asyncio.Event()
@@ -104,7 +104,7 @@ class _Created:
 
 
 class Routes:
-    """Answers the paths. `endpoints`: one of which is asked for its metrics."""
+    """Routes HTTP requests. One of `endpoints` supplies `/metrics`."""
 
     def __init__(
         self,
@@ -132,11 +132,11 @@ class Routes:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def use_tls(self, tls: ClientTls) -> None:
-        """Metrics are fetched with these certificates from now on."""
+        """Use these certificates for future metrics requests."""
         self._tls = tls
 
     def handle(self, call: int, request: HttpRequest, meta: Meta, server: Server | None = None) -> None:
-        """Answer at `server`, by default the one that clients use."""
+        """Answer a request that arrived at `server`, by default the clients' server."""
         raw, _, query = request.target.partition("?")
         answer = self._answer(unquote(raw), query, request)
         if isinstance(answer, Reply):
@@ -150,7 +150,7 @@ class Routes:
             task.add_done_callback(self._tasks.discard)
 
     def fetched(self, call: int, response: HttpResponse | None) -> None:
-        """What a member has answered; None: it could not be asked."""
+        """Deliver a member's response. None means that the request failed."""
         future = self._fetches.pop(call, None)
         if future is not None and not future.done():
             future.set_result(response)

@@ -1,4 +1,4 @@
-"""A lease of the proxy's own, kept alive until it is lost."""
+"""Keeps one of the proxy's own leases alive."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LONGEST_PAUSE_SECONDS: Final = 10.0
 
 
 class Keeper:
-    """Renews a lease three times in its life."""
+    """Renews a lease every third of its TTL."""
 
     def __init__(self, upstream: Upstream, lease: int, ttl: int) -> None:
         self._upstream = upstream
@@ -25,7 +25,7 @@ class Keeper:
         self._answered = asyncio.Event()
 
     async def lost(self) -> None:
-        """Comes to its end when the lease is gone, or was not renewed for as long as it lives."""
+        """Renew the lease until it is gone or no renewal has succeeded for a whole TTL."""
         loop = self._upstream.loop
         end = loop.time() + self._ttl
         try:

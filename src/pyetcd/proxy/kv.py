@@ -1,7 +1,7 @@
-"""KV: requests go to the cluster as they came, answers to clients as the cluster gave them.
+"""The proxy's KV service: forwards requests and responses unchanged, and maintains the cache.
 
-What is looked at is only what the cache has to know: which ranges were read, and which keys are written. It
-forgets a key before it is written and once more afterwards, since a read may have come in between.
+It parses a request only to learn which ranges are read or written. A write invalidates its keys both before
+and after it is forwarded, because a read may refill the cache in between.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ NO_RANGE_STREAM: Final = "RangeStream is not supported by the gRPC proxy"
 
 
 class DirectKv:
-    """Key-value calls as they are."""
+    """Sends key-value calls straight to the cluster."""
 
     def __init__(self, upstream: Upstream) -> None:
         self._upstream = upstream
@@ -45,7 +45,7 @@ class DirectKv:
 
 
 class KvService:
-    """The service."""
+    """Handles the KV methods, with the cache in front of `kv`."""
 
     def __init__(self, kv: Kv, cache: RangeCache) -> None:
         self._kv = kv
@@ -79,7 +79,7 @@ class KvService:
     def txn(self, payload: bytes, caller: Caller, done: Done) -> Handle:
         request = strict.parse(TxnRequest, payload)
         spans = list(written((*request.success, *request.failure)))
-        # What was compared may not be what is cached: be careful with it.
+        # A comparison may see newer data than the cache has, so invalidate its range too.
         spans += [(compare.key, compare.range_end) for compare in request.compare]
         return self._write(TXN, payload, spans, caller, done)
 
@@ -108,7 +108,7 @@ class KvService:
 
 
 class NoRangeStream:
-    """RangeStream, which the proxy does not have."""
+    """Refuses RangeStream, which the proxy does not support."""
 
     def on_message(self, payload: bytes) -> None:
         raise EtcdError(UNIMPLEMENTED, NO_RANGE_STREAM)
@@ -122,7 +122,7 @@ class NoRangeStream:
 
 
 def revision_of(answer: bytes) -> int:
-    """The revision in an answer's header; 0 without one."""
+    """Return the revision in a response's header, or 0 if there is none."""
     try:
         for number, _, start, end in fields(answer):
             if number == 1:
@@ -136,7 +136,7 @@ def revision_of(answer: bytes) -> int:
 
 
 def written(operations: Iterable[RequestOp]) -> Iterable[Span]:
-    """What the operations of a transaction may write, at any depth."""
+    """Yield the ranges that a transaction's operations may write, including nested transactions."""
     left = list(operations)
     while left:
         operation = left.pop()

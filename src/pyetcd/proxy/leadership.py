@@ -1,7 +1,7 @@
-"""Whether the cluster has a leader, for streams that want to end where it has none (`hasleader`).
+"""Detects the loss of the leader, and ends the streams that require one (`hasleader`).
 
-etcd's way: a watch of a key nobody writes, at a revision that never comes, which the cluster ends when the
-member behind it has lost its leader.
+Like etcd, the proxy watches an unused key from a revision that is never reached. The member ends that watch
+when it loses its leader.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Leadership:
     def __init__(self, line: WatchLine, loop: asyncio.AbstractEventLoop) -> None:
         self._line = line
         self._loop = loop
-        self.has_leader = True  # until the contrary is known
+        self.has_leader = True  # assumed until the watch fails
         self.streams: set[Ending] = set()
         self._line.add(self)
 

@@ -1,9 +1,9 @@
-"""Which keys this proxy holds the lease of (`--experimental-leasing-prefix`), and what they are.
+"""Tracks the keys that this proxy holds under `--experimental-leasing-prefix`, and caches their values.
 
-A key is held by a leasing key, the prefix before its name, that has this proxy's lease. Who wants to
-write it puts `REVOKE` there and waits until it is deleted; one watch of the whole prefix sees both. While
-a key is held nobody writes it but through its holder, so its holder may answer linearizable reads by
-itself.
+A proxy holds a key by creating a leasing key (the prefix plus the key) with the proxy's lease attached.
+Another writer must put `REVOKE` in the leasing key and wait for its deletion. One watch on the prefix sees
+both steps. All writes to a held key go through its holder, so the holder can answer linearizable reads
+locally.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from pyetcd.proxy.watch_news import News
 REVOKE: Final = b"REVOKE"
 KEYS_MAX: Final = 10_000
 NOTES_MAX: Final = 100_000
-BACK_OFF_SECONDS: Final = 2.0  # before a key that was taken away is leased again
+BACK_OFF_SECONDS: Final = 2.0  # the wait before a revoked key is leased again
 
 
 class Held:
-    """A key that is held since `revision`. `writers`: how many write it just now; readers wait for them."""
+    """A key that has been held since `revision`. Readers wait while `writers` counts writes in flight."""
 
     __slots__ = ("answer", "free", "revision", "writers")
 
@@ -35,7 +35,7 @@ class Held:
         self.free.set()
 
     def read(self, request: RangeRequest) -> bytes:
-        """The answer to a request for this key at the latest revision."""
+        """Answer a request for this key at the latest revision."""
         told = RangeResponse(header=self.answer.header, count=self.answer.count)
         if self.answer.kvs and not request.count_only:
             kv = self.answer.kvs[0]
@@ -53,7 +53,7 @@ class Held:
         return told.SerializeToString()
 
     def put(self, key: bytes, value: bytes, header: ResponseHeader) -> None:
-        """It was written, at the header's revision, by us."""
+        """Record our own put at the header's revision."""
         if not self.answer.kvs:
             self.answer.kvs.add(key=key, create_revision=header.revision)
             self.answer.count = 1
@@ -71,7 +71,7 @@ class Held:
 
 
 class Waiter:
-    """Who waits for a leasing key's deletion. `deleted`: the latest revision at which it was."""
+    """Waits for the deletion of a leasing key. `deleted` is the revision of its latest deletion."""
 
     __slots__ = ("deleted", "happened")
 
@@ -86,10 +86,10 @@ class Waiter:
 
 
 class LeasedKeys:
-    """All keys that are held, for one session; as a receiver it is told of the leasing keys.
+    """The keys held in one session. It is also the receiver of the watch on the leasing keys.
 
-    `asked`: somebody wants a key, by a revocation at this revision. `broken`: what happens to leasing keys is
-    not known any more.
+    `asked(key, revision)` is called when a writer revokes a key. `broken` is called when the watch ends,
+    because revocations would then go unnoticed.
     """
 
     def __init__(
@@ -108,14 +108,14 @@ class LeasedKeys:
         self._asked = asked
         self._broken = broken
         self._held: dict[bytes, Held] = {}
-        self._taken: dict[bytes, tuple[float, int]] = {}  # when, and at which revision
+        self._taken: dict[bytes, tuple[float, int]] = {}  # the time and revision of each revocation
         self._waiters: dict[bytes, list[Waiter]] = {}
 
     def get(self, key: bytes) -> Held | None:
         return self._held.get(key)
 
     def revision(self, key: bytes) -> int:
-        """Since when it is held; 0: it is not."""
+        """Return the revision since which the key has been held, or 0 if it is not held."""
         held = self._held.get(key)
         return held.revision if held is not None else 0
 
@@ -125,13 +125,13 @@ class LeasedKeys:
         return rested and len(self._held) < KEYS_MAX
 
     def add(self, key: bytes, held: Held) -> None:
-        """It is ours, unless it was taken away meanwhile."""
+        """Record the key as held, unless it has been revoked in the meantime."""
         taken = self._taken.get(key)
         if taken is None or taken[1] < held.revision:
             self._held[key] = held
 
     def drop(self, key: bytes, revision: int = 0) -> Held | None:
-        """Hold it no more; at `revision` somebody has asked for it or taken it."""
+        """Stop holding the key. `revision` is that of its revocation or loss."""
         if revision:
             self._taken[key] = (self._loop.time(), max(revision, self._taken.get(key, (0.0, 0))[1]))
             while len(self._taken) > NOTES_MAX:
@@ -139,7 +139,7 @@ class LeasedKeys:
         return self._held.pop(key, None)
 
     def within(self, key: bytes, end: bytes) -> list[bytes]:
-        """The keys of a range that are held."""
+        """Return the held keys in a range."""
         return [each for each in self._held if key <= each and (end == b"\0" or each < end)]
 
     def wait(self, key: bytes) -> Waiter:

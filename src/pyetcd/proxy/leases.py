@@ -1,9 +1,10 @@
-"""LeaseKeepAlive: however many clients keep a lease alive at once, the cluster is asked once.
+"""The proxy's LeaseKeepAlive service: merges concurrent renewals of a lease into one upstream request.
 
-A request joins the one for the same lease that is under way with the same token, and all who joined get its
-answer. So an answer is never older than the request, and a lease whose clients have gone is not kept alive
-for them. The requests of one token share a stream to the cluster; when it breaks, what is under way is asked
-again, since renewing twice harms nobody.
+A request joins the renewal that is in flight for the same lease and token, and all joined requests get its
+response. The proxy never answers from a cache, and never keeps a lease alive for clients that have gone.
+
+The requests of one token share an upstream stream. If it breaks, pending renewals are sent again, because
+renewing twice is harmless.
 """
 
 from __future__ import annotations
@@ -20,15 +21,15 @@ from pyetcd.proxy.leadership import Leadership, wants_leader
 from pyetcd.proxy.upstream import Line, Upstream
 
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
-UNANSWERED_MAX: Final = 10_000  # requests of a stream
+UNANSWERED_MAX: Final = 10_000  # requests per client stream
 UNSENT_BYTES_MAX: Final = 1 << 20
 PAUSES_SECONDS: Final = (0.01, 0.5)
-IDLE_SECONDS: Final = 60.0  # after which a stream to the cluster without requests is closed
+IDLE_SECONDS: Final = 60.0  # an upstream stream is closed after this long without requests
 TOO_MANY: Final = "grpc-proxy: too many keepalives without an answer"
 
 
 class KeepAliveLine:
-    """The stream to the cluster for one token, and who waits for which lease."""
+    """The upstream stream of one token, and the clients that wait for each lease."""
 
     def __init__(self, service: LeaseStreams, upstream: Upstream, token: str) -> None:
         self._service = service
@@ -49,13 +50,13 @@ class KeepAliveLine:
             self._send(lease)
         else:
             if self._timer is not None and len(self._waiting) == 1:
-                self._timer.cancel()  # it was to be closed
+                self._timer.cancel()  # the idle timer
                 self._timer = None
             if self._timer is None:
                 self._open()
 
     def forget(self, who: KeepAlives) -> None:
-        """A client has gone. What was asked for it alone may still be answered, to nobody."""
+        """Forget a client that has gone. Its pending renewals may still complete."""
         for waiting in self._waiting.values():
             while who in waiting:
                 waiting.remove(who)
@@ -157,7 +158,7 @@ class KeepAlives:
 
 
 class LeaseStreams:
-    """All streams."""
+    """Owns the keep-alive streams to clients and to the cluster."""
 
     def __init__(self, upstream: Upstream, outbox: Outbox, leadership: Leadership) -> None:
         self.finish = outbox.finish
@@ -181,7 +182,7 @@ class LeaseStreams:
         return line
 
     def idle(self, token: str) -> None:
-        """The line of this token has nothing to do any more."""
+        """Drop the token's line, which has no pending requests."""
         self._lines.pop(token, None)
 
     def send(self, call: int, message: bytes) -> int:

@@ -1,15 +1,15 @@
-"""`--experimental-leasing-prefix`: linearizable reads of keys that this proxy holds the lease of, by itself.
+"""`--experimental-leasing-prefix`: answers linearizable reads locally for the keys that this proxy holds.
 
-The protocol is that of clientv3's leasing package, so proxies of either kind share a prefix: see
-`leased_keys` for it. Rules that hold here:
+The protocol is that of clientv3's leasing package, so our proxies and etcd's can share a prefix.
+`leased_keys` describes it. Rules:
 
-* A read of one key leases it, unless the key itself has a lease, somebody else holds it, or it was just
-  taken.
-* A write goes to the cluster together with the condition that nobody else holds its keys; who does is
-  asked to let go, and then it is tried again. A write whose end is in doubt is not repeated.
-* What the cluster does to a key beyond a plain put or deletion ends that it is held.
-* What is read by one user is not told to another: calls with a token are answered by the cluster.
-* Nothing is held longer than the session's lease lives.
+* Reading a single key acquires it, unless the key has a lease of its own, another proxy holds it, or it was
+  revoked recently.
+* A write is conditional on no other proxy holding its keys. If one does, it is asked to release them and the
+  write is retried. A write with an unknown outcome is not retried.
+* Any write other than a plain put or single-key delete releases the key.
+* Reads with a token go to the cluster, so one user's data never reaches another.
+* No key is held longer than the session's lease lives.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _log = logs.get("proxy")
 
 
 class _Running:
-    """A call that needs several steps."""
+    """The handle of a call that runs as a task."""
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
@@ -64,7 +64,7 @@ class _Running:
 
 
 class LeasingKv:
-    """Key-value calls, made of `kv`. `hold` has to run."""
+    """The leasing layer in front of `kv`. It works only while `hold` runs."""
 
     def __init__(self, upstream: Upstream, kv: Kv, ranges: Ranges, prefix: bytes) -> None:
         self._upstream = upstream
@@ -102,7 +102,7 @@ class LeasingKv:
         return self._start(self._txn(strict.parse(TxnRequest, payload), payload, caller), caller, done)
 
     async def hold(self) -> None:
-        """Have a session, until cancelled."""
+        """Maintain a session until cancelled, replacing it when it is lost."""
         while True:
             try:
                 lease = await self._open()
@@ -252,7 +252,7 @@ class LeasingKv:
         caller: Caller,
         wrote: Callable[[Held, TxnResponse], bool],
     ) -> TxnResponse:
-        """One key is written. `wrote` brings what is held up to date; False: it cannot be."""
+        """Write one key. `wrote` updates the cached copy, or returns False if it cannot."""
         while True:
             keys = await self._session()
             waiter = keys.wait(key)
@@ -272,7 +272,7 @@ class LeasingKv:
                 await waiter.after(answer.header.revision)
             except BaseException:
                 if held is not None:
-                    self._let_go(keys, key, held)  # who knows what it is now
+                    self._let_go(keys, key, held)  # the key's state is now unknown
                 raise
             finally:
                 keys.wait_no_more(key, waiter)
@@ -284,7 +284,7 @@ class LeasingKv:
     async def _write_many(
         self, operations: list[RequestOp], spans: list[Span], caller: Caller
     ) -> TxnResponse:
-        """Keys of several ranges are written; none of them is held afterwards."""
+        """Write to several ranges, after all holders, including this proxy, have released their keys."""
         while True:
             keys = await self._session()
             for key, end in spans:
@@ -305,7 +305,7 @@ class LeasingKv:
                 await self._take(keys, leasing_key[len(self._prefix) :], caller)
 
     async def _take(self, keys: LeasedKeys, key: bytes, caller: Caller) -> None:
-        """Have whoever holds a key let go of it."""
+        """Ask the key's holder to release it, and wait until it has."""
         waiter = keys.wait(key)
         try:
             revoke = PutRequest(key=self._prefix + key, value=REVOKE, ignore_lease=True)
@@ -318,12 +318,12 @@ class LeasingKv:
             keys.wait_no_more(key, waiter)
 
     def _let_go(self, keys: LeasedKeys, key: bytes, held: Held) -> None:
-        """Hold a key no more, of our own will."""
+        """Release a key voluntarily."""
         keys.drop(key, held.revision)
         self._asked(key, held.revision + 1)
 
     def _asked(self, key: bytes, revision: int) -> None:
-        """Delete our leasing key, as it was before this revision."""
+        """Delete our leasing key in the background, if it was created before `revision`."""
         if len(self._tasks) < 2 * TASKS_MAX:
             task = self._loop.create_task(self._rescind(key, revision))
             self._tasks.add(task)
@@ -344,7 +344,7 @@ class LeasingKv:
                 await asyncio.sleep(RETRY_SECONDS)
 
     def _unleased(self, key: bytes, revision: int, end: bytes = b"") -> Compare:
-        """That nobody has leased a key at this revision or later."""
+        """Build a Compare that holds unless the key was leased at `revision` or later."""
         return Compare(
             target=Compare.CREATE,
             result=Compare.LESS,
@@ -362,5 +362,5 @@ class LeasingKv:
 
 
 def _is_plain(request: RangeRequest) -> bool:
-    """One key, as it is now."""
+    """Return whether the request reads a single key at the latest revision."""
     return bool(request.key) and not request.range_end and request.revision <= 0

@@ -1,8 +1,8 @@
-"""Who is a member, as clients of the proxy are told: the proxy itself, or all proxies that have registered
-under its `--resolver-prefix`, so that clients that look for endpoints stay with proxies.
+"""Answers MemberList with proxies instead of members, so that clients that sync endpoints stay on proxies.
 
-A proxy registers by a key with a lease of its own (client/v3/naming has the form), which it keeps alive; when
-the lease is lost it registers anew. Which others there are is read once and then watched.
+The list contains this proxy, or all proxies registered under its `--resolver-prefix`. A proxy registers by
+putting a key, in the format of client/v3/naming, with a lease that it keeps alive. It registers again if the
+lease is lost. It reads the other registrations once and then watches them.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Registered:
         self._ended = asyncio.Event()
 
     def members(self) -> list[tuple[str, str]]:
-        """Name and address of each. EtcdError where one has registered in a form that is none."""
+        """Return each proxy's name and address. Raise EtcdError if a registration is malformed."""
         members = []
         for address, metadata in self._found.values():
             try:
@@ -83,7 +83,7 @@ class Registered:
         return members
 
     async def follow(self) -> None:
-        """Know them, until cancelled."""
+        """Keep the list up to date until cancelled."""
         begin = f"{self._prefix}/".encode()
         span = (begin, prefix_end(begin))
         while True:
@@ -142,7 +142,7 @@ class Registered:
 
 
 class Registration:
-    """This proxy's own."""
+    """This proxy's registration under the resolver prefix."""
 
     def __init__(
         self, upstream: Upstream, kv: Kv, prefix: str, address: str, ttl: int, loop: asyncio.AbstractEventLoop
@@ -155,7 +155,7 @@ class Registration:
         self._loop = loop
 
     async def hold(self) -> None:
-        """Be registered, until cancelled."""
+        """Stay registered until cancelled."""
         while True:
             try:
                 lease = await self._register()

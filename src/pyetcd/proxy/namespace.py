@@ -1,8 +1,8 @@
-"""`--namespace`: clients see only keys with a prefix, and without it.
+"""`--namespace`: confines clients to the keys with a prefix, and hides that prefix from them.
 
-Requests are given the prefix in every key and range, also in comparisons and in transactions within
-transactions; answers lose it. As clientv3's namespace package has it, a client's whole key space is the range
-of the prefix, and a request without a key is refused before it could mean the prefix itself.
+The prefix is added to every key and range of a request, including comparisons and nested transactions. It is
+removed from responses. As in clientv3's namespace package, a client's whole key space maps to the prefix's
+range. A request with an empty key is refused, because it would address the prefix itself.
 """
 
 from __future__ import annotations
@@ -49,20 +49,20 @@ _ANSWERS: dict[str, type[Answers]] = {
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """The end of the range of all keys with this prefix; `\\0`, the end of all, where it has none."""
+    """Return the range end for all keys with this prefix, or `\\0` if there is no upper bound."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,)) if kept else b"\0"
 
 
 def prefixed_span(prefix: bytes, key: bytes, end: bytes) -> Span:
-    """A client's range as the cluster knows it."""
+    """Translate a client's range into the cluster's key space."""
     if end == b"\0":
         return prefix + key, prefix_end(prefix) if prefix else end
     return prefix + key, prefix + end if end else b""
 
 
 class NamespaceKv:
-    """Key-value calls of clients within the prefix, made of `kv`."""
+    """The namespace layer in front of `kv`."""
 
     def __init__(self, kv: Kv, prefix: bytes) -> None:
         self._kv = kv
@@ -134,7 +134,7 @@ class NamespaceKv:
 
 
 def without_foreign_keys(prefix: bytes, answer: bytes) -> bytes:
-    """What LeaseTimeToLive may tell: attached keys of the namespace alone."""
+    """Reduce the keys in a LeaseTimeToLive response to those of the namespace, without its prefix."""
     response = LeaseTimeToLiveResponse.FromString(answer)
     keys = [key[len(prefix) :] for key in response.keys if key.startswith(prefix)]
     del response.keys[:]

@@ -1,7 +1,7 @@
-"""`--experimental-serializable-ordering`: what clients read never goes back.
+"""`--experimental-serializable-ordering`: ensures that reads never go back in time.
 
-Serializable reads are answered by whichever member is asked, and one may lag behind another. An answer that
-is older than one given before is not passed on; the next endpoint is asked, for a number of times in all.
+Any member may answer a serializable read, and members can lag. A response that is older than an earlier one
+is discarded. A Range is then retried at the next endpoint, a bounded number of times. A Txn fails instead.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ NO_GREATER = "etcdclient: no cluster members have a revision higher than the pre
 
 
 class _Ordered:
-    """A call that may be made several times."""
+    """The handle of a call that may be retried."""
 
     def __init__(self) -> None:
         self.handle: Handle | None = None
@@ -26,7 +26,7 @@ class _Ordered:
 
 
 class OrderedKv:
-    """Key-value calls made of `kv`, whose answers are in order."""
+    """The ordering layer in front of `kv`."""
 
     def __init__(self, kv: Kv, endpoints: int) -> None:
         self._kv = kv

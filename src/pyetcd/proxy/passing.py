@@ -1,5 +1,7 @@
-"""What the proxy only passes on: calls of the services it has nothing to add to, and streams that are read
-once, snapshots and elections. What a client does not take is not read from the cluster."""
+"""Forwards the calls that the proxy has nothing to add to, and the Snapshot and Observe streams.
+
+A stream is read from the cluster only as fast as its client reads it.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ from pyetcd.proxy.upstream import Line, Upstream
 TIME_TO_LIVE: Final = "/etcdserverpb.Lease/LeaseTimeToLive"
 SNAPSHOT: Final = "/etcdserverpb.Maintenance/Snapshot"
 OBSERVE: Final = "/v3electionpb.Election/Observe"
-UNSENT_BYTES_MAX: Final = 1 << 20  # of a stream, beyond which no more is read for it
+UNSENT_BYTES_MAX: Final = 1 << 20  # upstream reading pauses while a client stream has more unsent
 
 _AUTH: Final = (
     "AuthEnable",
@@ -57,7 +59,7 @@ PASSED: Final = (
 
 
 def passed(upstream: Upstream, namespace: bytes) -> Mapping[str, Unary]:
-    """Handlers of the unary methods."""
+    """Return the handlers of the forwarded unary methods."""
     handlers = {path: _passing(upstream, path) for path in PASSED}
 
     def time_to_live(payload: bytes, caller: Caller, done: Done) -> Handle:
@@ -79,7 +81,7 @@ def _passing(upstream: Upstream, path: str) -> Unary:
 
 
 def _not_implemented(payload: bytes, caller: Caller, done: Done) -> Handle:
-    """etcd's proxy says the same."""
+    """Refuse the call with the same error as etcd's proxy."""
     done(None, UNKNOWN, "not implemented")
     return ENDED
 
@@ -94,7 +96,7 @@ class PassedStream(OneRequest[bytes]):
         self._call = call
         self._caller = caller
         self._line: Line | None = None
-        self._unread = 0  # messages that have come and for which no others were asked for
+        self._unread = 0  # messages received but not yet acknowledged with `Line.read`
 
     def parse(self, payload: bytes) -> bytes:
         return payload
@@ -105,7 +107,7 @@ class PassedStream(OneRequest[bytes]):
         self._line.half_close()
 
     def on_message(self, payload: bytes) -> None:
-        """From the client before it has closed its side, from the cluster afterwards."""
+        """Handle the client's request or, once the upstream stream is open, a response from the cluster."""
         if self._line is None:
             super().on_message(payload)
             return
@@ -130,7 +132,7 @@ class PassedStream(OneRequest[bytes]):
 
 
 def passed_streams(upstream: Upstream, outbox: Outbox) -> Mapping[str, OpenStream]:
-    """Openers of the streams."""
+    """Return the openers of the forwarded streams."""
 
     def opening(path: str) -> OpenStream:
         def opened(call: int, meta: Meta) -> PassedStream:

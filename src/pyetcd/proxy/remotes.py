@@ -1,8 +1,8 @@
-"""Which endpoint the gateway sends a new connection to.
+"""Chooses the endpoint for each new gateway connection, by etcd's rules.
 
-As etcd's does: among the live endpoints of the best priority, those with a weight by chance in proportion to
-it, those without in turn. Endpoints that were given by hand all have neither, so they take turns. An endpoint
-that could not be reached counts as dead until somebody has tried it again.
+Only live endpoints of the best priority are candidates. Weighted endpoints are chosen at random, in
+proportion to their weights. Unweighted ones are chosen round-robin. Endpoints from the command line have no
+priority or weight. An unreachable endpoint counts as dead until a later probe succeeds.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from pyetcd.cluster.urls import join_host_port
 
-UNWEIGHTED_ONE_IN = 100  # beside endpoints with weights, one without is hardly ever chosen
+UNWEIGHTED_ONE_IN = 100  # the odds of an unweighted endpoint when weighted ones exist
 
 
 @dataclass(slots=True)
@@ -31,7 +31,7 @@ class Remote:
 
 
 class Remotes:
-    """All endpoints, and whose turn it is."""
+    """All endpoints and the round-robin position."""
 
     def __init__(self, remotes: list[Remote], chance: random.Random) -> None:
         self._remotes = remotes
@@ -39,7 +39,7 @@ class Remotes:
         self._turn = 0
 
     def pick(self) -> Remote | None:
-        """None: all are dead."""
+        """Return the next endpoint, or None if all are dead."""
         live = [remote for remote in self._remotes if remote.is_live]
         if not live:
             return None
@@ -55,8 +55,7 @@ class Remotes:
         return [remote for remote in self._remotes if not remote.is_live]
 
     def _in_turn(self, candidates: list[Remote]) -> Remote:
-        """The next of all endpoints that is a candidate: who follows a dead one does not take all its turns
-        when others are alive."""
+        """Return the next candidate in the rotation. A dead endpoint's share is spread over all others."""
         while True:
             remote = self._remotes[self._turn % len(self._remotes)]
             self._turn += 1

@@ -1,8 +1,7 @@
-"""The gRPC proxy put together: its services, what serves them, and what it does by itself.
+"""Assembles the gRPC proxy from its services, its wire and its background tasks.
 
-Between a client's key-value call and the cluster stand, in this order, the cache, leased keys, the
-namespace and the ordering of reads; watches are shared by range, keepalives by lease, and everything else
-passes as it is.
+A key-value call passes through these layers in order: cache, leasing, namespace, read ordering. Watches are
+shared by range, and keep-alives by lease. All other calls are forwarded unchanged.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ from pyetcd.proxy.watch import WatchService
 from pyetcd.proxy.watch_line import WATCH, WatchLine
 from pyetcd.proxy.watch_news import News
 
-RECEIVED_BYTES_MAX: Final = 4 << 20  # of a client's message, grpc-go's own bound
+RECEIVED_BYTES_MAX: Final = 4 << 20  # grpc-go's default limit for a client's message
 STREAM_BACKLOG_BYTES: Final = 1 << 20
 RETRY_SECONDS: Final = 1.0
 METRICS_CONNECTIONS_MAX: Final = 64
@@ -52,7 +51,7 @@ _log = logs.get("grpcproxy")
 
 @dataclass(frozen=True, slots=True)
 class ProxyConfig:
-    """What the flags say. Times in seconds, 0 for never."""
+    """The proxy's settings from its flags. Times are in seconds, and 0 means never."""
 
     endpoints: Sequence[str]
     sizes: Sizes
@@ -72,7 +71,7 @@ class ProxyConfig:
 
 
 class GrpcProxy:
-    """Make it, `start`, `open` and `run` it."""
+    """The gRPC proxy. Call `start`, `open` and `run`, in that order."""
 
     def __init__(
         self,
@@ -85,7 +84,7 @@ class GrpcProxy:
         *,
         is_secure: bool,
     ) -> None:
-        """`dial`: connections to the cluster; `dial_own`: to the advertised address. `tls`: for metrics."""
+        """`dial` connects to the cluster, and `dial_own` to the advertised address. `tls` is for metrics."""
         self._config = config
         self._loop = loop
         self._wake = Wake()
@@ -135,11 +134,11 @@ class GrpcProxy:
         self._metrics_wake = Wake()
 
     def start(self) -> None:
-        """Speak to the cluster from now on."""
+        """Start handling the cluster's responses."""
         self._loop.add_reader(self._wake.fileno(), self._turn)
 
     def open(self, entrances: Sequence[Entrance], metrics: Sequence[Entrance]) -> None:
-        """Serve from now on."""
+        """Start serving clients and metrics."""
         for entrance in entrances:
             entrance.open(self._server)
         if metrics:
@@ -150,18 +149,17 @@ class GrpcProxy:
             self._loop.add_reader(self._metrics_wake.fileno(), self._metrics_turn)
 
     def renew(self, tls: ClientTls) -> None:
-        """Certificates for the cluster have changed: what is dialled from now on shows the new ones. `tls`:
-        for metrics."""
+        """Use changed certificates for new connections to the cluster. `tls` is for fetching metrics."""
         self._upstream.endpoints.renew()
         self._routes.use_tls(tls)
 
     def renew_own(self) -> None:
-        """The same for the advertised address."""
+        """Use changed certificates for new connections to the advertised address."""
         if self._own is not None:
             self._own.endpoints.renew()
 
     async def run(self) -> None:
-        """Do what the proxy does by itself, until cancelled."""
+        """Run the background tasks until cancelled."""
         config = self._config
         work: list[Coroutine[None, None, None]] = []
         if config.resolver_prefix:
@@ -178,7 +176,7 @@ class GrpcProxy:
         await asyncio.gather(*work, self._for_ever())
 
     async def recover_order(self) -> None:
-        """Know how far the cluster is before a client reads, where reads are to be in order."""
+        """Learn the cluster's current revision. Ordered reads need it before the first client is served."""
         _log.info("waiting for linearized read from cluster to recover ordering")
         payload = RangeRequest(key=b"_", keys_only=True).SerializeToString()
         while True:
@@ -235,8 +233,8 @@ class GrpcProxy:
                 self._cache.invalidate(event.kv.key, b"", event.kv.mod_revision)
 
     def _serve(self, registry: Registry) -> None:
-        """The wire and what answers on it."""
-        # The services need the wire for their answers, the wire needs the methods: these are known by name.
+        """Create the wire's server, the services and their metrics."""
+        # The services need the server, and the server needs the method names. So list the names first.
         unary_names = [*kv_methods(), *passed(self._upstream, b""), MEMBER_LIST]
         stream_names = [WATCH, KEEP_ALIVE, kv_paths.RANGE_STREAM, *SOURCES]
         self._server = Server(

@@ -1,9 +1,10 @@
-"""The TCP gateway: bytes of a connection to an endpoint and back, without a look at them.
+"""The TCP gateway: relays bytes between clients and endpoints without inspecting them.
 
-A connection belongs to one endpoint until either side closes it; then the other side is closed once it has
-been sent what was read before. What one side does not take is not read from the other, so a connection
-holds a few hundred kB at most, whoever is slow. An endpoint that cannot be reached is left alone for
-`--retry-delay` and the connection goes to the next; when none is left, the client's connection is closed.
+A connection stays with one endpoint. When either side closes, the other is closed after its buffered data is
+sent. A slow receiver pauses reading from the sender, so a connection buffers a few hundred kB at most.
+
+An unreachable endpoint is skipped until the next probe, which runs every `--retry-delay`. The connection goes
+to the next endpoint. If none is left, the client's connection is closed.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ from pyetcd import logs
 from pyetcd.proxy.dial_errors import dial_error
 from pyetcd.proxy.remotes import Remote, Remotes
 
-WRITE_BUFFER_BYTES = 256 << 10  # unsent bytes of one direction beyond which its source is not read
-KEEPALIVE = (  # who says nothing is asked whether it is there: after so many seconds, so often
+WRITE_BUFFER_BYTES = 256 << 10  # reading pauses while the other side has more unsent
+KEEPALIVE = (  # probe after 20 idle seconds, every 10 seconds, 3 times
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
     (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 20),
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 10),
@@ -29,7 +30,7 @@ _log = logs.get("tcpproxy")
 
 
 class Side(asyncio.Protocol):
-    """One of the two connections of a client; `other` is where its bytes go."""
+    """One of the two sockets of a relayed connection. It forwards its bytes to `other`."""
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
@@ -62,14 +63,14 @@ class Side(asyncio.Protocol):
             self.other.close()
 
     def close(self) -> None:
-        """Once what was written has left."""
+        """Close the socket after its buffered data has been sent."""
         if self.transport is not None and not self._is_closed:
             self._is_closed = True
             self.transport.close()
 
 
 class ClientSide(Side):
-    """The client's. It is not read until an endpoint has been found."""
+    """The socket to the client. It is not read until an endpoint is connected."""
 
     def __init__(self, proxy: TcpProxy) -> None:
         super().__init__()
@@ -82,7 +83,7 @@ class ClientSide(Side):
         self._proxy.start(self)
 
     def found(self, endpoint: Side) -> None:
-        """The two belong together from now on."""
+        """Pair this socket with the endpoint's, and start relaying."""
         self.other, endpoint.other = endpoint, self
         if self._is_closed:
             endpoint.close()
@@ -94,16 +95,16 @@ class ClientSide(Side):
 
 
 class EndpointSide(Side):
-    """The endpoint's."""
+    """The socket to the endpoint."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         assert self.transport is not None
-        self.transport.pause_reading()  # what it says first may come before it has a client
+        self.transport.pause_reading()  # the endpoint may send data before it is paired with a client
 
 
 class TcpProxy:
-    """Serves until it is cancelled."""
+    """Accepts connections and relays each to an endpoint, until it is cancelled."""
 
     def __init__(self, remotes: Remotes, retry_seconds: float, loop: asyncio.AbstractEventLoop) -> None:
         self._remotes = remotes
@@ -162,8 +163,10 @@ class TcpProxy:
         return {"address": remote.address, "interval": interval, "error": str(error)}
 
     async def _dial(self, remote: Remote) -> EndpointSide:
-        """The first of its addresses that takes a connection. OSError with Go's words of the first that does
-        not."""
+        """Connect to the first of the endpoint's addresses that accepts.
+
+        If none does, raise OSError with the first failure in Go's wording.
+        """
         try:
             found = await self._loop.getaddrinfo(remote.host, remote.port, type=socket.SOCK_STREAM)
         except OSError as error:

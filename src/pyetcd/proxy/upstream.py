@@ -1,9 +1,8 @@
-"""Calls and streams to the cluster, at whichever endpoint is next.
+"""The proxy's client of the cluster: sends each call and stream to the next ready endpoint.
 
-The promises are clientv3's. A call waits while it is not known which endpoints can be reached, and fails
-once all are known not to be. One that has never left, as the wire knows, goes to the next endpoint; one that
-was answered with Unavailable is repeated only if it reads, since a write may have been done. A stream that
-breaks is its owner's to open again.
+A call waits while endpoints are still being probed, and fails once all are known to be unreachable.
+`proto.retries` decides whether a failed call may be sent again. A broken stream is not retried here. Its
+owner must reopen it.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ TOO_MANY: Final = "grpc-proxy: too many calls wait for the cluster"
 
 @dataclass(frozen=True, slots=True)
 class Sizes:
-    """Bytes of the largest request and of the largest answer."""
+    """The size limits for requests and responses, in bytes."""
 
     send: int
     receive: int
 
 
 class Call:
-    """A unary call, from its begin to its end."""
+    """The state of a unary call across its attempts."""
 
     __slots__ = (
         "_upstream",
@@ -60,7 +59,7 @@ class Call:
         self.done: Done | None = done
         self.reads = reads
         self.attempts = 0
-        self.number = 0  # while it is under way
+        self.number = 0  # the wire's call number while an attempt is in flight
         self.endpoint: Endpoint | None = None
         self.timer: asyncio.TimerHandle | None = None
 
@@ -90,25 +89,25 @@ class Line:
         self.owner: Stream | None = owner
 
     def send(self, message: bytes) -> bool:
-        """False: too much is unsent, or it is over."""
+        """Queue a message. Return False if the send buffer is full or the stream has ended."""
         return self._calls.send(self.number, message)
 
     def half_close(self) -> None:
         self._calls.half_close(self.number)
 
     def read(self, count: int = 1) -> None:
-        """So many messages have been dealt with."""
+        """Acknowledge `count` messages, so that the wire delivers more."""
         self._calls.read(self.number, count)
 
     def cancel(self) -> None:
-        """Nothing more is told of it."""
+        """Cancel the stream. Its owner gets no further callbacks."""
         self.owner = None
         self._lines.pop(self.number, None)
         self._calls.cancel(self.number)
 
 
 class Upstream:
-    """The cluster. `turn` is called when the wake descriptor is readable."""
+    """Owns the calls and streams to the cluster. Call `turn` when the wake descriptor is readable."""
 
     def __init__(
         self,
@@ -128,7 +127,7 @@ class Upstream:
         self.endpoints.set(endpoints)
 
     def begin(self, path: str, payload: bytes, caller: Caller, done: Done, *, reads: bool = False) -> Handle:
-        """A unary call."""
+        """Start a unary call. `reads` says that it changes nothing and may be retried freely."""
         if len(payload) > self._sizes.send:
             text = f"trying to send message larger than max ({len(payload)} vs. {self._sizes.send})"
             done(None, RESOURCE_EXHAUSTED, text)
@@ -141,7 +140,7 @@ class Upstream:
         return call
 
     def open(self, path: str, caller: Caller, owner: Stream, *, has_leader: bool = False) -> Line:
-        """A stream, at an endpoint that can be reached now. EtcdError without one."""
+        """Open a stream at a ready endpoint. Raise EtcdError if there is none."""
         endpoint = self.endpoints.pick()
         if endpoint is None or endpoint.channel is None:
             raise EtcdError(UNAVAILABLE, self.endpoints.failure or "no endpoint has answered yet")
@@ -151,7 +150,7 @@ class Upstream:
         return line
 
     def turn(self) -> bool:
-        """Deal with what has come. True when there may be more."""
+        """Handle one batch of responses. Return True if more may be waiting."""
         news = self._calls.drain(NEWS_PER_TURN)
         for number, message, code, text, unsent in news:
             call = self._under_way.get(number)
@@ -176,7 +175,7 @@ class Upstream:
         return len(news) == NEWS_PER_TURN
 
     def forget(self, call: Call) -> None:
-        """It was cancelled."""
+        """Stop the attempt and the timer of a cancelled call."""
         if call.number:
             self._under_way.pop(call.number, None)
             self._calls.cancel(call.number)
@@ -184,7 +183,7 @@ class Upstream:
             call.timer.cancel()
 
     def _attempt(self, call: Call) -> None:
-        """Give it to the next endpoint, or have it wait for one."""
+        """Send the call to the next endpoint, or queue it until one is ready."""
         call.timer = None
         if call.done is None:
             return
@@ -212,7 +211,7 @@ class Upstream:
         self._under_way[call.number] = call
 
     def _failed(self, call: Call, code: int, text: str, unsent: bool) -> None:
-        """Try again where that harms nobody, else tell."""
+        """Retry the call if that is safe and attempts remain. Otherwise report the failure."""
         never_left = retries.never_sent(code, unsent)
         endpoint, call.endpoint = call.endpoint, None
         if code == UNAVAILABLE and endpoint is not None and (never_left or text not in _ANSWERS):
@@ -248,7 +247,7 @@ class Upstream:
         return f"grpc: received message larger than max ({len(message)} vs. {self._sizes.receive})"
 
 
-# A server that says one of these is there, and answers.
+# These errors come from a live server, so they do not mark its endpoint as lost.
 _ANSWERS: Final = frozenset(
     {
         "etcdserver: no leader",
@@ -266,5 +265,5 @@ _ANSWERS: Final = frozenset(
 
 
 def status_text(code: int, text: str) -> str:
-    """A status as etcd's client prints it: its own texts bare, others with their code."""
+    """Format a status as clientv3 does. A cancellation appears without its code."""
     return text if text == "context canceled" else retries.error_text(code, text)

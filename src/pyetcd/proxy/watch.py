@@ -1,12 +1,12 @@
-"""Watch: a client's stream and its watchers, which are told by broadcasts.
+"""The proxy's Watch service: serves the watchers on client streams from shared broadcasts.
 
-Rules that hold here:
+Rules:
 
-* Whether a client may watch a range is asked of the cluster first, by counting it with the client's token.
-  What the client says meanwhile on the same stream waits its turn.
-* Ids are the stream's own, from 0 on, whatever the client asks for, as etcd's proxy has it.
-* A client that does not take what it is sent is not waited for: beyond a bound its stream is ended, and its
-  library goes on from where it was.
+* The proxy checks a client's permission first, by counting the range with the client's token. Later requests
+  on the same stream wait for that check.
+* Each stream numbers its watchers from 0 and ignores requested IDs, as etcd's proxy does.
+* The proxy does not wait for a slow client. It ends a stream with too much unsent data, and the client
+  library resumes from its last revision.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from pyetcd.proxy.leadership import Leadership, wants_leader
 from pyetcd.proxy.upstream import status_text
 from pyetcd.proxy.watch_news import NO_WATCH_ID, News, filters_of, header_at, message
 
-UNSENT_BYTES_MAX: Final = 16 << 20  # of a stream
-WAITING_MAX: Final = 10_000  # requests of a stream
+UNSENT_BYTES_MAX: Final = 16 << 20  # per stream
+WAITING_MAX: Final = 10_000  # queued requests per stream
 EMPTY_HEADER: Final = b"\x0a\x00"
 SLOW: Final = "failed to put a watch response on the watcher's proxy stream channel,err is timeout"
 
@@ -114,7 +114,7 @@ class WatchStream:
             raise EtcdError(RESOURCE_EXHAUSTED, "grpc-proxy: too many requests on a watch stream")
 
     def on_half_close(self) -> None:
-        """etcd's server goes on telling, its proxy ends the stream, and so do we."""
+        """End the stream, as etcd's proxy does. etcd's server would keep sending events."""
         self.on_cancel()
         self._service.finish(self._call, CANCELED_CODE, "context canceled")
 
@@ -137,7 +137,7 @@ class WatchStream:
             self._service.loop_soon(self.cut_off)
 
     def cut_off(self) -> None:
-        """End it; what it was not told yet its client asks for again."""
+        """End a slow client's stream. The client requests the missing events again."""
         self.end(CANCELED_CODE, "context canceled")
 
     def end(self, code: int, text: str) -> None:
@@ -145,7 +145,7 @@ class WatchStream:
         self._service.finish(self._call, code, text)
 
     def forget(self, watcher: Watcher) -> None:
-        """It was told its end."""
+        """Forget a watcher whose cancellation has been sent."""
         self._watchers.pop(watcher.number, None)
 
     def _take(self, request: WatchRequest) -> None:
@@ -208,7 +208,7 @@ class WatchStream:
 
 
 class WatchService:
-    """All streams."""
+    """Opens the clients' watch streams and holds the state that they share."""
 
     def __init__(
         self,

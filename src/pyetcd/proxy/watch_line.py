@@ -1,10 +1,10 @@
-"""The watches of the proxy at the cluster: those of one token share a stream.
+"""Runs the proxy's upstream watches. All watches of one token share a stream.
 
-A stream that breaks is opened again, at the next endpoint, and each watch goes on where it was: nothing is
-lost and nothing comes twice. What ends for good is told with why.
+A broken stream is reopened at the next endpoint, and each watch resumes without gaps or duplicates. After a
+permanent failure, each watch receives the reason.
 
-Watches are made one after the other, as clientv3 does it: their ids are the other side's to choose (a proxy
-before the cluster chooses them whatever is asked for), so the answer to a creation is known by its turn.
+Watches are created one at a time, as in clientv3. The other side chooses their IDs (another proxy ignores
+requested IDs), so only the order matches a create response to its request.
 """
 
 from __future__ import annotations
@@ -24,23 +24,23 @@ from pyetcd.proxy.calls import Caller
 from pyetcd.proxy.upstream import Line, Upstream, status_text
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
-PAUSES_SECONDS: Final = (0.01, 1.0)  # before a stream is opened again: the first and the longest
+PAUSES_SECONDS: Final = (0.01, 1.0)  # the first and the longest pause before a stream is reopened
 
 
 class Watch(Protocol):
-    """One of them, as its owner sees it."""
+    """The callbacks of the owner of an upstream watch."""
 
     def creation(self) -> WatchCreateRequest:
-        """What to ask for, now: the revision is where it is to go on."""
+        """Return the create request, with the revision at which the watch should start or resume."""
 
     def told(self, response: WatchResponse) -> None: ...
 
     def lost(self, reason: str) -> None:
-        """It will not be told anything any more."""
+        """Handle a permanent failure. No callback follows."""
 
 
 class WatchLine:
-    """All watches of one token; with `has_leader` they end where no leader is known."""
+    """All watches of one token. With `has_leader`, they end when the member has no leader."""
 
     def __init__(self, upstream: Upstream, token: str, *, has_leader: bool = False) -> None:
         self._upstream = upstream
@@ -49,8 +49,8 @@ class WatchLine:
         self._watches: dict[int, Watch] = {}
         self._last = 0
         self._to_create: deque[int] = deque()
-        self._creating = 0  # the number of the one that is being made
-        self._numbers: dict[int, int] = {}  # by the other side's ids
+        self._creating = 0  # the number of the watch that is being created
+        self._numbers: dict[int, int] = {}  # our watch numbers, by the other side's IDs
         self._ids: dict[int, int] = {}
         self._line: Line | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -60,7 +60,7 @@ class WatchLine:
         return len(self._watches)
 
     def add(self, watch: Watch) -> int:
-        """Returns its number, for `remove`."""
+        """Start a watch and return its number for `remove`."""
         self._last += 1
         self._watches[self._last] = watch
         self._to_create.append(self._last)
@@ -71,7 +71,7 @@ class WatchLine:
         return self._last
 
     def remove(self, number: int) -> None:
-        """Nothing more is told of it. Without any the stream is closed."""
+        """Cancel a watch. Close the stream if it was the last."""
         was_there = self._watches.pop(number, None) is not None
         if not self._watches:
             self.close()
@@ -100,7 +100,7 @@ class WatchLine:
                 self._numbers[response.watch_id] = number
                 self._ids[number] = response.watch_id
             elif not response.canceled:
-                self._cancel(response.watch_id)  # nobody wants it any more
+                self._cancel(response.watch_id)  # it was removed while it was being created
             self._create_next()
         else:
             number = self._numbers.get(response.watch_id, 0)

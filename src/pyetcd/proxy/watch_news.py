@@ -1,7 +1,7 @@
-"""One answer of a watch of ours, and the forms in which watchers are told of it.
+"""Encodes an upstream watch response for the watchers that share it.
 
-Watchers of one broadcast differ in what they want (previous values, puts, deletions) and in how far they are.
-Most want the same, so the encoded events are made once for each difference and shared.
+The watchers of a broadcast differ in their options (previous values, puts, deletions) and their positions.
+Most are alike, so the events are encoded once for each combination.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ NO_WATCH_ID: Final = -1
 
 
 def filters_of(request: WatchCreateRequest) -> int:
-    """As a mask of NO_PUTS and NO_DELETES."""
+    """Return the request's filters as a mask of NO_PUTS and NO_DELETES."""
     mask = 0
     for each in request.filters:
         if each == WatchCreateRequest.NOPUT:
@@ -29,7 +29,7 @@ def filters_of(request: WatchCreateRequest) -> int:
 
 
 class News:
-    """`last_revision`: of its events; 0 without any."""
+    """One upstream watch response. `last_revision` is that of its last event, or 0 if it has none."""
 
     __slots__ = (
         "_events",
@@ -45,7 +45,7 @@ class News:
     )
 
     def __init__(self, response: WatchResponse, hidden: int) -> None:
-        """`hidden`: bytes of the namespace, which begins every key."""
+        """`hidden` is the length of the namespace prefix, which is removed from every key."""
         self.header = field_bytes(1, response.header.SerializeToString())
         self.revision = response.header.revision
         self.created = response.created
@@ -63,13 +63,13 @@ class News:
 
     @property
     def is_progress(self) -> bool:
-        """It only says how far the watch has come."""
+        """Whether this is a progress notification."""
         return (
             not (self.events or self.created or self.canceled or self.compact_revision) and self.revision > 0
         )
 
     def form(self, previous: bool, filters: int, first_revision: int) -> bytes:
-        """The events from a revision on that a watcher wants, encoded; empty when there are none."""
+        """Return the encoded events from `first_revision` on that pass the filters. It may be empty."""
         oldest = self.events[0].kv.mod_revision
         key = (previous, filters, max(first_revision, oldest))
         known = self._forms.get(key)
@@ -92,7 +92,7 @@ def message(
     reason: str = "",
     events: bytes = b"",
 ) -> list[bytes]:
-    """A WatchResponse in parts. `header`: with its tag."""
+    """Encode a WatchResponse as a list of parts. `header` includes its field tag."""
     said = field_varint(2, watch_id) + field_varint(3, created) + field_varint(4, canceled)
     if compact_revision or reason:
         said += field_varint(5, compact_revision)
@@ -101,7 +101,7 @@ def message(
 
 
 def header_at(revision: int) -> bytes:
-    """A header that says nothing but a revision."""
+    """Encode a header that contains only a revision."""
     inner = field_varint(3, revision)
     return b"\x0a" + varint(len(inner)) + inner
 

@@ -1,4 +1,4 @@
-"""Real etcdctl 3.7.4 and ours, run with the same command line."""
+"""Runs real etcdctl 3.7.4 and ours with the same command line."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pathlib import Path
 
 from ctl_runner import NOTE, Etcdctl, Ran
 
-TOOK = re.compile(rb'(took = |"took":"|"Took" : )[^"\s]+')  # the only thing that is chance
+TOOK = re.compile(rb'(took = |"took":"|"Took" : )[^"\s]+')  # durations differ between runs
 
 
 class Both:
-    """Calls both programs; `same` has them agree in exit code, output and errors, log lines aside."""
+    """Runs either program, or both in order to compare them. Log lines are ignored."""
 
     def __init__(self, real: Path) -> None:
         self.program = str(real)
@@ -33,7 +33,7 @@ class Both:
         return self._ours(*args)
 
     def same(self, *args: str) -> Ran:
-        """What both did."""
+        """Assert that both programs give the same exit code, output and errors. Return that result."""
         real, ours = without_times(self.real(*args)), without_times(self.ours(*args))
         assert ours == real, args
         return real
@@ -44,7 +44,7 @@ def without_times(ran: Ran) -> Ran:
 
 
 def masked(ran: Ran, names: Mapping[int, str]) -> Ran:
-    """With a name in place of each ID, which differ where a member was added once by each program."""
+    """Replace member IDs with names. The IDs differ when each program has added its own member."""
 
     def name(data: bytes) -> bytes:
         for id, shown in names.items():

@@ -23,7 +23,7 @@ BUILD_SECONDS = 900
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Whoever uses a Go program first waits for its build."""
+    """Extend the timeout of tests that may have to build the Go etcdctl first."""
     for item in items:
         if "both" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.timeout(BUILD_SECONDS))
@@ -58,7 +58,7 @@ def real_etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd]:
     try:
         assert process.stderr is not None
         assert any("ready to serve client requests" in line for line in process.stderr), "etcd did not start"
-        Thread(target=process.stderr.read, daemon=True).start()  # lest it blocks on a full pipe
+        Thread(target=process.stderr.read, daemon=True).start()  # keeps the pipe from filling up
         yield RealEtcd(client, str(directory / "etcd.sock:1"))
     finally:
         process.kill()
@@ -67,7 +67,7 @@ def real_etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealEtcd]:
 
 @pytest.fixture
 def ctl(real_etcd: RealEtcd) -> Iterator[Etcdctl]:
-    """Our etcdctl against a real etcd whose keys are gone afterwards."""
+    """Our etcdctl against a real etcd. All keys are deleted after the test."""
     etcdctl = Etcdctl(real_etcd.endpoint)
     yield etcdctl
     assert etcdctl("del", "", "--prefix").code == 0

@@ -1,4 +1,4 @@
-"""Real etcd from PyPI beside our etcdctl, each as a process of its own."""
+"""Runs our etcdctl as a process, and locates the real etcd programs from PyPI."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NOTE = re.compile(rb'^\{"level":"warn".*\n', re.MULTILINE)
 
 @dataclass
 class Ran:
-    """How a program ended. Log lines are taken out of `err`."""
+    """The result of a run. Log lines are removed from `err`."""
 
     code: int
     out: bytes

@@ -1,4 +1,4 @@
-"""A server that answers what a test tells it to: what two clients ask, and make of an answer, is compared."""
+"""A gRPC server that returns prepared responses and records the requests."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from contextlib import contextmanager
 import grpc
 from google.protobuf.message import Message
 
-HEALTH = "/grpc.health.v1.Health/Check"  # our client's question whether somebody is there; not an etcd matter
+HEALTH = "/grpc.health.v1.Health/Check"  # our client's connection probe, which is not recorded
 
 
 class Scripted(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has no types
-    """`answers` by the name of the method, as "MemberAdd". `asked` is what was asked, in order."""
+    """`answers` maps method names such as "MemberAdd" to responses. `asked` lists the requests in order."""
 
     def __init__(self, answers: Mapping[str, Message]) -> None:
         self.answers = answers

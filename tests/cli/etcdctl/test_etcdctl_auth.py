@@ -1,5 +1,7 @@
-"""Real etcdctl 3.7.4 and ours: the commands about authentication, users and roles ask the same and show the
-same, in every format; and the same lines against servers of both kinds."""
+"""Compares the `auth`, `user` and `role` commands with real etcdctl 3.7.4.
+
+Requests and output must match in every format. The same command lines also run against etcd and pyetcd.
+"""
 
 from __future__ import annotations
 

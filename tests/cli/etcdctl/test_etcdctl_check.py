@@ -1,6 +1,6 @@
-"""`check perf` and `check datascale`: verdicts, what is left behind, and mistakes beside real etcdctl 3.7.4.
+"""`check perf` and `check datascale`: verdicts, cleanup, and errors compared with real etcdctl 3.7.4.
 
-The loads are made small here: the commands' own take a minute.
+The tests use small loads, because the built-in ones take a minute.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Real etcdctl 3.7.4 and ours with the same command lines on a cluster: each does what the other did before.
+"""Runs the same command lines with real etcdctl 3.7.4 and with ours, in turn, on one cluster.
 
-Where both add a member, its ID, which is chance, has a name instead.
+The IDs of added members are random, so names replace them before the comparison.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Endpoints in all their forms, and those that DNS names."""
+"""All forms of endpoints, and their discovery through DNS."""
 
 from __future__ import annotations
 

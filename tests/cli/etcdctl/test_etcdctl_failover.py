@@ -1,4 +1,4 @@
-"""What is held for long outlives the member it was begun at, when others are named too."""
+"""Long-running commands survive the loss of their member if other endpoints are given."""
 
 from __future__ import annotations
 

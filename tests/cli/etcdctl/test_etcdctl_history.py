@@ -1,4 +1,4 @@
-"""`get --history`: the revisions of a key, against real etcd and pyetcd, and what two values differ in."""
+"""`get --history` against real etcd and pyetcd, and the diffs that it prints."""
 
 from __future__ import annotations
 

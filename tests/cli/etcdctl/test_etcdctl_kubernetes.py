@@ -1,7 +1,7 @@
-"""`get --decode k8s`: envelopes made by hand, field by field, and hostile ones.
+"""`get --decode k8s`, with envelopes that are built field by field and with hostile ones.
 
-That the tables are right was tried with the objects in the testdata of k8s.io/api 0.36.2, which have every
-field set: all kinds of the tables are decoded to what is in the JSON file beside each.
+The tables were checked against the testdata of k8s.io/api 0.36.2, whose objects have every field set. Each
+kind in the tables decoded to the contents of its JSON file there.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`lock` and `elect` of real etcdctl 3.7.4 and ours: alike alone, and in one line with each other."""
+"""`lock` and `elect` behave like those of real etcdctl 3.7.4, and can contend with them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`make-mirror` of real etcdctl 3.7.4 and ours ask the same of the destination, in the same order."""
+"""`make-mirror` sends the same requests to the destination as real etcdctl 3.7.4, in the same order."""
 
 from __future__ import annotations
 

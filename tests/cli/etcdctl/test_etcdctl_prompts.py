@@ -1,4 +1,4 @@
-"""What people see who type: prompts of real etcdctl 3.7.4 and ours, on a terminal."""
+"""Compares our prompts on a terminal with those of real etcdctl 3.7.4."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is tried again and what is not, against a server that counts and refuses."""
+"""etcdctl's retries, against a server that counts and refuses requests."""
 
 from __future__ import annotations
 

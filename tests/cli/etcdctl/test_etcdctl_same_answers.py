@@ -1,6 +1,6 @@
-"""Real etcdctl 3.7.4 and ours ask the same of a server, and show its answers alike, in every format.
+"""Real etcdctl 3.7.4 and ours send the same requests and print the same output, in every format.
 
-The server is scripted: so there are answers that no cluster gives when it is asked to, and nothing is masked.
+A scripted server supplies responses that are hard to get from a cluster, and no output needs masking.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`snapshot save`: against a server that sends what a test tells it to, beside real etcdctl 3.7.4."""
+"""Compares `snapshot save` with real etcdctl 3.7.4, against a scripted server."""
 
 from __future__ import annotations
 

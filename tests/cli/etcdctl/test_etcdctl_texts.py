@@ -1,4 +1,4 @@
-"""Help, unknown commands and flags, and what etcdctl loads to start: no server needed."""
+"""Help texts, unknown commands and flags, and the budget of imports at startup."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""`top`: what it draws on screens of any size, how it counts, and how it behaves in a terminal.
+"""`top`: its layout at any screen size, its counting, and its behaviour in a terminal.
 
-It has been looked at in tmux (50x200 down to 1x3, resized meanwhile, stopped and continued), against a
-cluster of etcd 3.7.4 under load whose leader was killed, and with users.
+The display was also inspected in tmux, from 50x200 down to 1x3, while resized, stopped and continued. That
+used an etcd 3.7.4 cluster under load, with a killed leader and with authentication.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Commands, flags, short names, kinds, defaults, groups and their order are those of real etcdctl 3.7.4.
+"""Commands, flags, short names, kinds, defaults, groups and their order match real etcdctl 3.7.4.
 
-Only what is said about them is in our own words, and ours has some more (`BEYOND`).
+Only the descriptions differ. `BEYOND` lists our additions.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`-w yaml` says what `-w json` says, and always in the same bytes."""
+"""`-w yaml` prints the same data as `-w json`, and its output is deterministic."""
 
 from __future__ import annotations
 

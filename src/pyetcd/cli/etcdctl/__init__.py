@@ -1,7 +1,7 @@
-"""The `etcdctl` executable: etcd's command-line client, flag for flag and line for line.
+"""The `etcdctl` executable: etcd's command-line client, with the same flags and the same output.
 
-Scripts call it in loops, so it starts fast: no asyncio, no protobuf, no argparse, and of its own modules only
-those of the command at hand.
+Scripts call it in loops, so it must start fast. It does not import asyncio, protobuf or argparse, and it
+loads only the modules that the command needs.
 """
 
 from pyetcd.cli.etcdctl.main import main

@@ -17,7 +17,7 @@ NO_ROOT_ROLE = "etcdserver: root user does not have root role"
 
 
 def enable(call: Invocation) -> None:
-    """Also gives root its role, where only that is missing."""
+    """Enable authentication. If the root user lacks the root role, grant it first."""
     session = _session(call, "enable")
     while True:
         try:

@@ -1,4 +1,4 @@
-"""What `check perf` and `check datascale` have in common: a clean place for keys, and how it is left."""
+"""Shared steps of `check perf` and `check datascale`: verify that the prefix is unused, and clean up."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CLEANING_SECONDS = 30.0
 
 
 def load_of(call: Invocation) -> str:
-    """`s`, `m`, `l` or `xl`. Exit."""
+    """Return `--load` as `s`, `m`, `l` or `xl`. Raise Exit for an unknown load."""
     named = call.text("load")
     if named not in LOADS:
         raise Exit(BAD_FEATURE, f"unknown load option {named}")
@@ -31,7 +31,7 @@ def load_of(call: Invocation) -> str:
 
 
 def refuse_if_used(client: Client, prefix: str, deadline: Deadline, quote: str) -> None:
-    """Exit if there are keys below the prefix already. `quote` stands around the command that helps."""
+    """Raise Exit if the prefix already has keys. The message puts `quote` around the suggested command."""
     request = Message("etcdserverpb.RangeRequest", **_below(prefix), limit=1)
     try:
         answer = client.call(line.RANGE, request, "etcdserverpb.RangeResponse", deadline, reads=True)
@@ -44,7 +44,7 @@ def refuse_if_used(client: Client, prefix: str, deadline: Deadline, quote: str) 
 
 
 def delete_all(client: Client, prefix: str, deadline: Deadline) -> int:
-    """Delete all keys below the prefix; returns the revision of that. CallError."""
+    """Delete all keys with the prefix and return the revision of the deletion. Raises CallError."""
     request = Message("etcdserverpb.DeleteRangeRequest", **_below(prefix))
     answer_type = "etcdserverpb.DeleteRangeResponse"
     answer = client.call(line.DELETE_RANGE, request, answer_type, deadline, reads=False)
@@ -89,6 +89,6 @@ def _say(text: str) -> None:
 
 
 def _below(prefix: str) -> dict[str, bytes]:
-    """All keys that begin with the prefix."""
+    """Return the request fields that select all keys with the prefix."""
     key = raw(prefix)
     return {"key": key, "range_end": prefix_end(key)} if key else {"key": b"\0", "range_end": b"\0"}

@@ -1,5 +1,4 @@
-"""`check datascale`: how much memory a member takes for a given amount of data, from its metrics before and
-after."""
+"""`check datascale`: measures a member's memory use from its metrics, before and after writing test data."""
 
 from __future__ import annotations
 
@@ -18,7 +17,7 @@ if TYPE_CHECKING:
     from pyetcd.cli.command import Invocation
     from pyetcd.cli.etcdctl.settings import Tls
 
-# Keys and clients.
+# The number of keys and of clients for each load.
 LOADS = {"s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000)}
 KEY_BYTES = VALUE_BYTES = 512
 MEMORY = "process_resident_memory_bytes"
@@ -32,7 +31,7 @@ def datascale(call: Invocation) -> None:
 
 
 def run(call: Invocation, keys: int, clients: int) -> None:
-    """The check with so many keys and clients. Exit when it comes to nothing."""
+    """Run the check with the given number of keys and clients. Raise Exit if it fails."""
     settings = Settings(call)
     prefix = call.text("prefix")
     crew = Crew(settings, Work(prefix, clients, KEY_BYTES, VALUE_BYTES, count=keys))
@@ -67,7 +66,7 @@ def run(call: Invocation, keys: int, clients: int) -> None:
 
 
 def _memory(settings: Settings, when: str) -> float:
-    """Bytes, as the first endpoint's metrics say. Exit when they do not."""
+    """Return the first endpoint's memory use in bytes. Raise Exit if its metrics do not report it."""
     try:
         found = memory_of(settings.endpoints[0], settings.tls)
     except Unknown as why:
@@ -80,7 +79,7 @@ def _memory(settings: Settings, when: str) -> float:
 
 
 def memory_of(endpoint: str, tls: Tls | None) -> float:
-    """How many bytes of memory the member behind the endpoint has. Unknown."""
+    """Return the resident memory of the endpoint's member in bytes. Raises Unknown."""
     url = endpoint if endpoint.startswith(("http://", "https://")) else f"http://{endpoint}"
     for text in fetch(f"{url}/metrics", tls, FETCH_SECONDS).splitlines():
         if text.startswith(MEMORY):

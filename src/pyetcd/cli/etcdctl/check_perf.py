@@ -1,4 +1,4 @@
-"""`check perf`: write for a minute, as fast as a kind of cluster should do it, and judge how that went."""
+"""`check perf`: writes at a target rate for a minute, then judges throughput and latency."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def perf(call: Invocation) -> None:
 
 
 def run(call: Invocation, duration_seconds: int) -> None:
-    """The check, over this time. Exit when the cluster does not pass."""
+    """Run the check for the given time. Raise Exit if the cluster does not pass."""
     per_second, clients = LOADS[load_of(call)]
     settings = Settings(call)
     prefix = call.text("prefix")
@@ -95,7 +95,7 @@ def _clean_up(client: Client, prefix: str, compacts: bool) -> None:
 
 
 def judge(tally: Tally, per_second: int) -> None:
-    """Say what was good and what was not. Exit unless all was good."""
+    """Print the verdict on each criterion. Raise Exit unless all have passed."""
     good = not tally.errors
     if tally.errors:
         tell_errors(tally)

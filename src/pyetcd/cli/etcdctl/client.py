@@ -1,15 +1,12 @@
-"""Calls to a cluster: which endpoint, how long, and what may be tried again.
+"""etcdctl's blocking client: chooses endpoints, enforces deadlines, logs in and retries.
 
-The promises are clientv3's. A call waits for an endpoint that can be reached, up to its deadline. One that a
-server answered with Unavailable is repeated, at the next endpoint, only if it reads: a write is never sent
-twice, since the first may have been done. Whether a call has left is what the wire says of it, not the text
-of its status: a proxy passes on what it was told when it lost a write itself. A token that the server no
-longer knows is fetched anew once the server says so; it has then refused the call, so this holds for writes
-too.
+A call waits for a reachable endpoint until its deadline. `proto.retries` decides whether a failed call may be
+sent again. Each retry goes to the next endpoint. If the server rejects a stale token, the client logs in
+again first.
 
-A connection counts only once its server has answered on it: one that is stopped accepts nonetheless, since
-its kernel does that for it, and one that wants another certificate says so after the handshake. So each is
-asked for its health before it is given a call, which then is not lost with the connection.
+The client sends a health check on each new connection before it uses it. A successful connect proves little:
+the kernel accepts connections for a stopped server, and a server rejects a certificate only after the
+handshake. Without the check, a write would be lost with such a connection.
 """
 
 from __future__ import annotations
@@ -38,9 +35,9 @@ DEADLINE_EXCEEDED = 4
 RESOURCE_EXHAUSTED = 8
 
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
-NOT_CONNECTED = "connection error: "  # how gRPC begins when there is no connection
-FIRST_ROUND_SECONDS = 0.5  # for one of several endpoints to answer, before the next is tried
-IN_GOS_WORDS = {  # what the wire says of a connection that comes to nothing, and what Go would
+NOT_CONNECTED = "connection error: "  # the start of gRPC's message when it has no connection
+FIRST_ROUND_SECONDS = 0.5  # how long one of several endpoints may take before the next is tried
+IN_GOS_WORDS = {  # maps the wire's connection errors to Go's wording
     "error reading from server: ": "",
     "stream closed because of a broken pipe": "EOF",
     "the stream is closed": "EOF",
@@ -49,7 +46,7 @@ IN_GOS_WORDS = {  # what the wire says of a connection that comes to nothing, an
 
 
 class CallError(Exception):
-    """A call failed. `str()` is what clientv3 would say. `unsent`: nothing of it has left."""
+    """A call failed. `str()` gives clientv3's text. `unsent` means that no byte of the request has left."""
 
     def __init__(self, code: int, message: str, *, unsent: bool = False) -> None:
         super().__init__(message)
@@ -66,7 +63,7 @@ class CallError(Exception):
 
 
 class Deadline:
-    """A moment by which something must be done; without `seconds` there is none."""
+    """The time by which an operation must finish. Without `seconds`, it never passes."""
 
     __slots__ = ("_end",)
 
@@ -74,7 +71,7 @@ class Deadline:
         self._end = None if seconds is None else time.monotonic() + seconds
 
     def left(self) -> float | None:
-        """Seconds, not below 0; None without end."""
+        """Return the remaining seconds (at least 0), or None if there is no limit."""
         return None if self._end is None else max(0.0, self._end - time.monotonic())
 
     def passed(self) -> bool:
@@ -86,8 +83,10 @@ class Deadline:
 
 
 class Client:
-    """Calls to `endpoints`, or to those of the settings. `logger` is the name under which attempts that
-    failed are told of; without one they are not."""
+    """Makes calls to `endpoints`, which default to those of the settings.
+
+    Failed attempts are logged under the name `logger`. An empty name turns that off.
+    """
 
     def __init__(self, settings: Settings, endpoints: list[str] | None = None, logger: str = LOGGER) -> None:
         self.settings = settings
@@ -96,7 +95,7 @@ class Client:
         if not self._targets:
             raise Exit(BAD_CONNECTION, "etcdclient: no available endpoints")
         self._channels: list[Channel | None] = [None] * len(self._targets)
-        self._current = int.from_bytes(os.urandom(2), "big") % len(self._targets)  # no member has all calls
+        self._current = int.from_bytes(os.urandom(2), "big") % len(self._targets)  # spreads the load
         self._dial_seconds = settings.dial_timeout if settings.dial_timeout > 0 else LONGEST_DIAL_SECONDS
         several = len(self._targets) > 1
         self._patience = min(self._dial_seconds, FIRST_ROUND_SECONDS) if several else 0.0
@@ -117,13 +116,13 @@ class Client:
     def call(
         self, path: str, request: lite.Message, answer_type: str, deadline: Deadline, *, reads: bool
     ) -> lite.Message:
-        """One call to the method at `path`. CallError when it fails for good."""
+        """Call the method at `path`, with retries. Raise CallError if it finally fails."""
         return lite.decode(answer_type, self._call(path, _encoded(request), deadline, reads))
 
     def stream(self, path: str, deadline: Deadline, *, has_leader: bool = False) -> ClientStream:
-        """Open a stream at the present endpoint. CallError here, or RpcError from its `recv`."""
+        """Open a stream at the current endpoint. Raises CallError; the stream's `recv` raises RpcError."""
         if self._streams and self._has_login():
-            # The server may have been started again since, and not know the token: only calls are told so.
+            # A restarted server may have forgotten the token, and only unary calls report that.
             self._authenticate(deadline)
         self._streams += 1
         metadata = retries.metadata(self._token, has_leader=has_leader)
@@ -131,20 +130,20 @@ class Client:
 
     @property
     def has_others(self) -> bool:
-        """Whether there are endpoints to turn to."""
+        """Whether there is another endpoint to fail over to."""
         return len(self._targets) > 1
 
     def is_alive(self, seconds: float) -> bool:
-        """Whether the present endpoint answers at all within this time."""
+        """Return whether the current endpoint responds within `seconds`."""
         channel = self._channels[self._current]
         return channel is not None and _silence(channel, seconds) is None
 
     def next_endpoint(self) -> None:
-        """Turn to the next endpoint, after the present one failed."""
+        """Switch to the next endpoint after the current one has failed."""
         self._current = (self._current + 1) % len(self._targets)
 
     def _once(self, path: str, payload: bytes, deadline: Deadline) -> bytes:
-        """One attempt at the present endpoint. CallError when it fails."""
+        """Make one attempt at the current endpoint. Raise CallError if it fails."""
         _check_size(len(payload), self.settings.send_bytes_max, "trying to send message larger than max")
         metadata = retries.metadata(self._token)
         try:
@@ -192,8 +191,10 @@ class Client:
         )
 
     def _caller_is_stale(self, failure: CallError) -> bool:
-        """What was known of the caller, its rights, say, has changed meanwhile: nothing has been done, and it
-        is asked again, also by a name in a certificate."""
+        """Return whether to retry because the caller's token or permissions have changed.
+
+        This includes a caller that a certificate identifies. A token from the command line cannot be renewed.
+        """
         if self.settings.token:
             return False
         return retries.credentials_are_stale(failure.message, can_log_in=self._has_login())
@@ -215,7 +216,7 @@ class Client:
         self._token = lite.decode("etcdserverpb.AuthenticateResponse", answer).text("token")
 
     def _channel(self, deadline: Deadline) -> Channel:
-        """The present endpoint's. CallError when it is no address, or does not answer in time."""
+        """Return the current endpoint's channel. Raise CallError if the endpoint is invalid or silent."""
         channel = self._channels[self._current]
         if channel is None:
             channel = self._dial(self._targets[self._current])
@@ -229,7 +230,7 @@ class Client:
         return channel
 
     def _note_silence(self) -> None:
-        """Once no endpoint has answered at once, each has the time that the settings give it."""
+        """Count a silent endpoint. After a whole round of them, each gets the full dial timeout."""
         self._silent += 1
         if self._silent >= len(self._targets):
             self._patience = 0.0
@@ -260,7 +261,7 @@ class Client:
         notes.warn(
             "retrying of unary invoker failed",
             {
-                # etcd tells its clients apart by an address in memory.
+                # clientv3 identifies a client by its memory address.
                 "target": f"etcd-endpoints://0x{id(self):x}/{self._targets[0].name}",
                 "method": path,
                 "attempt": attempt,
@@ -272,7 +273,7 @@ class Client:
 
 
 def _silence(channel: Channel, seconds: float) -> str | None:
-    """Why the server at the other end does not answer, in gRPC's words; None when it does, with whatever."""
+    """Probe the server. Return None if it sends any response, or else the reason in gRPC's wording."""
     try:
         channel.unary(retries.HEALTH, b"", [], seconds)
     except RpcError as error:

@@ -1,8 +1,7 @@
-"""`get --decode`: answers whose values are shown as the objects that they hold.
+"""`get --decode`: prints values as the objects that they contain.
 
-In the simple format each key is a comment before a document of YAML, so that the whole is a stream of YAML.
-In `-w json` and `-w yaml` an object stands where otherwise the value stands in base64; a value without one
-stays so.
+The simple format prints a YAML stream, with each key as a comment before its document. With `-w json` and `-w
+yaml`, the object replaces the base64 value. A value that is not an object stays in base64.
 """
 
 from __future__ import annotations
@@ -22,11 +21,11 @@ if TYPE_CHECKING:
     from pyetcd.cli.etcdctl.output_json import Json
     from pyetcd.proto.lite import Message
 
-    Show = Callable[[Message], None]  # of a RangeResponse
+    Show = Callable[[Message], None]  # prints a RangeResponse
 
 
 def shows(decoding: str, printer: Printer) -> Show:
-    """How the answer to a `get` is shown. Exit when there is no such decoding, or not in this format."""
+    """Return the function that prints a `get` response. Raise Exit for an unsupported decoding or format."""
     if decoding != "k8s":
         raise Exit(BAD_FEATURE, f"unknown decoding {gotext.quote(decoding)}, there is k8s")
     if isinstance(printer, SimplePrinter):
@@ -44,7 +43,7 @@ def _objects(answer: Message) -> dict[str, Json]:
 
 
 def key_value(kv: Message) -> dict[str, Json]:
-    """A KeyValue with the object in place of its value, if it is one."""
+    """Return the fields of a KeyValue, with the value decoded if it is an object."""
     shown = as_object(kv)
     try:
         shown["value"] = kubernetes.decode(kv.data("value"))
@@ -69,7 +68,7 @@ def _comment(key: bytes, hexadecimal: bool) -> str:
 
 
 def _document(value: bytes) -> str:
-    """The value's object in YAML; without one, its text or its bytes in base64, and in a comment why."""
+    """Return the value's object as YAML. Fall back to text or base64, with the reason in a comment."""
     from pyetcd.cli.etcdctl import output_yaml
 
     try:

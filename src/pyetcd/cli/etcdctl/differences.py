@@ -1,9 +1,9 @@
-"""What has changed between two values of a key, line by line, in the most readable form that both have.
+"""Compares two values of a key line by line, in the most readable form that both have.
 
-The forms, the best first: an object of Kubernetes in YAML, where that was asked for; JSON, indented; text; a
-dump of bytes. A form in which two values look the same, though they differ, is passed over. What a terminal
-could take for more than text is escaped. The time that a comparison takes is bounded: where too many lines
-differ, all of them are shown, the old ones before the new ones.
+The forms are, best first: a Kubernetes object as YAML (if requested), indented JSON, text, and a hex dump. A
+form is skipped if it makes two different values look the same. Terminal control characters are escaped.
+
+A comparison takes bounded time. If too many lines differ, all old lines are shown, followed by all new ones.
 """
 
 from __future__ import annotations
@@ -22,27 +22,29 @@ if TYPE_CHECKING:
     Form: TypeAlias = "Callable[[bytes], list[str] | None]"  # None: the value has no such form
     Forms: TypeAlias = "Sequence[Form]"
 
-CONTEXT = 3  # lines around what differs
+CONTEXT = 3  # unchanged lines around a difference
 COMPARED_LINES_MAX = 2000  # on either side
-DUMPED_LINES_MAX = 64  # of one change
-DUMPED_BYTES = 16  # a line
+DUMPED_LINES_MAX = 64  # per change
+DUMPED_BYTES = 16  # per line
 
 
 def forms(decoding: str) -> Forms:
-    """The forms that values are shown in, with `--decode` or without."""
+    """Return the forms to try for this value of `--decode`."""
     return (_object, _json, _text, _dump) if decoding else (_json, _text, _dump)
 
 
 def plain(value: bytes, in_forms: Forms) -> Iterator[str]:
-    """The lines of one value, with a space before each."""
+    """Return the lines of one value, each indented by a space."""
     texts, is_dump = _in_one_form([value], in_forms)
     shown = (f" {line}" for line in texts[0])
     return _shortened(shown) if is_dump else shown
 
 
 def change(old: bytes | None, new: bytes | None, in_forms: Forms) -> Iterator[str]:
-    """The way from one value to another, None where there is none: lines that begin with `-`, `+` or,
-    unchanged, a space, and `@@` before those that do not follow the last."""
+    """Return the diff from `old` to `new`. None stands for an absent value.
+
+    A line begins with `-`, `+` or, if it is unchanged, a space. An `@@` line marks a gap.
+    """
     if old == new:
         return iter(())
     texts, is_dump = _in_one_form([value for value in (old, new) if value is not None], in_forms)
@@ -58,8 +60,8 @@ def _shortened(lines: Iterator[str]) -> Iterator[str]:
 
 
 def _in_one_form(values: list[bytes], in_forms: Forms) -> tuple[list[list[str]], bool]:
-    """Each value's lines, in the first form that all have and that tells them apart; and whether it is a
-    dump."""
+    """Return each value's lines in the first common form that distinguishes them, and whether it is a dump.
+    """
     for form in in_forms:
         texts = [text for text in map(form, values) if text is not None]
         if len(texts) == len(values) and (len(texts) < 2 or texts[0] != texts[1]):
@@ -89,7 +91,7 @@ def _change(old: list[str], new: list[str]) -> Iterator[str]:
 
 
 def _common(old: list[str], new: list[str]) -> int:
-    """How many lines are the same from the beginning on."""
+    """Return the number of equal lines at the beginning."""
     count = 0
     for one, other in zip(old, new, strict=False):
         if one != other:
@@ -126,7 +128,7 @@ def _text(value: bytes) -> list[str] | None:
 
 
 def _escaped(text: str) -> list[str]:
-    """The lines of a text, with what is not printable as Go writes it."""
+    """Split the text into lines, with unprintable characters escaped as in Go."""
     if text.isascii() and text.replace("\n", "").isprintable():
         return text.split("\n")
     return "".join(map(_rune, text)).split("\n")
@@ -137,7 +139,7 @@ def _rune(rune: str) -> str:
 
 
 def _dump(value: bytes) -> list[str]:
-    """Offset, bytes in hexadecimal, and what of them is ASCII."""
+    """Return a hex dump with offsets and an ASCII column."""
     shown = []
     for at in range(0, len(value), DUMPED_BYTES):
         line = value[at : at + DUMPED_BYTES]

@@ -1,4 +1,4 @@
-"""`elect`: stand for an election and lead until a signal comes, or watch who leads."""
+"""`elect`: campaigns in an election and leads until a signal arrives, or observes the leader."""
 
 from __future__ import annotations
 
@@ -48,11 +48,11 @@ def elect(call: Invocation) -> None:
 def _campaign(
     session: Session, prefix: bytes, proposal: bytes, lease: HeldLease, interrupts: Interrupts
 ) -> None:
-    """Wait to be elected, then lead. CallError, LineBroken or Canceled."""
+    """Wait to be elected, then lead. Raises CallError, LineBroken or Canceled."""
     client = session.client
     key = prefix + f"{lease.id:x}".encode()
     request = Message("etcdserverpb.TxnRequest")
-    # The lease is new, and the key has its name: nobody else puts it, so there is nothing to do otherwise.
+    # The key is named after our new lease, so it cannot exist yet and no failure branch is needed.
     request.values["compare"] = [line.created_at(key, 0)]
     request.values["success"] = [line.put(key, proposal, lease.id)]
     with interrupts.cancelable():
@@ -77,7 +77,7 @@ def _campaign(
 
 
 def _resign(client: Client, key: bytes, created: int) -> None:
-    """Delete the key, if it is still the same. CallError."""
+    """Delete the key if its create revision is still `created`. Raises CallError."""
     request = Message("etcdserverpb.TxnRequest")
     request.values["compare"] = [line.created_at(key, created)]
     deletion = Message("etcdserverpb.DeleteRangeRequest", key=key)
@@ -86,7 +86,7 @@ def _resign(client: Client, key: bytes, created: int) -> None:
 
 
 def _observe(session: Session, prefix: bytes, interrupts: Interrupts) -> None:
-    """Show who leads, each time that changes, until a signal comes. LineBroken when it cannot go on."""
+    """Print each change of leader until a signal arrives. Raise LineBroken if observing fails."""
     try:
         with interrupts.cancelable():
             while True:
@@ -105,8 +105,11 @@ def _show(session: Session, header: Message, kv: Message) -> None:
 
 
 def _leader(client: Client, prefix: bytes) -> tuple[Message, Message]:
-    """The present leader's key, or the next one's; with a header whose revision is that of the read, or of
-    the key's change. CallError or LineBroken."""
+    """Return a header and the leader's KeyValue, waiting for a leader if there is none.
+
+    The header has the revision of the read or, after a wait, that of the key's change. Raises CallError or
+    LineBroken.
+    """
     answer = line.get(client, line.first_created(prefix))
     header, kvs = answer.child("header"), answer.children("kvs")
     if kvs:
@@ -133,7 +136,7 @@ def _leader(client: Client, prefix: bytes) -> tuple[Message, Message]:
 
 
 def _follow(session: Session, key: bytes, revision: int) -> None:
-    """Show what becomes of the leader's key until it is deleted. LineBroken."""
+    """Print each update of the leader's key until it is deleted. Raises LineBroken."""
     request = Message("etcdserverpb.WatchCreateRequest", key=key, start_revision=revision)
     watcher = Watcher(session.client, request, has_leader=False)
     try:

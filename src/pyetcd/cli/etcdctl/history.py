@@ -1,12 +1,14 @@
-"""`get --history`: the revisions of a key, newest first, as far back as the server keeps them.
+"""`get --history`: prints the revisions of a key, newest first, as far back as the server keeps them.
 
-A revision is fetched by a Range just before the one that came after it, which costs the server one look into
-its index, and only when it is about to be shown. Ranges cannot tell when a key was deleted. That takes a
-watch from the oldest revision on, which makes the server go through all that it keeps (Go etcd holds back
-writes meanwhile, and has all of it in memory), so there is one only once a life of the key has been shown
-from its beginning, and something is kept of the time before. It asks for deletions alone.
+Each revision is fetched on demand, with a Range at the revision just before its successor. That costs the
+server one index lookup.
 
-What is in memory is two values, and the revisions of so many deletions.
+A Range cannot tell when a key was deleted. That requires a watch from the oldest revision, which makes the
+server scan its whole history (Go etcd loads it all into memory and blocks writes meanwhile). So the watch
+starts only after a generation of the key has been printed back to its creation, and only if older history
+exists. It requests deletions only.
+
+Memory use is bounded by two values and the revisions of DELETIONS_MAX deletions.
 """
 
 from __future__ import annotations
@@ -35,15 +37,18 @@ if TYPE_CHECKING:
     from pyetcd.cli.etcdctl.session import Session
 
 GOES_WITH = frozenset({"history", "decode", "consistency"})
-NO_PUTS = 0  # of WatchCreateRequest.FilterType
-DELETIONS_MAX = 100_000  # at a time
-SILENCE_SECONDS = 0.25  # after which a watch is asked how far it has come
+NO_PUTS = 0  # a WatchCreateRequest.FilterType
+DELETIONS_MAX = 100_000  # held in memory at a time
+SILENCE_SECONDS = 0.25  # a watch that is silent this long gets a progress request
 _CHANGES = {"create": "created", "put": "put", "delete": "deleted"}
 
 
 class Revision:
-    """What one revision made of the key: `kv`, or None where it deleted it. `before` is what it was until
-    then: None without a key, and where that is compacted, which `cut` tells."""
+    """One change of the key.
+
+    `kv` is the new state, or None for a deletion. `before` is the previous state, or None if the key did not
+    exist or that state is compacted. `cut` is true in the latter case.
+    """
 
     __slots__ = ("before", "cut", "kv", "number")
 
@@ -61,27 +66,27 @@ class Revision:
 
 
 class _Compacted(Exception):
-    """The server has forgotten that revision."""
+    """The requested revision has been compacted."""
 
 
 class Past:
-    """The past of the key that `request`, a RangeRequest, names. CallError when the server cannot be
-    asked."""
+    """Reads the history of the key in `request`, a RangeRequest. The methods raise CallError."""
 
     def __init__(self, session: Session, request: Message) -> None:
         self._client = session.client
         self._seconds = session.settings.command_timeout
         self._request = request
         self._head = 0
-        self._deletions: deque[int] | None = None  # the last before what was shown, ascending, once asked for
-        self._are_all = False  # whether there are none before these
+        # The latest ones not yet shown, ascending; loaded on demand.
+        self._deletions: deque[int] | None = None
+        self._are_all = False  # whether no earlier deletions exist
         self._compacted = 0
 
     def revisions(self) -> Iterator[Revision]:
         answer = self._range(0)
         self._head = answer.child("header").number("revision")
-        self._request.values["serializable"] = True  # from here on it is the past that is asked for
-        self._client.logger = ""  # and that it may be compacted is nothing to tell of
+        self._request.values["serializable"] = True  # all further reads are of past revisions
+        self._client.logger = ""  # compaction errors are expected, so do not log them
         kv = _only(answer)
         number = self._head + 1
         cut = False
@@ -97,7 +102,7 @@ class Past:
             kv = before
 
     def compacted(self) -> int:
-        """The oldest revision that can be asked for, 0 if that is the first. To be asked at the end."""
+        """Return the oldest readable revision, or 0 if nothing is compacted. Call it after `revisions`."""
         if self._deletions is None:
             self._compacted = self._read_deletions(1, 1, deque(maxlen=1))
         return self._compacted
@@ -115,7 +120,7 @@ class Past:
             raise
 
     def _deletion_before(self, revision: int) -> int:
-        """The revision of the last deletion of the key before this one; 0 if there is none."""
+        """Return the revision of the key's last deletion before `revision`, or 0 if there is none."""
         while True:
             while self._deletions:
                 found = self._deletions.pop()
@@ -126,7 +131,7 @@ class Past:
             self._find_deletions(revision)
 
     def _find_deletions(self, end: int) -> None:
-        """The last deletions before revision `end`, as many as there is room for."""
+        """Load the last DELETIONS_MAX deletions before revision `end`."""
         self._deletions = deque(maxlen=DELETIONS_MAX)
         while compacted := self._read_deletions(max(1, self._compacted), end, self._deletions):
             self._deletions.clear()
@@ -134,8 +139,10 @@ class Past:
         self._are_all = len(self._deletions) < DELETIONS_MAX
 
     def _read_deletions(self, start: int, end: int, found: deque[int]) -> int:
-        """Add the key's deletions from revision `start` to before `end`. If `start` is compacted, return the
-        first revision that is not, else 0."""
+        """Add the key's deletions in the revisions [start, end) to `found`.
+
+        Return the compact revision if `start` is compacted, and otherwise 0.
+        """
         create = Message(
             "etcdserverpb.WatchCreateRequest",
             key=self._request.data("key"),
@@ -181,7 +188,7 @@ def _only(answer: Message) -> Message | None:
 
 
 def show(call: Invocation, session: Session, request: Message) -> None:
-    """Print the history of the one key that `get` was called with. Exit."""
+    """Print the history of the key given to `get`. Raises Exit."""
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "`--history` is for one key")
     others = {flag.name for flag in call.command.flags if flag.changed} - GOES_WITH
@@ -212,7 +219,7 @@ def _view(printer: Printer, decoding: str) -> _Text | _Records:
 
 
 class _Text:
-    """For people: what a revision did, and the lines in which it differs from the one before."""
+    """Prints a summary and a diff for each revision, for people to read."""
 
     def __init__(self, decoding: str) -> None:
         self._forms = differences.forms(decoding)
@@ -246,7 +253,7 @@ def _about(kv: Message, before: Message | None) -> list[str]:
 
 
 class _Records:
-    """For programs: an object for each revision, one after the other."""
+    """Prints one object for each revision, for programs to read."""
 
     def __init__(self, printer: JsonPrinter, decoding: str) -> None:
         self._printer = printer

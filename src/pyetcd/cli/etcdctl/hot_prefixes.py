@@ -1,9 +1,9 @@
-"""Which prefixes change most, counted in bounded memory.
+"""Finds the prefixes that change most often, in bounded memory.
 
-The algorithm is Space-Saving (Metwally, Agrawal, El Abbadi 2005): a new prefix that finds no room takes the
-place and the count of the one counted least, so that whatever makes up more than 1/CAPACITY of all changes is
-among those kept, and is never counted too low. Counts fade with time, by a half in HALF_LIFE_SECONDS, so that
-what is hot is what is hot now.
+The algorithm is Space-Saving (Metwally, Agrawal, El Abbadi 2005). When the table is full, a new prefix
+replaces the least counted one and inherits its count. Any prefix with more than 1/CAPACITY of all changes is
+therefore in the table and is never undercounted. Counts halve every HALF_LIFE_SECONDS, so they reflect recent
+activity.
 """
 
 from __future__ import annotations
@@ -14,13 +14,15 @@ from threading import Lock
 CAPACITY = 256
 PREFIX_BYTES_MAX = 128
 HALF_LIFE_SECONDS = 5.0
-FADING = math.log(2) / HALF_LIFE_SECONDS  # a second
-TOO_SMALL = 1e-3  # a count that is none any more
+FADING = math.log(2) / HALF_LIFE_SECONDS  # the decay rate per second
+TOO_SMALL = 1e-3  # smaller counts are dropped
 
 
 def prefix_of(key: bytes, depth: int) -> bytes:
-    """The first `depth` parts of a key as far as `/` ends them, its first slash not counted; a key without
-    parts is its own prefix."""
+    """Return the first `depth` slash-terminated parts of a key.
+
+    A leading slash does not count. A key without such parts is its own prefix.
+    """
     end = at = 1 if key.startswith(b"/") else 0
     for _ in range(depth):
         at = key.find(b"/", at) + 1
@@ -31,10 +33,10 @@ def prefix_of(key: bytes, depth: int) -> bytes:
 
 
 class HotPrefixes:
-    """Counts changes by prefix, from one thread, and is asked by another."""
+    """Counts changes by prefix. One thread counts while another reads."""
 
     def __init__(self, depth: int, now: float) -> None:
-        """`now` and later moments: seconds of a clock that never goes back."""
+        """All times are seconds on a monotonic clock."""
         self._depth = depth
         self._counts: dict[bytes, float] = {}
         self._all = 0.0
@@ -58,10 +60,10 @@ class HotPrefixes:
             counts[prefix] = counts.pop(least) + 1
 
     def hottest(self, most: int, now: float) -> tuple[list[tuple[bytes, float]], float]:
-        """Up to `most` prefixes with their changes a second, and those of all prefixes."""
+        """Return up to `most` prefixes with their changes per second, and the total rate."""
         with self._lock:
             self._fade(now)
-            # A steady rate has this count for each change a second.
+            # A steady rate of one change per second would have produced this count.
             share = -math.expm1(-FADING * (now - self._began)) / FADING
             ordered = sorted(self._counts.items(), key=lambda item: (-item[1], item[0]))[:most]
             if share <= 0:

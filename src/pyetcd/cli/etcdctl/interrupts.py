@@ -1,7 +1,7 @@
-"""SIGINT and SIGTERM as a wish to leave in good order, for commands that have something to give back.
+"""Turns SIGINT and SIGTERM into an orderly exit, for commands that must release something.
 
-The first signal is remembered. It cuts short only what runs inside `cancelable`; what must be finished, as
-giving back a lock, is outside. Further signals change nothing.
+The first signal is remembered, and later ones are ignored. It interrupts only code inside `cancelable`. Steps
+that must finish, such as releasing a lock, run outside it.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 
 
 class Canceled(Exception):
-    """A signal came. `str()` is what Go says of a context that ended so."""
+    """A signal has arrived. `str()` gives Go's text for a canceled context."""
 
     def __init__(self) -> None:
         super().__init__("context canceled")
 
 
 class Interrupts:
-    """Takes the signals over, for the rest of the run. For the main thread."""
+    """Handles the signals for the rest of the run. Use it from the main thread only."""
 
     def __init__(self, numbers: tuple[int, ...] = (signal.SIGINT, signal.SIGTERM)) -> None:
         self.came = False
@@ -33,7 +33,7 @@ class Interrupts:
 
     @contextmanager
     def cancelable(self) -> Iterator[None]:
-        """What runs inside ends with Canceled when a signal comes, or has come."""
+        """Raise Canceled in the block if a signal arrives or has already arrived."""
         self._cancels = True
         try:
             if self.came:

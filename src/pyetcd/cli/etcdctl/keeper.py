@@ -1,6 +1,7 @@
-"""Keeping a lease alive: renewals at a third of its TTL, through losses of the connection.
+"""Keeps a lease alive by renewing it every third of its TTL, reconnecting as needed.
 
-The lease is given up when no answer has come for a whole TTL, or when the server does not know it any more.
+The keeper gives up when no response has arrived for a whole TTL, or when the server no longer knows the
+lease.
 """
 
 from __future__ import annotations
@@ -21,13 +22,13 @@ if TYPE_CHECKING:
 
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
-FIRST_ANSWER_SECONDS = 5.0  # how long a lease is believed in before its TTL is known, without a dial timeout
+FIRST_ANSWER_SECONDS = 5.0  # the TTL assumed before the first response, if there is no dial timeout
 RETRY_SECONDS = 0.5
 SLICE_SECONDS = 0.1
 
 
 def renewal(stream: ClientStream, lease: int, timeout: float | None) -> Message:
-    """Ask once on an open stream. RpcError or TimeoutError."""
+    """Renew the lease once on an open stream. Raises RpcError or TimeoutError."""
     stream.send(Message("etcdserverpb.LeaseKeepAliveRequest", ID=lease).encode())
     message = stream.recv(timeout)
     if message is None:
@@ -36,7 +37,7 @@ def renewal(stream: ClientStream, lease: int, timeout: float | None) -> Message:
 
 
 class Keeper:
-    """Renews `lease` until it is gone; `told` gets every answer."""
+    """Renews `lease` until it is gone, and calls `told` after each successful renewal."""
 
     def __init__(self, session: Session, lease: int, told: Callable[[Message], None]) -> None:
         self._session = session
@@ -48,7 +49,7 @@ class Keeper:
         self._stream: ClientStream | None = None
 
     def run(self) -> None:
-        """Returns when the lease has expired, was revoked or cannot be renewed any more, or after `stop`."""
+        """Renew until the lease expires, is revoked or cannot be renewed, or until `stop` is called."""
         while not (self._alive.passed() or self._stopped.is_set()):
             try:
                 stream = self._stream = self._session.client.stream(KEEP_ALIVE, Deadline())
@@ -63,13 +64,13 @@ class Keeper:
             self._pause(RETRY_SECONDS)
 
     def stop(self) -> None:
-        """End `run` in another thread. The lease lives on until its time is over."""
+        """Make `run` return, from another thread. The lease remains until it expires."""
         self._stopped.set()
         if self._stream is not None:
             self._stream.cancel()
 
     def _renew_on(self, stream: ClientStream) -> bool:
-        """Renew for as long as the stream lives. False once the lease is gone, or after `stop`."""
+        """Renew until the stream breaks. Return False once the lease is gone or `stop` was called."""
         while not self._stopped.is_set():
             answer = renewal(stream, self._lease, self._patience())
             ttl = answer.number("TTL")
@@ -81,7 +82,7 @@ class Keeper:
         return False
 
     def _patience(self) -> float | None:
-        """How long one answer is waited for. With other endpoints there must be time left to ask those."""
+        """Return the timeout for one response. It leaves time to try the other endpoints, if any."""
         left = self._alive.left()
         return left / 2 if left is not None and self._session.client.has_others else left
 
@@ -91,10 +92,10 @@ class Keeper:
 
 
 class HeldLease:
-    """A lease of its own that is kept alive in the background."""
+    """A newly granted lease that a background thread keeps alive."""
 
     def __init__(self, session: Session, ttl: int) -> None:
-        """Grant it; however long that takes, as with etcd's sessions. CallError."""
+        """Grant the lease without a deadline, as etcd's sessions do. Raises CallError."""
         request = Message("etcdserverpb.LeaseGrantRequest", TTL=ttl)
         answer_type = "etcdserverpb.LeaseGrantResponse"
         answer = session.client.call(GRANT, request, answer_type, Deadline(), reads=False)
@@ -111,15 +112,15 @@ class HeldLease:
             self._lost.set()
 
     def wait_until_lost(self) -> None:
-        """Wait until the lease cannot be kept alive any more.
+        """Wait until the lease can no longer be kept alive.
 
-        In slices: the kernel may hand a signal to another thread when several come at once, and Python's
-        handler runs only when the main thread wakes.
+        The wait is sliced because Python runs a signal handler only when the main thread wakes. The kernel
+        may deliver a signal to another thread when several arrive at once.
         """
         while not self._lost.wait(SLICE_SECONDS):
             pass
 
     def let_go(self) -> None:
-        """Keep it alive no longer. It is not revoked, as etcdctl's are not: it runs out by itself."""
+        """Stop renewing. As in etcdctl, the lease is left to expire and is not revoked."""
         self._keeper.stop()
         self._thread.join()

@@ -1,16 +1,16 @@
-"""Values that a Kubernetes API server has written, as the objects that `kubectl get -o json` would show.
+"""Decodes values written by a Kubernetes API server into the objects that `kubectl get -o json` shows.
 
-An API server keeps most objects as `k8s\\0` and a protobuf message (runtime.Unknown: 1 typeMeta, 2 raw,
-3 contentEncoding, 4 contentType), custom resources as JSON, and what it encrypts as `k8s:enc:` and the names
-of provider, version and key. The names of fields come from `kubernetes_tables`, for the stable API groups; an
-object of another kind has at least its metadata named, which is field 1 of every kind.
+An API server stores most objects as `k8s\\0` followed by a protobuf message (runtime.Unknown: 1 typeMeta, 2
+raw, 3 contentEncoding, 4 contentType). It stores custom resources as JSON. An encrypted value begins with
+`k8s:enc:` and the names of the provider, version and key. `kubernetes_tables` has the field names of the
+stable API groups. For other kinds only the metadata, which is always field 1, gets names.
 
-Nothing is lost: a field that is not known, or is not what it should be, is shown by its number, as
-`protoc --decode_raw` does: bytes as text if they are printable, else as a message if they can be one, else as
-`{"base64": …}`. Only zeros are left out where Kubernetes' own JSON leaves them out.
+Decoding loses nothing. An unknown or ill-typed field appears under its number, as with `protoc --decode_raw`.
+Its bytes are shown as text if they are printable, else as a message if they parse as one, else as `{"base64":
+…}`. Zero values are omitted only where Kubernetes' own JSON omits them.
 
-Values may be hostile: nesting is bounded, and a field is looked into only once all of its message is known to
-be one.
+Values may be hostile. Nesting is bounded, and a field is decoded only after its whole message has been
+parsed.
 """
 
 from __future__ import annotations
@@ -44,15 +44,15 @@ EXACT = 1 << 53  # integers up to here are exact in a double
 
 
 class NoObject(ValueError):
-    """The value is no object of Kubernetes. The message says why."""
+    """The value is not a Kubernetes object. The message says why."""
 
 
 class _Unfit(ValueError):
-    """A field is not what it should be."""
+    """A field does not match its declared type."""
 
 
 class _Field:
-    """A field of the tables."""
+    """A field's declaration in `kubernetes_tables`."""
 
     __slots__ = ("drops_zero", "inline", "is_list", "is_map", "kind", "name")
 
@@ -67,7 +67,7 @@ class _Field:
 
 
 class _Item:
-    """One occurrence of a field: wire type, and a varint's value or any other's bytes."""
+    """One occurrence of a field: its wire type, and its number (for a varint) or its bytes."""
 
     __slots__ = ("_data", "_n", "wire")
 
@@ -94,7 +94,7 @@ class _Item:
 
 
 def decode(value: bytes) -> Object:
-    """The object in a value. NoObject."""
+    """Return the object in a value. Raises NoObject."""
     if value.startswith(ENVELOPE):
         try:
             return _enveloped(value[len(ENVELOPE) :])
@@ -150,7 +150,7 @@ def _fields(table: str) -> dict[int, _Field]:
 
 
 def _items(data: bytes, depth: int) -> list[tuple[int, _Item]]:
-    """The fields of a message as they come. Malformed."""
+    """Return the fields of a message in wire order. Raises Malformed."""
     if depth > DEPTH_MAX:
         raise Malformed("nested too deep")
     found = [(number, _Item(wire, n, data[start:end])) for number, wire, start, end, n in scan(data)]
@@ -160,7 +160,7 @@ def _items(data: bytes, depth: int) -> list[tuple[int, _Item]]:
 
 
 def _message(table: str, data: bytes, depth: int) -> Object:
-    """A message with these fields. Malformed if it is none; what is wrong further inside is shown."""
+    """Decode a message with the fields in `table`. Raise Malformed only if its top level is invalid."""
     known = _fields(table)
     shown: Object = {}
     for number, item in _items(data, depth):
@@ -175,8 +175,7 @@ def _message(table: str, data: bytes, depth: int) -> Object:
 
 
 def _show(shown: Object, field: _Field, item: _Item, depth: int) -> None:
-    """Put a known field among what is shown. _Unfit and Malformed, with nothing put, when it is not as it
-    should be."""
+    """Add a known field to `shown`. If it is invalid, add nothing and raise _Unfit or Malformed."""
     kept = shown.get(field.name)
     if field.is_list:
         one = _value(field.kind, item, depth)
@@ -222,7 +221,7 @@ def _guess(item: _Item, depth: int) -> Json:
         return {"fixed32": int.from_bytes(item.data(FIXED32), "little")}
     data = item.data()
     text = printable(data)
-    if text is not None and text[:1] not in ("\t", "\n", "\r"):  # with which messages begin, too
+    if text is not None and text[:1] not in ("\t", "\n", "\r"):  # messages also begin with these bytes
         return text
     try:
         return _message("", data, depth)
@@ -231,7 +230,7 @@ def _guess(item: _Item, depth: int) -> Json:
 
 
 def printable(data: bytes) -> str | None:
-    """The bytes as text, if that is what they are."""
+    """Return the bytes as text, or None if they are not printable UTF-8."""
     try:
         text = data.decode()
     except UnicodeDecodeError:
@@ -241,7 +240,7 @@ def printable(data: bytes) -> str | None:
 
 
 def _entry(kind: str, item: _Item, depth: int) -> tuple[str, Json]:
-    """An entry of a map: 1 key, 2 value."""
+    """Decode a map entry. Field 1 is the key and field 2 the value."""
     parts = _parts(item, depth, 2)
     key = parts[1][0].text() if parts[1] else ""
     value = parts[2][0] if parts[2] else _Item(BYTES, 0, b"")
@@ -251,7 +250,7 @@ def _entry(kind: str, item: _Item, depth: int) -> tuple[str, Json]:
 
 
 def _parts(item: _Item, depth: int, last: int) -> dict[int, list[_Item]]:
-    """The fields 1 to `last` of a message that has no others."""
+    """Return the occurrences of the fields 1 to `last`. Raise _Unfit if there is another field."""
     parts: dict[int, list[_Item]] = {number: [] for number in range(1, last + 1)}
     for number, part in _items(item.data(), depth):
         if number not in parts:
@@ -261,7 +260,7 @@ def _parts(item: _Item, depth: int, last: int) -> dict[int, list[_Item]]:
 
 
 def _value(kind: str, item: _Item, depth: int) -> Json:
-    """A value of a kind of the tables. _Unfit, Malformed."""
+    """Decode a value of a type named in the tables. Raises _Unfit or Malformed."""
     table = MESSAGES.get(kind)
     if table is not None:
         return _message(table, item.data(), depth)
@@ -278,13 +277,13 @@ def _double(item: _Item, depth: int) -> Json:
     (number,) = struct.unpack("<d", item.data(FIXED64))
     if number.is_integer() and abs(number) <= EXACT:
         return int(number)
-    if number - number != 0:  # infinite, or none
+    if number - number != 0:  # infinite or NaN
         raise _Unfit
     return Number(repr(number))
 
 
 def _single(item: _Item, depth: int) -> _Item | None:
-    """The only field of a message that has 1 or nothing."""
+    """Return field 1 of a wrapper message, or None if the message is empty."""
     found = _parts(item, depth, 1)[1]
     if len(found) > 1:
         raise _Unfit
@@ -297,7 +296,7 @@ def _quantity(item: _Item, depth: int) -> Json:
 
 
 def _raw_json(item: _Item, depth: int) -> Json:
-    """A message around JSON."""
+    """Decode a message that wraps JSON."""
     only = _single(item, depth)
     if only is None or not only.data():
         return None
@@ -312,7 +311,7 @@ def _strings(item: _Item, depth: int) -> Json:
 
 
 def _moment(item: _Item, depth: int) -> tuple[int, int]:
-    """Seconds since 1970 and nanoseconds."""
+    """Decode a timestamp into seconds since 1970 and nanoseconds."""
     parts = _parts(item, depth, 2)
     if len(parts[1]) > 1 or len(parts[2]) > 1:
         raise _Unfit
@@ -340,7 +339,7 @@ def _micro_time(item: _Item, depth: int) -> Json:
 
 
 def _int_or_string(item: _Item, depth: int) -> Json:
-    """1 says which of 2, a number, and 3, a string, it is."""
+    """Decode an IntOrString. Field 1 selects the number (field 2) or the string (field 3)."""
     parts = _parts(item, depth, 3)
     if any(len(found) > 1 for found in parts.values()):
         raise _Unfit
@@ -354,7 +353,7 @@ def _int_or_string(item: _Item, depth: int) -> Json:
 
 
 def _schema_or(other: Callable[[list[_Item], int], Json]) -> Callable[[_Item, int], Json]:
-    """A message of 1 and 2, of which one is a schema and the other is what stands in its place without it."""
+    """Return a decoder for a message that holds either a schema or an alternative, which `other` decodes."""
 
     def value(item: _Item, depth: int) -> Json:
         parts = _parts(item, depth, 2)
@@ -391,7 +390,7 @@ CONVERTED: dict[str, Callable[[_Item, int], Json]] = {
 
 
 def _json(data: bytes) -> Json:
-    """What JSON says, numbers as they are written. NoObject."""
+    """Parse JSON and preserve the spelling of its numbers. Raises NoObject."""
     try:
         found: Json = json.loads(data, parse_float=Number, parse_constant=_refuse)
     except (ValueError, RecursionError):

@@ -1,6 +1,6 @@
 """`get`, `put`, `del` and `compaction`.
 
-The functions that build requests are also what `txn` reads its lines with.
+`txn` uses the same functions to build the requests in its input.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ ONE_ARGUMENT = "too many arguments, only accept one argument when `--prefix` or 
 
 
 def serializable(consistency: str, shown: str | None = None) -> bool:
-    """Whether a `--consistency` means so. Exit names `shown` where it differs from the value."""
+    """Return whether `--consistency` asks for a serializable read.
+
+    Raise Exit for an unknown value. The message names `shown` instead of the value, if it is given.
+    """
     if consistency not in ("l", "s"):
         name = gotext.quote(consistency if shown is None else shown)
         raise Exit(BAD_FEATURE, f"unknown consistency flag {name}")
@@ -36,7 +39,7 @@ def serializable(consistency: str, shown: str | None = None) -> bool:
 
 
 def get_request(call: Invocation) -> Message:
-    """The RangeRequest that `get`'s flags and arguments mean."""
+    """Build the RangeRequest from `get`'s flags and arguments."""
     if not call.args:
         raise Exit(BAD_ARGS, "get command needs one argument as key and an optional argument as range_end")
     if call.on("prefix") and call.on("from-key"):
@@ -75,7 +78,7 @@ def get_request(call: Invocation) -> Message:
 
 
 def _key_range(call: Invocation) -> tuple[bytes, bytes]:
-    """Key and range_end from the arguments, `--prefix` and `--from-key`."""
+    """Return key and range_end from the arguments, `--prefix` and `--from-key`."""
     key = raw(call.args[0])
     if len(call.args) > 1 and (call.on("prefix") or call.on("from-key")):
         raise Exit(BAD_ARGS, ONE_ARGUMENT)
@@ -94,7 +97,7 @@ def _sorting(call: Invocation) -> tuple[int, int]:
         raise Exit(BAD_FEATURE, f"bad sort target {target}")
     order_number, target_number = SORT_ORDERS[order.upper()], SORT_TARGETS[target.upper()]
     if target_number == 0 and order_number == 1:
-        order_number = 0  # keys come in ascending order anyway, and unsorted a limit is cheap
+        order_number = 0  # keys are in ascending order anyway, and a limit is cheaper without sorting
     return order_number, target_number
 
 
@@ -138,7 +141,7 @@ def _get_stream(session: Session, request: Message) -> Message:
 
 
 def put_request(call: Invocation, read_value: Callable[[], bytes]) -> Message:
-    """The PutRequest that `put` means; a value not among the arguments comes from `read_value`."""
+    """Build the PutRequest. Call `read_value` if the value is not among the arguments."""
     needs = "put command needs 1 argument and input from stdin or 2 arguments"
     if not call.args:
         raise Exit(BAD_ARGS, needs)
@@ -168,7 +171,7 @@ def put(call: Invocation) -> None:
 
 
 def delete_request(call: Invocation) -> Message:
-    """The DeleteRangeRequest that `del` means. Pauses before a range that `--range` does not announce."""
+    """Build the DeleteRangeRequest. Warn and pause if a range is given without `--range`."""
     if not 1 <= len(call.args) <= 2:
         raise Exit(BAD_ARGS, "del command needs one argument as key and an optional argument as range_end")
     if call.on("prefix") and call.on("from-key"):

@@ -1,8 +1,8 @@
-"""Standing in line for a key: what `lock` and `elect` have in common.
+"""The waiting line that `lock` and `elect` share.
 
-Who wants something puts a key below its name, bound to a lease; whose key was created first has it, and the
-others wait for the last key before theirs to go. Other clients of etcd do the same with the same keys, so
-locks and elections are shared with them.
+Each contender puts a key under the name of the lock or election and attaches it to a lease. The oldest key
+wins. Every other contender waits for the deletion of the key just before its own. Other etcd clients use the
+same keys and protocol, so they can share locks and elections with etcdctl.
 """
 
 from __future__ import annotations
@@ -26,27 +26,27 @@ DELETED = 1
 
 
 class LineBroken(Exception):
-    """Waiting has come to nothing. `str()` says why."""
+    """Waiting in line has failed. `str()` says why."""
 
 
 def get(client: Client, request: Message) -> Message:
-    """A read without end of patience. CallError."""
+    """Send a Range without a deadline. Raises CallError."""
     return client.call(RANGE, request, "etcdserverpb.RangeResponse", Deadline(), reads=True)
 
 
 def txn(client: Client, request: Message) -> Message:
-    """CallError."""
+    """Send a Txn without a deadline. Raises CallError."""
     return client.call(TXN, request, "etcdserverpb.TxnResponse", Deadline(), reads=False)
 
 
 def delete(client: Client, key: bytes) -> None:
-    """CallError."""
+    """Delete a key without a deadline. Raises CallError."""
     request = Message("etcdserverpb.DeleteRangeRequest", key=key)
     client.call(DELETE_RANGE, request, "etcdserverpb.DeleteRangeResponse", Deadline(), reads=False)
 
 
 def first_created(prefix: bytes) -> Message:
-    """The RangeRequest for the key below `prefix` that was created first."""
+    """Build the RangeRequest for the oldest key with `prefix`."""
     return Message(
         "etcdserverpb.RangeRequest",
         key=prefix,
@@ -58,14 +58,14 @@ def first_created(prefix: bytes) -> Message:
 
 
 def created_at(key: bytes, revision: int) -> Message:
-    """The Compare that holds if `key` was created at this revision; 0: if there is none."""
+    """Build a Compare that holds if `key` was created at `revision`. 0 means that the key does not exist."""
     compare = Message("etcdserverpb.Compare", result=EQUAL, target=CREATE, key=key)
     compare.values["create_revision"] = revision
     return compare
 
 
 def operation(kind: str, request: Message) -> Message:
-    """A RequestOp."""
+    """Wrap a request in a RequestOp."""
     return Message("etcdserverpb.RequestOp", **{kind: request})
 
 
@@ -74,9 +74,9 @@ def put(key: bytes, value: bytes, lease: int) -> Message:
 
 
 def wait_for_turn(client: Client, prefix: bytes, before: int) -> None:
-    """Wait until no key below `prefix` is left that was created at revision `before` or earlier.
+    """Wait until all keys with `prefix` that were created at revision `before` or earlier are gone.
 
-    CallError or LineBroken.
+    Raises CallError or LineBroken.
     """
     request = Message(
         "etcdserverpb.RangeRequest",

@@ -1,8 +1,8 @@
-"""Many clients that write at once, for `check`: in processes of their own, and timed.
+"""Generates and times the write load of `check`.
 
-One Python process could not write as fast as the larger loads ask for, and what is measured must be the
-cluster. So the clients are spread over some processes, each with a thread for each of its clients. These are
-forked before anything has been said to a server: the wire does not live through a fork.
+A single Python process cannot reach the larger loads, and the check must measure the cluster. So the clients
+are spread over several processes, with one thread for each client. The processes are forked before the first
+call to a server, because the wire does not survive a fork.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ if TYPE_CHECKING:
 
 PUT = "/etcdserverpb.KV/Put"
 CLIENTS_PER_PROCESS = 250
-SLACK_SECONDS = 0.05  # how late a write may begin and still count as in time: threads do not wake at once
+SLACK_SECONDS = 0.05  # a write may begin this late and keep its slot, because threads wake late
 TELL_SECONDS = 0.1
 RANDOM_BYTES = 8
 
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """So many clients put keys of these sizes: `count` of them, or for `seconds` at `per_second`."""
+    """A workload: the clients put `count` keys in total, or write for `seconds` at the rate `per_second`."""
 
     prefix: str
     clients: int
@@ -51,7 +51,7 @@ class Work:
 
 @dataclass
 class Tally:
-    """Seconds that each good write took, and how often each error came."""
+    """The duration of each successful write in seconds, and the count of each error."""
 
     durations: array[float] = field(default_factory=lambda: array("d"))
     errors: dict[str, int] = field(default_factory=dict)
@@ -80,7 +80,7 @@ class Tally:
 
 
 class Crew:
-    """The processes. To be made before the first call to a server."""
+    """The worker processes. Create them before the first call to a server."""
 
     def __init__(self, settings: Settings, work: Work) -> None:
         processes = max(1, min(os.cpu_count() or 1, work.clients // CLIENTS_PER_PROCESS))
@@ -96,15 +96,18 @@ class Crew:
             self._processes.append(process)
 
     def prepare(self) -> None:
-        """Have all clients made. Exit with the first one's reason if one cannot be."""
+        """Wait until all clients are created. Raise Exit with the reason of the first one that fails."""
         for line in self._lines:
             told = _received(line)
             if isinstance(told, tuple):
                 raise Exit(*told)
 
     def work(self, told: Callable[[int], None], unwanted: Callable[[], bool]) -> Tally:
-        """Write; `told` hears how many writes were done, some times a second. All ends early once `unwanted`
-        says so."""
+        """Run the workload.
+
+        `told` is called several times a second with the number of newly completed writes. The run ends early
+        once `unwanted` returns true.
+        """
         tally = Tally()
         started = time.monotonic()
         self._tell("go")
@@ -135,7 +138,7 @@ class Crew:
 
 
 def shares(work: Work, processes: int) -> list[Work]:
-    """The work, split evenly."""
+    """Split the work evenly among the processes."""
     split: list[Work] = []
     for at in range(processes):
         clients = work.clients * (at + 1) // processes - work.clients * at // processes
@@ -145,7 +148,11 @@ def shares(work: Work, processes: int) -> list[Work]:
 
 
 def _received(line: Connection) -> Tally | tuple[int, str] | int | None:
-    """None: all clients are made; a number: so many writes more. Exit."""
+    """Receive a worker's message. Raise Exit if the worker has ended.
+
+    None means that its clients are ready, and a tuple says why they are not. A number counts new writes. A
+    Tally is the final result.
+    """
     try:
         answer: Tally | tuple[int, str] | int | None = line.recv()
     except EOFError:
@@ -154,7 +161,7 @@ def _received(line: Connection) -> Tally | tuple[int, str] | int | None:
 
 
 def _work(settings: Settings, work: Work, line: Connection, parent: int) -> None:
-    """What each process does."""
+    """Run one worker process."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends it to all, but the parent decides
     try:
         clients = [Client(settings) for _ in range(work.clients)]
@@ -179,7 +186,7 @@ def _work(settings: Settings, work: Work, line: Connection, parent: int) -> None
 
 
 class _Writers:
-    """What the threads of one process share."""
+    """The state that the threads of one process share."""
 
     def __init__(self, work: Work) -> None:
         self.tally = Tally()
@@ -198,7 +205,7 @@ class _Writers:
         self._stopped = True
 
     def write(self, client: Client) -> None:
-        """Write until there is nothing more to write."""
+        """Write until the workload is finished or stopped."""
         tally = self.tally
         while self._turn():
             key = self._prefix + self._random.randbytes(RANDOM_BYTES) + self._padding
@@ -213,7 +220,7 @@ class _Writers:
                 tally.durations.append(time.monotonic() - started)
 
     def _turn(self) -> bool:
-        """Wait for the next write's time. False when there is none."""
+        """Wait until the next write is due. Return False if no write is left."""
         with self._lock:
             if self._stopped:
                 return False

@@ -1,7 +1,7 @@
-"""`lock`: hold a lock while a program runs, or until a signal comes.
+"""`lock`: holds a lock while a program runs, or until a signal arrives.
 
-A key below the lock's name, bound to a lease, is the place in line for it. The lease is kept alive for as
-long as the lock is wanted; should this program be killed, the lock is free once the lease has run out.
+A key under the lock's name marks our place in line. Its lease is kept alive while we wait for the lock or
+hold it. If this process is killed, the lock becomes free when the lease expires.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ NO_NAME = "lock takes a lock name argument and an optional command to execute"
 
 
 class Lock:
-    """A place in line for the lock `name`, then the lock itself. `revision` is for the program to know."""
+    """One contender for the lock `name`. The program receives `revision` as ETCD_LOCK_REV."""
 
     def __init__(self, client: Client, name: bytes, lease: int) -> None:
         self._client = client
@@ -37,7 +37,10 @@ class Lock:
         self.revision = 0
 
     def take(self, interrupts: Interrupts) -> None:
-        """Wait until the lock is ours. CallError, LineBroken or Canceled; the place in line is free then."""
+        """Wait until the lock is ours.
+
+        Raises CallError, LineBroken or Canceled. A failed wait gives up our place in line.
+        """
         with interrupts.cancelable():
             answer = self._stand_in_line()
         created = answer.child("header").number("revision")
@@ -58,18 +61,18 @@ class Lock:
         self.revision = answer.child("header").number("revision")
 
     def read(self) -> Message:
-        """The lock's own key. CallError."""
+        """Read our own key. Raises CallError."""
         return line.get(self._client, Message("etcdserverpb.RangeRequest", key=self.key))
 
     def give_back(self) -> None:
-        """CallError."""
+        """Release the lock. Raises CallError."""
         line.delete(self._client, self.key)
 
     def _give_up(self) -> None:
         try:
             self.give_back()
         except CallError:
-            pass  # it goes with its lease; what is told is why the lock was not taken
+            pass  # the key expires with its lease, and the original error matters more
 
     def _stand_in_line(self) -> Message:
         mine = Message("etcdserverpb.RangeRequest", key=self.key)
@@ -116,7 +119,7 @@ def _ttl(call: Invocation) -> int:
 
 
 def _run(held: Lock, program: list[str]) -> None:
-    """Run the program, then give the lock back. Exit with the program's code if it failed; CallError."""
+    """Run the program, then release the lock. Raises Exit with a failed program's code, or CallError."""
     told = {"ETCD_LOCK_KEY": os.fsdecode(held.key), "ETCD_LOCK_REV": str(held.revision)}
     flush()
     failed: programs.Failed | None = None
@@ -134,7 +137,7 @@ def _run(held: Lock, program: list[str]) -> None:
 
 
 def _hold(session: Session, held: Lock, lease: HeldLease, interrupts: Interrupts) -> None:
-    """Show the lock's key, then hold it until a signal comes. CallError, LineBroken or Canceled."""
+    """Print the lock's key and hold it until a signal arrives. Raises CallError, LineBroken or Canceled."""
     with interrupts.cancelable():
         answer = held.read()
     if not answer.children("kvs"):

@@ -1,4 +1,4 @@
-"""etcdctl as a program."""
+"""The entry point of etcdctl."""
 
 from __future__ import annotations
 
@@ -11,5 +11,5 @@ if TYPE_CHECKING:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run etcdctl with these arguments (the program's name first); returns the exit code."""
+    """Run etcdctl and return the exit code. The first argument is the program's name."""
     return program.main(root(), arguments, help_of)

@@ -1,5 +1,8 @@
-"""What is asked of each member: `endpoint health`, `status`, `hashkv`, `defrag`; and of the cluster: `alarm
-list`, `disarm`, `downgrade`."""
+"""The maintenance commands.
+
+`endpoint health`, `endpoint status`, `endpoint hashkv` and `defrag` call each member. `alarm` and `downgrade`
+call any one member.
+"""
 
 from __future__ import annotations
 
@@ -27,15 +30,15 @@ PERMISSION_DENIED = "etcdserver: permission denied"
 
 
 def settings_of(call: Invocation) -> Settings:
-    """With `--cluster` a client that cannot be made has an exit code of its own, as in etcdctl."""
+    """Read the settings. With `--cluster`, a TLS error has a different exit code, as in etcdctl."""
     return Settings(call, bad_tls=ERROR if call.on("cluster") else BAD_ARGS)
 
 
 def asked_endpoints(call: Invocation, settings: Settings) -> list[str]:
-    """Those all other commands use, or with `--cluster` those all members advertise.
+    """Return the configured endpoints or, with `--cluster`, the client URLs of all members.
 
-    Here etcdctl forgets to strip spaces off an endpoint, and a domain given by `--discovery-srv`, and so asks
-    nobody; this does what was meant.
+    Go's etcdctl neither strips spaces from endpoints nor honours `--discovery-srv` here, so it reaches no
+    member. We do both.
     """
     if not call.on("cluster"):
         return settings.endpoints
@@ -60,7 +63,7 @@ def asked_endpoints(call: Invocation, settings: Settings) -> list[str]:
 
 
 def _ask(settings: Settings, endpoint: str, method: str, request: Message) -> Message:
-    """Ask one member. CallError when that fails."""
+    """Call one member. Raise CallError if that fails."""
     client = Client(settings, [endpoint])
     deadline = Deadline(settings.command_timeout)
     answer_type = f"etcdserverpb.{method}Response"
@@ -119,7 +122,7 @@ def endpoint_health(call: Invocation) -> None:
     else:
         from concurrent.futures import ThreadPoolExecutor, as_completed
 
-        # All at once, so that dead members do not add up their timeouts; told in the order of the answers.
+        # Check in parallel, so that dead members' timeouts do not add up. Print in order of completion.
         with ThreadPoolExecutor(max_workers=max(1, len(endpoints))) as pool:
             asked = [pool.submit(_health, settings, endpoint) for endpoint in endpoints]
             healths = [health.result() for health in as_completed(asked)]
@@ -129,7 +132,7 @@ def endpoint_health(call: Invocation) -> None:
 
 
 def _health(settings: Settings, endpoint: str) -> Health:
-    """A linearizable read tells that the member has a quorum behind it; alarms still make it unhealthy."""
+    """Check one member. It is healthy if a linearizable read proves a quorum and no alarm is active."""
     try:
         client = Client(settings, [endpoint], "client")
     except Exit as unusable:
@@ -150,7 +153,7 @@ def _health(settings: Settings, endpoint: str) -> Health:
 
 
 def _alarms_of(client: Client, deadline: Deadline) -> str:
-    """The alarms as a complaint; empty without any."""
+    """Return an error text that lists the active alarms, or "" if there are none."""
     try:
         answer = client.call(
             ALARM, Message("etcdserverpb.AlarmRequest"), "etcdserverpb.AlarmResponse", deadline, reads=True
@@ -191,7 +194,7 @@ def alarm_list(call: Invocation) -> None:
 
 
 def alarm_disarm(call: Invocation) -> None:
-    """Take back every alarm that is raised, one by one."""
+    """Deactivate the active alarms one by one."""
     if call.args:
         raise Exit(BAD_ARGS, "alarm disarm command accepts no arguments")
     session = Session(call)

@@ -19,7 +19,7 @@ MAINTENANCE = "/etcdserverpb.Maintenance"
 
 
 def list_members(call: Invocation) -> None:
-    # As in etcdctl, a bad value is answered with the default in its place.
+    # As in etcdctl, the error message names the default instead of the bad value.
     local = serializable(call.text("consistency"), "l")
     session = Session(call)
     answer = session.call(
@@ -52,7 +52,7 @@ def add(call: Invocation) -> None:
 
 
 def _print_configuration(call: Invocation, new: int, answer: Message) -> None:
-    """The variables the new member is to be started with."""
+    """Print the environment variables that the new member needs."""
     name = call.args[0]
     cluster = [
         f"{name if member.number('ID') == new else member.text('name')}={url}"
@@ -90,7 +90,7 @@ def _change(call: Invocation, what: str, method: str, urls: list[str], member: i
 
 
 def move_leader(call: Invocation) -> None:
-    """Only the leader moves the leadership, so the endpoints are asked in turn until one is it."""
+    """Find the leader among the endpoints and ask it to transfer leadership. No other member can do that."""
     if len(call.args) != 1:
         raise Exit(BAD_ARGS, "move-leader command needs 1 argument")
     try:
@@ -99,7 +99,7 @@ def move_leader(call: Invocation) -> None:
         raise Exit(BAD_ARGS, str(error)) from None
     settings = Settings(call)
     printer = printer_for(settings)
-    Client(settings).close()  # whoever may not log in is told so before anything is asked
+    Client(settings).close()  # report a failed login before the first request
     deadline = Deadline(settings.command_timeout)
     try:
         leader, client = _leader(settings, deadline)
@@ -112,7 +112,7 @@ def move_leader(call: Invocation) -> None:
 
 
 def _leader(settings: Settings, deadline: Deadline) -> tuple[int, Client]:
-    """The leader's ID and a client of its endpoint. CallError when one asked before it does not answer."""
+    """Return the leader's ID and a client for it. Raise CallError if an earlier endpoint fails."""
     for endpoint in settings.endpoints:
         client = Client(settings, [endpoint])
         request = Message("etcdserverpb.StatusRequest")
@@ -143,9 +143,9 @@ def _peer_urls(call: Invocation) -> list[str]:
 
 
 def _check_urls(urls: list[str]) -> None:
-    """What clientv3 refuses to send. Exit with the reason."""
+    """Raise Exit if clientv3 would refuse to send these URLs."""
     if all(_is_plain(url) for url in urls):
-        return  # to load what knows all the rules takes as long as the whole command
+        return  # importing the full parser takes as long as the whole command
     from pyetcd.cluster.urls import UrlError, parse_urls
 
     try:
@@ -155,7 +155,7 @@ def _check_urls(urls: list[str]) -> None:
 
 
 def _is_plain(url: str) -> bool:
-    """Whether nothing can be wrong with it: `http(s)://name:port` of ASCII letters, digits, dots, dashes."""
+    """Return whether the URL is plainly valid: `http(s)://name:port` with a simple ASCII host name."""
     scheme, _, host_port = url.partition("://")
     host, _, port = host_port.rpartition(":")
     word = host.replace(".", "").replace("-", "")

@@ -1,4 +1,4 @@
-"""A member's metrics, which it serves by plain HTTP beside gRPC, with the same certificates."""
+"""Fetches a member's metrics over HTTP, from the same port and with the same certificates as gRPC."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ BYTES_MAX = 16 * 1024 * 1024  # etcd's are a quarter of a MiB
 
 
 class Unknown(Exception):
-    """The metrics could not be fetched, or do not say what was asked."""
+    """The metrics could not be fetched, or they lack the requested value."""
 
 
 def fetch(url: str, tls: Tls | None, seconds: float) -> str:
-    """The text at a URL. Unknown."""
+    """Return the text at a URL. Raises Unknown."""
     from http.client import HTTPException
     from urllib.error import HTTPError, URLError
     from urllib.request import HTTPSHandler, ProxyHandler, build_opener
@@ -28,7 +28,7 @@ def fetch(url: str, tls: Tls | None, seconds: float) -> str:
         with opener.open(url, timeout=seconds) as answer:
             return str(answer.read(BYTES_MAX).decode("utf-8", "replace"))
     except HTTPError as error:
-        # An answer of any status has metrics or has not.
+        # Ignore the status. The caller only looks for metrics in the body.
         return str(error.read(BYTES_MAX).decode("utf-8", "replace"))
     except URLError as error:
         raise Unknown(f"fetch error: Get {gotext.quote(url)}: {_reason(url, error.reason)}") from None
@@ -37,7 +37,7 @@ def fetch(url: str, tls: Tls | None, seconds: float) -> str:
 
 
 def _reason(url: str, reason: object) -> str:
-    """Why there is no connection, as Go says it where that is easy."""
+    """Describe a connection failure. A refused connection gets Go's wording."""
     if isinstance(reason, ConnectionRefusedError):
         host = url.partition("://")[2].partition("/")[0]
         return f"dial tcp {host}: connect: connection refused"
@@ -45,7 +45,7 @@ def _reason(url: str, reason: object) -> str:
 
 
 def _context(tls: Tls | None) -> SSLContext:
-    """With the client's certificate and its CAs. Unknown."""
+    """Build a TLS context with the client's certificate and certificate authorities. Raises Unknown."""
     import ssl
     from tempfile import NamedTemporaryFile
 
@@ -67,7 +67,7 @@ def _context(tls: Tls | None) -> SSLContext:
 
 
 def values(text: str, names: frozenset[str]) -> dict[str, float]:
-    """The values of those metrics, of the ones without labels, that the text has."""
+    """Return the values of the named metrics that occur in the text without labels."""
     found: dict[str, float] = {}
     for line in text.splitlines():
         name, _, value = line.partition(" ")

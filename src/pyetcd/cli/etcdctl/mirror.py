@@ -1,9 +1,8 @@
-"""`make-mirror`: copy the keys below a prefix to another cluster, then each of their changes, without end.
+"""`make-mirror`: copies the keys with a prefix to another cluster, then follows their changes forever.
 
-The keys are read at one revision, in pages, and put one by one; what has changed since is followed by a
-watch. Changes of one revision arrive at the destination in one transaction, as far as `--max-txn-ops` lets
-them. A watch that breaks goes on where it was; a write that may have been done is not tried again, but ends
-the mirror.
+The keys are read in pages at one revision and are put one by one. A watch then delivers the later changes.
+The changes of one revision reach the destination in one transaction, up to `--max-txn-ops`. A broken watch
+resumes where it stopped. A write with an unknown outcome is not retried and ends the mirror.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
 PUT = "/etcdserverpb.KV/Put"
 PAGE = 1000
 TELL_SECONDS = 30.0
-NOTHING = b"\0"  # as a key: the first there is; as a range's end: no end
+NOTHING = b"\0"  # the smallest key, or an open range end
 BOTH = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
 
 
@@ -54,7 +53,7 @@ def make_mirror(call: Invocation) -> None:
 
 
 def _destination(call: Invocation) -> Settings:
-    """How to reach the destination. The variables of the environment are for the source alone."""
+    """Return the settings for the destination. Environment variables apply only to the source."""
     user, password = name_and_password(
         call.text("dest-user"), call.text("dest-password"), "Destination Password: "
     )
@@ -64,14 +63,14 @@ def _destination(call: Invocation) -> Settings:
 
 
 def _tell(mirror: Mirror, done: Event) -> None:
-    """Now and then, say how many keys have been written."""
+    """Periodically print how many keys have been written."""
     while not done.wait(TELL_SECONDS):
         emit(f"{mirror.total}\n")
         flush()
 
 
 class Mirror:
-    """From one cluster to another; `total` counts the keys put and deleted there."""
+    """Copies from one cluster to another. `total` counts the keys put and deleted at the destination."""
 
     def __init__(self, source: Client, destination: Client, call: Invocation) -> None:
         self.total = 0
@@ -82,11 +81,11 @@ class Mirror:
         self._revision = max(call.number("rev") - 1, 0)
         self._replaced_by = raw(call.text("dest-prefix"))
         if not (self._revision or self._replaced_by or call.on("no-dest-prefix")):
-            # Not so with a revision: etcdctl leaves the prefix out then, whatever was meant by that.
+            # With --rev, etcdctl drops the prefix at the destination. We do the same.
             self._replaced_by = self._prefix
 
     def run(self) -> None:
-        """Returns when the watch ends; CallError when something else does."""
+        """Mirror until the watch ends. Raise CallError if a call fails or the history is compacted."""
         if not self._revision:
             self._revision = self._present_revision()
             for kv in self._keys():
@@ -98,7 +97,7 @@ class Mirror:
         return line.get(self._source, request).child("header").number("revision")
 
     def _keys(self) -> Iterator[Message]:
-        """All keys below the prefix, at the revision from which the watch goes on."""
+        """Yield all keys with the prefix, at the revision after which the watch starts."""
         key = self._prefix or NOTHING
         end = prefix_end(self._prefix) if self._prefix else NOTHING
         while True:
@@ -134,7 +133,7 @@ class Mirror:
             watcher.close()
 
     def _apply(self, events: list[Message]) -> None:
-        """Do the changes at the destination, those of each revision in transactions of their own."""
+        """Apply the events at the destination. No transaction spans two revisions."""
         operations: list[Message] = []
         last = 0
         for event in events:

@@ -1,6 +1,7 @@
-"""etcdctl's own log lines: one JSON object a line on stderr, in zap's shape.
+"""Writes etcdctl's log lines to stderr, one JSON object per line in zap's format.
 
-`caller` is the place in etcd's source that says the same; who filters log lines by it finds them.
+`caller` names the place in etcd's source that logs the corresponding message, so existing log filters still
+match.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ def warn(message: str, fields: dict[str, str | int], *, caller: str, logger: str
 
 
 def fatal(message: str, fields: dict[str, str | int], *, caller: str) -> None:
-    """Only the line; ending the program is the caller's."""
+    """Write the line. The caller must end the program."""
     _write("fatal", message, fields, caller, "")
 
 

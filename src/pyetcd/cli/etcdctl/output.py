@@ -1,7 +1,7 @@
-"""Answers on stdout, in the format asked for.
+"""Writes to stdout, and defines the interface of the output formats.
 
-A `Printer` has one method for each kind of answer; what a format cannot show ends the program with exit
-code 4, as in etcdctl. `session.printer_for` chooses the format.
+A `Printer` has one method for each kind of response. If a format cannot show a response, the program exits
+with code 4, as etcdctl does. `session.printer_for` chooses the format.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def emit(text: str) -> None:
-    """Print, without a newline; surrogates are the bytes they stand for."""
+    """Print without a newline. Surrogates are written as the bytes that they represent."""
     sys.stdout.buffer.write(text.encode("utf-8", "surrogateescape"))
 
 
@@ -29,7 +29,7 @@ def flush() -> None:
 
 
 class Health:
-    """What `endpoint health` found. `took` as Go prints durations; `error` is empty when all is well."""
+    """One result of `endpoint health`. `took` is a Go duration. `error` is empty for a healthy member."""
 
     __slots__ = ("endpoint", "error", "healthy", "took")
 
@@ -41,9 +41,10 @@ class Health:
 
 
 class WatchAnswer:
-    """What a watcher is told. `reason` is the server's for canceling, `error` what clientv3 makes of it.
+    """A watch response as clientv3 presents it.
 
-    Without a header the answer is the client's own.
+    `reason` is the server's cancel reason, and `error` is clientv3's error text. A response that the client
+    made up has an empty header or none.
     """
 
     __slots__ = ("canceled", "compact_revision", "error", "events", "header", "reason")
@@ -72,7 +73,7 @@ class WatchAnswer:
 
 
 class Printer:
-    """The base of all formats: can show nothing."""
+    """The base class of all formats. A method that a format does not override raises Exit."""
 
     def __init__(self, name: str, hexadecimal: bool) -> None:
         self.name = name
@@ -129,7 +130,7 @@ class Printer:
         raise self.unsupported()
 
     def done(self, name: str, answer: Message) -> None:
-        """A user or role has changed. `name`: how that is said."""
+        """Report a change to a user or role. `name` is the sentence that the simple format prints."""
         raise self.unsupported()
 
     def user_get(self, name: str, answer: Message) -> None:

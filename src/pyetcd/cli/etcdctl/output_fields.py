@@ -1,4 +1,4 @@
-"""`-w fields`: one `"Name" : value` a line."""
+"""`-w fields`: prints one `"Name" : value` pair per line."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class FieldsPrinter(Printer):
         field(name, f"{value:016x}" if self.hex else value)
 
     def _header(self, answer: Message | None) -> None:
-        """The header of an answer; its revision only where it has one, since not all answers do."""
+        """Print a response's header. The revision is omitted if the response has none."""
         header = lite.Message("etcdserverpb.ResponseHeader") if answer is None else answer.child("header")
         self._header_fields(header)
 

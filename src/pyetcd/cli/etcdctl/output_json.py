@@ -1,8 +1,8 @@
-"""`-w json`: one line, as Go's encoding/json writes clientv3's structs.
+"""`-w json`: prints each response on one line, as Go's encoding/json writes clientv3's structs.
 
-Messages have their fields in the order of declaration, zeros left out; bytes are base64. The other structs
-(watch, lease, endpoint) have Go's field names and keep their zeros. `--hex` turns the IDs in answers about
-members into hexadecimal strings.
+Messages list their fields in declaration order and omit zero values. Bytes are base64. The other structs
+(watch, lease, endpoint) use Go's field names and keep their zero values. `--hex` turns the IDs in member
+responses into hexadecimal strings.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 
 
 class Number(str):
-    """A number that is no integer, as it is written."""
+    """A non-integer number in its original spelling."""
 
     __slots__ = ()
 
 
 def dumps(value: Json) -> str:
-    """One value as encoding/json writes it."""
+    """Encode a value as encoding/json does."""
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -49,7 +49,7 @@ def dumps(value: Json) -> str:
 
 
 def as_object(message: Message) -> dict[str, Json]:
-    """A message's fields that are not zero."""
+    """Return the non-zero fields of a message."""
     shown: dict[str, Json] = {}
     for field in fields(message.type):
         value = message.values.get(field.name)
@@ -147,7 +147,7 @@ class JsonPrinter(Printer):
 
     @staticmethod
     def _members(answer: Message) -> dict[str, Json]:
-        """An answer about members with its IDs in hexadecimal."""
+        """Return a member response with its IDs in hexadecimal."""
         shown: dict[str, Json] = {
             "header": _hex_header(answer.child("header")) if answer.has("header") else None
         }

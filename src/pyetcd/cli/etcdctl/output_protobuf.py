@@ -1,4 +1,4 @@
-"""`-w protobuf`: the encoded answer, and nothing around it."""
+"""`-w protobuf`: prints the encoded response without framing."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class ProtobufPrinter(Printer):
         emit_bytes(message.encode())
 
     def lease_grant(self, answer: Message) -> None:
-        # etcdctl's lease answers are structs around a header, and the header is all they marshal.
+        # clientv3's lease responses are structs that embed a header, and they marshal only that header.
         emit_bytes(answer.child("header").encode())
 
     lease_keep_alive = leases = lease_grant

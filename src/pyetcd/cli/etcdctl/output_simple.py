@@ -23,12 +23,12 @@ UINT64 = 0xFFFFFFFFFFFFFFFF
 
 
 def hex_bytes(data: bytes) -> bytes:
-    """As `--hex` shows keys and values: `\\x66\\x6f`."""
+    """Format a key or value for `--hex`: `\\x66\\x6f`."""
     return b"".join(b"\\x%02x" % byte for byte in data)
 
 
 def lease_id(lease: int) -> str:
-    """`%016x` of an int64."""
+    """Format an int64 as Go's `%016x` does."""
     return f"{lease:016x}"
 
 
@@ -183,7 +183,7 @@ class SimplePrinter(Printer):
 
 
 def _span_shown(key: bytes, end: bytes) -> bytes:
-    """A permission's keys, as one line."""
+    """Format a permission's key range as one line."""
     if not end:
         return b"\t" + key + b"\n"
     shown = b"\t[" + key + (b", <open ended>" if end == b"\0" else b", " + end + b")")

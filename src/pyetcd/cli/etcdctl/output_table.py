@@ -1,4 +1,4 @@
-"""`-w table`: for what comes in rows."""
+"""`-w table`: prints members and endpoints as tables."""
 
 from __future__ import annotations
 

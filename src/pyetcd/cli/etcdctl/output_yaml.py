@@ -1,8 +1,8 @@
-"""`-w yaml`: what `-w json` says, in its names and its order, as YAML.
+"""`-w yaml`: prints the data of `-w json` as YAML, with the same names in the same order.
 
-The same answer is the same text, always: PyYAML's own emitter writes it (libyaml's would write some
-characters otherwise), no line is folded, nothing is sorted. Text that some version of YAML takes for a number
-or a truth value is quoted. Commands with several answers put `---` between them.
+The same response always gives the same text. PyYAML's own emitter writes it, because libyaml writes some
+characters differently. Lines are not folded and keys are not sorted. A string is quoted if any YAML version
+would read it as a number or boolean. `---` separates several responses.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ if TYPE_CHECKING:
     from pyetcd.cli.etcdctl.output_json import Json
 
 NUMBER_BEGINS = tuple("0123456789+-.")
-TRUTHS = ("y", "Y", "n", "N")  # in YAML 1.1; PyYAML knows the longer ones
-BREAKS = frozenset("\x85\u2028\u2029")  # likewise
+TRUTHS = ("y", "Y", "n", "N")  # booleans in YAML 1.1; PyYAML quotes the longer ones itself
+BREAKS = frozenset("\x85\u2028\u2029")  # line breaks in YAML 1.1
 ENDLESS = 1 << 30  # columns
-_NO_TEXT = dict.fromkeys(range(0xD800, 0xE000), "\ufffd")  # surrogates: bytes that are no UTF-8
+_NO_TEXT = dict.fromkeys(range(0xD800, 0xE000), "\ufffd")  # surrogates stand for invalid UTF-8
 
 
 class _Dumper(yaml.SafeDumper):
@@ -51,7 +51,7 @@ _Dumper.add_representer(Number, _number)
 
 
 def document(value: Json) -> str:
-    """One value as a document, a newline at its end."""
+    """Return the value as a YAML document that ends with a newline."""
     text: str = yaml.dump(
         _plain(value),
         Dumper=_Dumper,
@@ -60,11 +60,11 @@ def document(value: Json) -> str:
         allow_unicode=True,
         width=ENDLESS,
     )
-    return text.removesuffix("...\n")  # which ends a document that is one bare word
+    return text.removesuffix("...\n")  # PyYAML adds this marker after a bare scalar
 
 
 def _plain(value: Json) -> object:
-    """In Python's own types: messages as mappings, bytes in base64."""
+    """Convert to built-in types. Messages become dictionaries, and bytes become base64."""
     if isinstance(value, bytes):
         return b2a_base64(value, newline=False).decode()
     if isinstance(value, Number):

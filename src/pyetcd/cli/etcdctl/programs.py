@@ -1,4 +1,4 @@
-"""Programs that `watch` and `lock` start, and what is said when one fails, in Go's words."""
+"""Runs the programs that `watch` and `lock` start, and reports their failures in Go's wording."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-SIGNALED = 255  # what is left of the -1 that Go has for programs that a signal ended
+SIGNALED = 255  # Go reports -1 for a program killed by a signal, which is 255 as an exit code
 
 
 class Failed(Exception):
-    """The program could not be started, or failed. `code` is its exit code, as far as it had one."""
+    """The program failed or could not be started. `code` is its exit code, if it had one."""
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(reason)
@@ -21,7 +21,7 @@ class Failed(Exception):
 
 
 def run(program: Sequence[str], environment: Mapping[str, str]) -> None:
-    """Start the program, without an input, and wait for it. Failed."""
+    """Run the program with empty input and wait for it. Raises Failed."""
     import subprocess
 
     try:

@@ -80,7 +80,7 @@ def revoke_permission(call: Invocation) -> None:
 
 
 def _span(call: Invocation, words: list[str]) -> tuple[bytes, bytes]:
-    """Key and range end of a permission."""
+    """Return the key and range end of a permission."""
     prefix, from_key = call.on("prefix"), call.on("from-key")
     both = "--from-key and --prefix flags are mutually exclusive"
     key = raw(words[0])

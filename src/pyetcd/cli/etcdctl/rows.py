@@ -1,4 +1,4 @@
-"""Members, endpoints' states and hashes as rows of text, for the simple and the table format."""
+"""Turns members, endpoint statuses and hashes into rows for the simple and table formats."""
 
 from __future__ import annotations
 

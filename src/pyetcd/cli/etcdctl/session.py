@@ -1,4 +1,4 @@
-"""What most commands need: the settings, a client and a printer, made in etcdctl's order."""
+"""Sets up a command's settings, printer and client, in the same order as Go's etcdctl."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ class Session:
         failure: str = "{}",
         code: int = ERROR,
     ) -> Message:
-        """One call, within the command's time unless told otherwise. Exit, with `failure` around the text."""
+        """Make a call, by default within the command timeout.
+
+        If it fails, raise Exit with `code` and with the error text inserted into `failure`.
+        """
         try:
             return self.client.call(path, request, answer_type, deadline or self.deadline, reads=reads)
         except CallError as error:
@@ -71,12 +74,12 @@ def printer_for(settings: Settings) -> Printer:
 
 
 def raw(argument: str) -> bytes:
-    """An argument's bytes as they were given."""
+    """Return the original bytes of a command-line argument."""
     return os.fsencode(argument)
 
 
 def hex_id(argument: str, message: str) -> int:
-    """A lease's ID. Exit with `message`, which has a place for the reason, when it is none."""
+    """Parse a hexadecimal lease ID. If it is invalid, raise Exit with the reason inserted into `message`."""
     try:
         return gotext.parse_int(argument, 16)
     except gotext.GoValueError as error:
@@ -84,7 +87,7 @@ def hex_id(argument: str, message: str) -> int:
 
 
 def prefix_end(key: bytes) -> bytes:
-    """The end of the range of all keys that begin with `key`."""
+    """Return the range end that covers all keys beginning with `key`."""
     for at in range(len(key) - 1, -1, -1):
         if key[at] < 0xFF:
             return key[:at] + bytes((key[at] + 1,))

@@ -1,9 +1,11 @@
-"""What the global flags and `ETCDCTL_*` variables say.
+"""Reads the global flags and the `ETCDCTL_*` environment variables.
 
-The rules are etcdctl's: a variable counts only where its flag was not given; a variable and a flag for
-the same thing are a conflict that ends the program; one that fits no flag of this command is warned of;
-one that is empty, too; one whose value does not parse is passed over. The check of files and formats comes
-in etcdctl's order, since the first error is the one that is seen.
+The rules are etcdctl's:
+
+* Setting both a flag and its variable is a conflict that ends the program.
+* A variable that is empty, or matches no flag of the command, causes a warning.
+* A variable whose value does not parse is ignored.
+* Files and formats are checked in etcdctl's order, because the user sees only the first error.
 """
 
 from __future__ import annotations
@@ -30,8 +32,10 @@ NS = 1e-9
 
 
 class Tls:
-    """How to speak TLS where it is spoken; PEM texts. `server_name`: the one that certificates must be for,
-    if it is not the endpoint's."""
+    """TLS settings. Certificates and key are PEM texts.
+
+    `server_name`, if set, replaces the endpoint's host name when the server's certificate is verified.
+    """
 
     __slots__ = ("ca", "cert", "key", "server_name", "skip_verify")
 
@@ -46,7 +50,7 @@ class Tls:
 
 
 class Settings:
-    """One run's settings. Times in seconds. What is wrong with TLS ends the program with code `bad_tls`."""
+    """The settings of one run. Times are in seconds. A TLS error raises Exit with the code `bad_tls`."""
 
     __slots__ = (
         "command_timeout",
@@ -86,7 +90,7 @@ class Settings:
     def of_another(
         cls, call: Invocation, endpoint: str, tls: Tls | None, username: str, password: str
     ) -> Settings:
-        """For a second cluster, with this command's times and sizes as far as its flags say them."""
+        """Return settings for a second cluster, with the timeouts and size limits of this command."""
         other = cls.__new__(cls)
         other._take_numbers(call)
         other.endpoints, other.tls = [endpoint], tls
@@ -115,7 +119,7 @@ class Settings:
 
 
 def endpoints_of(call: Invocation) -> list[str]:
-    """Those a domain names, if one is given and names any, else those of `--endpoints`."""
+    """Return the endpoints that `--discovery-srv` finds or, if there are none, those of `--endpoints`."""
     found: list[str] = []
     domain = call.text("discovery-srv")
     if domain:
@@ -195,7 +199,7 @@ def _file_name(call: Invocation, flag: str) -> str:
 
 
 def _credentials(call: Invocation) -> tuple[str, str, str]:
-    """User, password, token; at most one of the user and the token is set."""
+    """Return user, password and token. A token takes precedence, and the other two are then empty."""
     user, password = call.text("user"), call.text("password")
     # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
     token = call.text("auth-jwt-token").strip("\ufeff\udcff\udcfe \t\r\n")
@@ -205,7 +209,7 @@ def _credentials(call: Invocation) -> tuple[str, str, str]:
 
 
 def name_and_password(user: str, password: str, prompt: str) -> tuple[str, str]:
-    """From two flags, the first of which may have both; what is missing is asked for."""
+    """Return name and password. `user` may be `name:password`. Prompt for a missing password."""
     if not user or password:
         return user, password if user else ""
     user, colon, password = user.partition(":")
@@ -213,7 +217,7 @@ def name_and_password(user: str, password: str, prompt: str) -> tuple[str, str]:
 
 
 def ask_password(prompt: str) -> str:
-    """The password that is typed, without an echo, or a line of standard input. Exit after a Ctrl-C."""
+    """Prompt for a password on the terminal, without echo, or read it from stdin. Ctrl-C raises Exit."""
     if sys.stdin.isatty():
         from getpass import getpass
 
@@ -252,7 +256,7 @@ def _tls(call: Invocation, cert: str, key: str, ca: str) -> Tls | None:
 def tls_of(
     cert: str, key: str, ca: str, *, plain: bool, skip_verify: bool = False, name: str = ""
 ) -> Tls | None:
-    """From the names of files; None for plaintext, which `plain` allows where nothing else is asked for."""
+    """Load TLS settings from files. Return None if `plain` is set and no other argument requires TLS."""
     if bool(cert) != bool(key):
         raise Exit(BAD_ARGS, f"KeyFile and CertFile must both be present[key: {key}, cert: {cert}]")
     if not (cert or ca or name or skip_verify or not plain):
@@ -264,7 +268,7 @@ def tls_of(
 
 
 def _check_pair(cert: bytes, key: bytes) -> None:
-    """Whether they belong together, also where no endpoint asks for them. Exit."""
+    """Raise Exit unless certificate and key match, even if no endpoint would use them."""
     try:
         ClientTls(cert=cert, key=key, insecure_skip_verify=True)
     except ValueError as error:

@@ -1,8 +1,8 @@
-"""`snapshot save`: the database of one member, as it is at this moment, in a file.
+"""`snapshot save`: writes one member's current database to a file.
 
-The file appears under its name only when all of it is on disk: until then it is `<name>.part`, which is taken
-away when something fails. The stream ends with the SHA-256 of the database. etcdctl looks only whether one
-seems to be there; here it is compared, since a backup is read again only when it is too late.
+The data goes to `<name>.part`, which is renamed once it is durable and is removed after a failure. The stream
+ends with the SHA-256 of the database. Go's etcdctl checks only that a hash seems to be present. We verify it,
+because otherwise a damaged backup is noticed only when it is needed.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 HASH_BYTES = 32
-SECTOR_BYTES = 512  # a database is a multiple of it, so a hash behind one shows in the length
+SECTOR_BYTES = 512  # a database's size is a multiple of this, so an appended hash shows in the length
 SAVER = "snapshot/v3_snapshot.go"
 READER = "v3/maintenance.go"
 
@@ -58,7 +58,7 @@ def save(call: Invocation) -> None:
 
 
 def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
-    """Fetch the database into the file `part`; returns the server's version, empty before 3.6. Exit."""
+    """Download the database to `part`. Return the server's version, or "" before 3.6. Raises Exit."""
     try:
         fd = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     except OSError as error:
@@ -84,7 +84,7 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
 
 
 def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tuple[int, str]:
-    """Write the stream's blobs to `fd`; returns how many bytes came, and the server's version. Exit."""
+    """Write the stream's blobs to `fd`. Return the byte count and the server's version. Raises Exit."""
     from hashlib import sha256
 
     from pyetcd.cli.progress_bar import ProgressBar
@@ -140,7 +140,7 @@ def _rename(part: str, path: str) -> None:
     try:
         os.rename(part, path)
     except OSError as error:
-        # A directory is one more file that exists, to Go.
+        # Go reports a directory at the target as "file exists".
         words = "file exists" if isinstance(error, IsADirectoryError) else _reason(error)
         reason = f"rename {part} {path}: {words}"
         raise Exit(INTERRUPTED, f"could not rename {part} to {path} ({reason})") from None

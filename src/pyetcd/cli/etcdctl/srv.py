@@ -1,4 +1,4 @@
-"""Endpoints from DNS: `--discovery-srv` and `--discovery-srv-name`."""
+"""Looks up endpoints in DNS, for `--discovery-srv` and `--discovery-srv-name`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pyetcd.cluster.dns import LookupFailed, lookup, name_servers
 
 
 def endpoints(domain: str, service_name: str, servers: list[tuple[str, int]] | None = None) -> list[str]:
-    """URLs of the members a domain names, those with TLS first. Exit when neither kind can be looked up."""
+    """Return the URLs in a domain's SRV records, https before http. Raise Exit if both lookups fail."""
     found: list[str] = []
     failures: list[str] = []
     suffix = f"-{service_name}" if service_name else ""

@@ -1,4 +1,4 @@
-"""Streams of answers to one request, with clientv3's rule: tried again only while nothing has come."""
+"""Makes server-streaming calls. As in clientv3, a call is retried only before its first response."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def receive_all(
     session: Session, path: str, request: lite.Message, answer_type: str
 ) -> Iterator[lite.Message]:
-    """Send the request, give every answer. Exit when the stream ends badly."""
+    """Send the request and yield each decoded response. Raise Exit if the stream fails."""
     try:
         for message in messages(session.client, path, request, session.deadline):
             yield lite.decode(answer_type, message)
@@ -28,7 +28,7 @@ def receive_all(
 
 
 def messages(client: Client, path: str, request: lite.Message, deadline: Deadline) -> Iterator[bytes]:
-    """Send the request, give every answer as it came. CallError when the stream ends badly."""
+    """Send the request and yield each encoded response. Raise CallError if the stream fails."""
     payload = request.encode()
     received = False
     while True:

@@ -1,4 +1,4 @@
-"""`top`: what a cluster is doing, on a screen that is drawn anew every few seconds, or printed once."""
+"""`top`: shows a cluster's activity on a screen that refreshes every few seconds, or prints it once."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 NS = 1e-9
 INTERVAL_MIN = 0.1
-FIRST_SECONDS = 0.25  # between two looks, until all have answered
+FIRST_SECONDS = 0.25  # the refresh interval until every endpoint has been polled once
 HOTTEST_MAX = 100
 ONCE_COLUMNS, ONCE_ROWS, ONCE_HOTTEST = 200, 1000, 10
 LEAVE_SECONDS = 1.0
@@ -49,10 +49,10 @@ def top(call: Invocation) -> None:
 
 
 class _Look:
-    """All that is asked, from `start` on."""
+    """Owns the threads that sample the cluster. `start` starts them."""
 
     def __init__(self, settings: Settings, endpoints: list[str], interval: float, depth: int) -> None:
-        """`depth` 0: the changes of keys are not watched."""
+        """A `depth` of 0 turns off the watch on key changes."""
         self._settings = settings
         self._endpoints = endpoints
         self._interval = interval
@@ -75,8 +75,11 @@ class _Look:
         return View(seen, self._changes.prefixes.hottest(hottest_max, time.monotonic()), clock)
 
     def end(self, code: int) -> None:
-        """End the command. A thread that waits for an answer is not waited for, and must not meet the end of
-        the interpreter."""
+        """Stop the threads and end the command.
+
+        If a thread still waits for a response after LEAVE_SECONDS, exit at once. It must not run during
+        interpreter shutdown.
+        """
         workers: list[Worker] = [*self.askers, *([] if self._changes is None else [self._changes])]
         for worker in workers:
             worker.stop()
@@ -91,7 +94,7 @@ class _Look:
 
 
 def _once(look: _Look, seconds: float) -> int:
-    """Print one view, once rates are known or the time is over. The exit code: whether anybody answers."""
+    """Print one view once rates are known or the time is up. Return 0 if any endpoint responded."""
     look.start()
     deadline = Deadline(seconds)
     for asker in look.askers:
@@ -102,7 +105,7 @@ def _once(look: _Look, seconds: float) -> int:
 
 
 def _live(look: _Look, interval: float) -> int:
-    """Draw until somebody quits. The exit code."""
+    """Redraw until the user quits, and return the exit code."""
     interrupts = Interrupts()
     try:
         with Screen() as screen, interrupts.cancelable():

@@ -1,9 +1,11 @@
-"""What `top` knows: each endpoint is asked by a thread of its own, so that one that is dead holds up none of
-the others, and one more thread watches all keys.
+"""Collects the data for `top`.
 
-An endpoint is asked for its status and its member list, for a key that is not there (a linearizable read,
-which takes a quorum), and by HTTP for its metrics, which alone count reads and writes. What it does not
-answer is not known; without a status it is not reached.
+Each endpoint has its own polling thread, so a dead one does not delay the others. One more thread watches all
+keys.
+
+A poll requests the status, the member list, an absent key and the metrics. The key is read linearizably,
+which needs a quorum. The metrics come over HTTP and are the only source of read and write counts. A failed
+request leaves its values unknown. An endpoint that returns no status counts as unreachable.
 """
 
 from __future__ import annotations
@@ -33,8 +35,11 @@ READ_SECONDS_MIN = 1.0
 
 
 class Round:
-    """What an endpoint answered once. Without `status` there is an `error`. `at` is a moment of a clock that
-    never goes back; times are in seconds, None where they are not known; `counters` are of the metrics."""
+    """The result of one poll of an endpoint.
+
+    It has either a `status` or an `error`. `at` is a monotonic time. Times are in seconds, or None if
+    unknown. `counters` come from the metrics.
+    """
 
     __slots__ = ("at", "counters", "error", "members", "read_seconds", "status")
 
@@ -57,7 +62,7 @@ class Round:
 
 
 class Seen:
-    """The last two rounds at an endpoint, None where there were none."""
+    """The last two polls of an endpoint. A poll that has not happened yet is None."""
 
     __slots__ = ("before", "endpoint", "last")
 
@@ -71,27 +76,27 @@ class Seen:
         return None if self.last is None else self.last.status
 
     def growth(self, counter: str) -> float | None:
-        """By how much it has grown; None where that is not known, as after a restart."""
+        """Return the counter's increase between the polls, or None if it is unknown, as after a restart."""
         if self.last is None or self.before is None:
             return None
         new, old = self.last.counters.get(counter), self.before.counters.get(counter)
         return None if new is None or old is None or new < old else new - old
 
     def rate(self, counter: str) -> float | None:
-        """By how much it has grown in a second."""
+        """Return the counter's increase per second."""
         growth = self.growth(counter)
         if growth is None or self.last is None or self.before is None or self.last.at <= self.before.at:
             return None
         return growth / (self.last.at - self.before.at)
 
     def fsync_seconds(self) -> float | None:
-        """How long a sync of the log took, on the average."""
+        """Return the mean duration of a WAL fsync between the polls."""
         seconds, count = self.growth(FSYNC_SECONDS), self.growth(FSYNCS)
         return seconds / count if seconds is not None and count else None
 
 
 class Worker(ABC):
-    """Something that goes on in a thread of its own until it is stopped."""
+    """A task that runs in its own thread until it is stopped."""
 
     def __init__(self) -> None:
         self.thread = Thread(target=self._run, daemon=True)
@@ -99,14 +104,14 @@ class Worker(ABC):
 
     @abstractmethod
     def stop(self) -> None:
-        """Have it end, which may take as long as a call takes."""
+        """Ask the thread to end. It may finish its current call first."""
 
     @abstractmethod
     def _run(self) -> None: ...
 
 
 class Asker(Worker):
-    """Asks one endpoint, every `interval` seconds. `twice` is set once it has been asked so often."""
+    """Polls one endpoint every `interval` seconds. `twice` is set after the second poll."""
 
     def __init__(self, settings: Settings, endpoint: str, interval: float) -> None:
         self.seen = Seen(endpoint)
@@ -168,7 +173,7 @@ class Asker(Worker):
         try:
             self._call("KV/Range", Message("etcdserverpb.RangeRequest", key=b"health"), seconds)
         except CallError as error:
-            if error.message != PERMISSION_DENIED:  # which is answered after the quorum has been asked
+            if error.message != PERMISSION_DENIED:  # this error comes after the quorum check
                 return None
         return time.monotonic() - began
 
@@ -183,8 +188,10 @@ class Asker(Worker):
 
 
 class ChangeWatch(Worker):
-    """Watches all keys for the hottest prefixes, and tries again every `interval` seconds where it may not or
-    cannot; `failure` then says why."""
+    """Watches all keys to find the hottest prefixes.
+
+    If the watch fails or is denied, `failure` says why, and the watch is retried every `interval` seconds.
+    """
 
     def __init__(self, settings: Settings, depth: int, interval: float) -> None:
         self.prefixes = HotPrefixes(depth, time.monotonic())
@@ -212,7 +219,7 @@ class ChangeWatch(Worker):
         request = Message("etcdserverpb.WatchCreateRequest", key=ALL_KEYS, range_end=ALL_KEYS)
         client = Client(self._settings, logger="")
         self._watcher = Watcher(client, request, has_leader=False)
-        if not self._stopped.is_set():  # as it may have been before there was a watcher to close
+        if not self._stopped.is_set():  # `stop` may have run before the watcher existed
             for answer in self._watcher.answers():
                 self.failure = answer.error
                 self.prefixes.count([event.child("kv").data("key") for event in answer.events])

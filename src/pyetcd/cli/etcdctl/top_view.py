@@ -1,6 +1,6 @@
-"""What `top` draws: lines for a screen of any size, the most important ones and columns first.
+"""Lays out `top` for a screen of any size, dropping the least important lines and columns first.
 
-Nothing here waits or asks. What is not known is `-`. What others have chosen, as names and keys, is escaped.
+This module does no I/O. Unknown values appear as `-`. Untrusted text, such as names and keys, is escaped.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ if TYPE_CHECKING:
     from pyetcd.proto.lite import Message
 
     Cells: TypeAlias = "dict[str, str]"  # by the title of their column
-    Hottest: TypeAlias = "tuple[list[tuple[bytes, float]], float]"  # changes a second, by prefix and of all
+    Hottest: TypeAlias = "tuple[list[tuple[bytes, float]], float]"  # changes per second: by prefix, in total
 
 UNKNOWN = "-"
 GAP = "  "
-TEXTS = ("NAME", "ENDPOINT", "ROLE")  # columns that stand to the left
+TEXTS = ("NAME", "ENDPOINT", "ROLE")  # left-aligned columns
 NUMBERS = ("READ", "PUTS/S", "READS/S", "FSYNC", "DB", "IN USE", "QUOTA", "BEHIND", "VERSION")
 LEAST_FIRST = ("VERSION", "BEHIND", "IN USE", "FSYNC", "QUOTA", "ENDPOINT", "READS/S", "PUTS/S", "DB", "READ")
 HOT_TITLES = ("HOTTEST PREFIXES", "CHANGES/S", "SHARE")
 
 
 class View:
-    """What has been seen of a cluster, at the time `clock`."""
+    """The state of a cluster as sampled at the time `clock`."""
 
     def __init__(self, seen: Sequence[Seen], hottest: Hottest | None, clock: str, *, note: str = "") -> None:
-        """`note` stands in the place of the hottest prefixes; without both they are not mentioned."""
+        """`note` is shown if `hottest` is None. If both are missing, that section is omitted."""
         self._seen = seen
         self._hottest = hottest
         self._clock = clock
@@ -45,7 +45,7 @@ class View:
         self._revision = max((_revision(each.status) for each in seen), default=0)
 
     def lines(self, columns: int, rows: int) -> list[Line]:
-        """At most `rows` lines of at most `columns` columns each."""
+        """Return at most `rows` lines, each at most `columns` wide."""
         shown = [*self._head(), (PLAIN, ""), *self._endpoints(columns), *self._not_asked()]
         hot = self._hot(columns)
         room = rows - len(shown) - 1
@@ -75,7 +75,7 @@ class View:
         second = [
             f"revision {self._revision or UNKNOWN}",
             f"{_rate(self._revisions_per_second())} revisions/s",
-            f"{_rate(max(puts, default=None))} puts/s",  # each member applies all
+            f"{_rate(max(puts, default=None))} puts/s",  # every member applies every put
             f"{_rate(sum(reads) if reads else None)} reads/s",
         ]
         alarms = sorted({text.strip() for status in answering for text in status.texts("errors")})
@@ -90,7 +90,7 @@ class View:
         return (known is not None and _escaped(known.text("name"))) or f"{member:x}"
 
     def _revisions_per_second(self) -> float | None:
-        """Of the endpoint that is farthest."""
+        """Return the revision rate of the endpoint with the highest revision."""
         for each in self._seen:
             last, before = each.last, each.before
             if last is None or before is None or before.status is None or last.at <= before.at:
@@ -116,7 +116,7 @@ class View:
         return lines
 
     def _cells(self, each: Seen) -> Cells:
-        """By title; only those of TEXTS, as far as they are known, for an endpoint that does not answer."""
+        """Return an endpoint's cells by column title. An unreachable one has only NAME and ENDPOINT."""
         status, last = each.status, each.last
         if status is None or last is None:
             member = next((m for m in self._members.values() if _is_at(m, each.endpoint)), None)
@@ -140,7 +140,7 @@ class View:
         }
 
     def _not_asked(self) -> list[Line]:
-        """Members that none of the endpoints belongs to."""
+        """Return a line for each member that is not among the endpoints."""
         asked = {status.child("header").number("member_id") for each in self._seen if (status := each.status)}
         return [
             (PLAIN, f"{self._name(number)} is not asked; --cluster asks all members")
@@ -183,7 +183,7 @@ def _role(status: Message, member_id: int) -> str:
 
 
 def _fitting(titles: list[str], rows: list[Cells], columns: int) -> list[str]:
-    """The titles of the columns for which there is room."""
+    """Return the titles of the columns that fit."""
     for dropped in ("", *LEAST_FIRST):
         titles = [title for title in titles if title != dropped]
         need = sum(_width(title, rows) for title in titles)
@@ -206,7 +206,7 @@ def _aligned(cells: Cells, widths: dict[str, int]) -> str:
 
 
 def cut(text: str, columns: int) -> str:
-    """As much of the text as there is room for."""
+    """Truncate the text to a width of `columns`."""
     if columns_of(text) <= columns:
         return text
     while columns_of(text) > columns:

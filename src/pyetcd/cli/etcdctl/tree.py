@@ -1,4 +1,4 @@
-"""The commands of etcdctl, their flags and help texts. What they do is imported only when they are called."""
+"""Declares etcdctl's commands, flags and help texts. A command's code is imported only when it runs."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def global_flags() -> list[Flag]:
 
 
 def root() -> Command:
-    """The whole tree, fresh: flags keep what they are set to."""
+    """Build a new command tree. A tree cannot be reused, because its flags keep their values."""
     commands = [  # in the order in which they are suggested
         get_command(),
         put_command(),

@@ -1,4 +1,4 @@
-"""What the descriptions of etcdctl's commands are made with."""
+"""Helpers for declaring etcdctl's commands."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def txn(call: Invocation) -> None:
         raise Exit(BAD_ARGS, "txn command does not accept argument")
     session = Session(call)
     request = _read_request(call.on("interactive"))
-    # A transaction has no deadline of its own, as in etcdctl: what it waits for was typed by hand.
+    # As in etcdctl, a transaction has no deadline, because typing it may outlast the command timeout.
     answer = session.call("/etcdserverpb.KV/Txn", request, "etcdserverpb.TxnResponse", deadline=Deadline())
     session.printer.txn(answer)
 
@@ -86,7 +86,7 @@ def _lines(asks: bool, prompt: str, has_request: Callable[[], bool] = lambda: Fa
 
 
 def parse_compare(line: str) -> Message:
-    """A comparison such as `mod("key") > "0"`. Exit when it is none."""
+    """Parse a comparison such as `mod("key") > "0"`. Raise Exit if it is malformed."""
     target, parenthesis, rest = line.partition("(")
     if not parenthesis:
         raise Exit(INVALID_INPUT, f"malformed comparison: {line}")
@@ -115,7 +115,7 @@ def parse_compare(line: str) -> Message:
 
 
 def _parts(text: str) -> tuple[str, str, str, bool]:
-    """Key, operator and value of `"key") operator "value"`, and whether all were there."""
+    """Split `"key") operator "value"` into its three parts, and report whether all were present."""
     key = operator = value = ""
     try:
         key, rest = _quoted(text)
@@ -129,7 +129,7 @@ def _parts(text: str) -> tuple[str, str, str, bool]:
 
 
 def _word(text: str) -> tuple[str, str]:
-    """What stands before the first space or tab, and the rest."""
+    """Split the text before its first whitespace character."""
     end = next((at for at, letter in enumerate(text) if letter.isspace()), len(text))
     return text[:end], text[end:]
 
@@ -145,7 +145,7 @@ def _quoted(text: str) -> tuple[str, str]:
 
 
 def parse_operation(line: str) -> Message:
-    """A request such as `put key "value"` with the flags of that command. Exit when it is none."""
+    """Parse a request such as `put key "value"`, with that command's flags. Raise Exit if it is malformed."""
     args = words.split(line)
     if len(args) < 2:
         raise Exit(INVALID_INPUT, f"invalid txn compare request: {line}")

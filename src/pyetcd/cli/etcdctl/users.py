@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def auth_call(session: Session, method: str, request: Message, *, reads: bool = False) -> Message:
-    """One call of the Auth service, about users or roles."""
+    """Call a user or role method of the Auth service, without a deadline."""
     path, answer = f"/etcdserverpb.Auth/{method}", f"etcdserverpb.Auth{method}Response"
     return session.call(path, request, answer, reads=reads, deadline=Deadline())
 
@@ -104,7 +104,7 @@ def revoke_role(call: Invocation) -> None:
 
 
 def _password_of(call: Invocation, user: str) -> str:
-    """Asked for twice, or with --interactive=false the first word on standard input."""
+    """Prompt twice for a new password. With --interactive=false, take the first word on stdin."""
     if not call.on("interactive"):
         words = read_password().split()
         return words[0] if words else ""

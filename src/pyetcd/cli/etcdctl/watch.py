@@ -1,5 +1,7 @@
-"""`watch`: one watcher from the command line, or any number from stdin with `--interactive`; each event may
-start a command."""
+"""`watch`: runs one watcher from the command line or, with `--interactive`, any number from stdin.
+
+Each event may start a program.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ NO_COMMANDS = "bad number of arguments (found separator --, but no commands)"
 
 
 class Wanted:
-    """What a watch command asks for: `keys` is a key and perhaps a range_end, `program` what events start."""
+    """A parsed watch command. `keys` holds the key and an optional range end. `program` runs per event."""
 
     __slots__ = ("call", "keys", "program")
 
@@ -48,7 +50,7 @@ class Wanted:
 
 
 def environment_keys() -> list[str]:
-    """Key and range_end from the variables, as far as they are set."""
+    """Return the key and range end from the environment, omitting those that are unset."""
     key, range_end = os.environ.get("ETCDCTL_WATCH_KEY", ""), os.environ.get("ETCDCTL_WATCH_RANGE_END", "")
     if range_end and not key:
         value = gotext.quote(range_end)
@@ -57,7 +59,7 @@ def environment_keys() -> list[str]:
 
 
 def create_request(call: Invocation, keys: list[str]) -> Message:
-    """The WatchCreateRequest that flags and keys mean."""
+    """Build the WatchCreateRequest from the flags and keys."""
     if not keys:
         raise Exit(BAD_ARGS, BAD_NUMBER)
     key, range_end = raw(keys[0]), b""
@@ -89,7 +91,7 @@ def watch(call: Invocation) -> None:
 
 
 def _follow(session: Session, watcher: Watcher, program: list[str]) -> None:
-    """Print all that the watcher is told until it ends."""
+    """Print the watcher's responses until it ends."""
     for answer in watcher.answers():
         if answer.canceled:
             print(f"watch was canceled ({answer.error or '<nil>'})", file=sys.stderr, flush=True)
@@ -143,7 +145,7 @@ def _interactive(call: Invocation, keys: list[str]) -> None:
             threads.append(Thread(target=_follow_in_background, args=arguments, daemon=True))
             threads[-1].start()
     finally:
-        # The wire must not be waited on while the interpreter shuts down.
+        # No thread may wait on the wire while the interpreter shuts down.
         for watcher in watchers:
             watcher.close()
         for thread in threads:
@@ -164,7 +166,7 @@ def _stdin_lines() -> Iterator[str]:
 
 
 def _command_in(line: str, keys: list[str], watchers: list[Watcher]) -> Wanted | None:
-    """The watch that a line asks for. None after another command, or one that is no good."""
+    """Handle one input line. Return the watch that it requests, or None for any other line."""
     from pyetcd.cli.etcdctl import words
     from pyetcd.cli.etcdctl.tree import watch_command
 

@@ -1,4 +1,4 @@
-"""One watcher: events in order and none twice, through losses of the connection, as clientv3 gives them."""
+"""A watcher that reconnects, as clientv3's does. It delivers events in order and without duplicates."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ KEEPALIVE_SECONDS_MIN = 10.0  # gRPC's own lower bound, whatever --keepalive-tim
 
 
 class Watcher:
-    """Watches what `request`, a WatchCreateRequest, asks for."""
+    """Runs the watch that `request`, a WatchCreateRequest, describes."""
 
     def __init__(self, client: Client, request: Message, *, has_leader: bool = True) -> None:
         """With `has_leader`, a member that has lost its leader ends the watch."""
@@ -37,7 +37,7 @@ class Watcher:
         self._closed = False
 
     def answers(self) -> Iterator[WatchAnswer]:
-        """Everything the watcher is told; ends when it is canceled or a failure cannot be mended."""
+        """Yield responses until the watch is canceled or fails permanently."""
         pause, longest = RECONNECT_SECONDS
         while True:
             try:
@@ -57,21 +57,21 @@ class Watcher:
             pause = min(pause * 1.25, longest)
 
     def close(self) -> None:
-        """End it, from another thread too; `answers` then ends without a word."""
+        """End the watch, from any thread. `answers` then ends without an error."""
         self._closed = True
         if self._stream is not None:
             self._stream.cancel()
 
     def request_progress(self) -> None:
-        """Ask how far the watcher has come. Without a stream there is nobody to ask."""
+        """Request a progress notification. Do nothing if no stream has been opened yet."""
         if self._stream is not None:
             progress = Message("etcdserverpb.WatchProgressRequest")
             self._stream.send(Message("etcdserverpb.WatchRequest", progress_request=progress).encode())
 
     def _on_one_stream(self) -> Iterator[WatchAnswer]:
-        """What one stream tells. RpcError when it breaks; ends when the watcher is canceled."""
+        """Yield one stream's responses until the watch is canceled. Raise RpcError if the stream breaks."""
         stream = self._stream = self._client.stream(WATCH, Deadline(), has_leader=self._has_leader)
-        if self._closed:  # before there was a stream to cancel
+        if self._closed:  # `close` ran before the stream existed
             stream.cancel()
             return
         stream.send(Message("etcdserverpb.WatchRequest", create_request=self._request).encode())
@@ -88,8 +88,11 @@ class Watcher:
                 yield WatchAnswer(answer.child("header"), answer.children("events"))
 
     def _next(self, stream: ClientStream) -> bytes | None:
-        """The next message, or None at the end. When none comes for long, the server is asked for a sign of
-        life; RpcError or CallError without one."""
+        """Return the next message, or None at the end of the stream.
+
+        After a long silence, probe the server and raise CallError if it does not respond. Raise RpcError if
+        the stream breaks.
+        """
         settings = self._client.settings
         while True:
             try:
@@ -101,7 +104,7 @@ class Watcher:
                     raise CallError(UNAVAILABLE, why) from None
 
     def _note_progress(self, answer: Message) -> None:
-        """Remember the revision from which a new stream has to go on."""
+        """Remember the revision at which a new stream must resume."""
         events = answer.children("events")
         if events:
             reached = events[-1].child("kv").number("mod_revision")
@@ -113,12 +116,12 @@ class Watcher:
 
 
 def _ended(error: str) -> WatchAnswer:
-    """The last answer, of the client's own making."""
+    """Build a final response that reports an error."""
     return WatchAnswer(Message("etcdserverpb.ResponseHeader"), [], canceled=True, error=error)
 
 
 def _cancellation(answer: Message) -> Iterator[WatchAnswer]:
-    """What is said of a cancellation: one for compaction or of a watcher never begun; nothing of another."""
+    """Yield a response if the watch was refused or compacted. Other cancellations are silent."""
     compacted, reason = answer.number("compact_revision"), answer.text("cancel_reason")
     if answer.flag("created"):
         yield _ended(reason)

@@ -1,4 +1,4 @@
-"""Lines that `txn` and interactive `watch` read, split into words as etcdctl splits them."""
+"""Splits the input lines of `txn` and interactive `watch` into words, as Go's etcdctl does."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _WORD = re.compile(r"""\"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?""", re.ASCI
 
 
 def split(line: str) -> list[str]:
-    """Words, with `'single'` and `"double\\t"` quotes taken off; double ones may hold Go's escapes."""
+    """Return the words without their quotes. Double-quoted words may contain Go's escapes."""
     return [_plain(word) for word in _WORD.findall(line)]
 
 
