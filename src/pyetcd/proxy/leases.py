@@ -14,7 +14,8 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
-from pyetcd.proto.errors import INTERNAL, NO_LEADER, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
+from pyetcd.proto.errors import NO_LEADER, OK, RESOURCE_EXHAUSTED, EtcdError
+from pyetcd.proto.retries import may_reopen
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from pyetcd.proxy.calls import Caller
 from pyetcd.proxy.leadership import Leadership, wants_leader
@@ -80,7 +81,7 @@ class KeepAliveLine:
             del self._waiting[lease]
         if not self._waiting:
             self._service.idle(self._token)
-        elif code in (UNAVAILABLE, INTERNAL) and text != NO_LEADER.message:
+        elif may_reopen(code) and text != NO_LEADER.message:
             self._open_later()
         else:
             waiting, self._waiting = self._waiting, {}

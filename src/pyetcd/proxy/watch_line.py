@@ -13,7 +13,8 @@ import asyncio
 from collections import deque
 from typing import Final, Protocol
 
-from pyetcd.proto.errors import INTERNAL, NO_LEADER, UNAVAILABLE, EtcdError
+from pyetcd.proto.errors import NO_LEADER, EtcdError
+from pyetcd.proto.retries import may_reopen
 from pyetcd.proto.rpc_pb2 import (
     WatchCancelRequest,
     WatchCreateRequest,
@@ -117,7 +118,7 @@ class WatchLine:
         self._forget_stream()
         if not self._watches:
             return
-        if code in (UNAVAILABLE, INTERNAL) and text != NO_LEADER.message:
+        if may_reopen(code) and text != NO_LEADER.message:
             self._open_later()
             return
         watches, self._watches = self._watches, {}
