@@ -79,9 +79,10 @@ def test_a_file_may_end_after_its_success_requests(server: Scripted, tmp_path: P
         (b"\n\n\n" + TXN.encode(), b"too many empty lines: the transaction ends at line 3"),
         (TXN.replace("\n\n", "\n\n\n").encode(), b"too many empty lines: the transaction ends at line 5"),
         (b'value("k") = "v"\n\n', b"an empty line is missing after line 2"),
+        (b'value("k") = "v"\n\n\nput k w\n', b"an empty line is missing after line 4"),
         (TXN.encode("utf-16")[:-1], b"begins as UTF-16-LE but is damaged"),
     ],
-    ids=["empty line first", "three empty lines first", "doubled empty lines", "no requests", "cut UTF-16"],
+    ids=["empty line first", "three first", "all doubled", "no requests", "one doubled", "cut UTF-16"],
 )
 def test_an_ambiguous_transaction_is_refused_with_its_cause(
     server: Scripted, tmp_path: Path, data: bytes, cause: bytes

@@ -1,9 +1,9 @@
 """`txn`: reads comparisons, success requests and failure requests from stdin and sends the transaction.
 
 An empty line ends each of the three lists. Editors trim empty lines from the end of a file, so the end of a
-regular file also ends a transaction that has a request. The end of a pipe does not: its writer may have died,
-and half a transaction must never be sent. Surplus empty lines would move requests to another list. They are
-reported where the input shows them.
+regular file also ends a transaction that has a success request. The end of a pipe does not: its writer may
+have died, and half a transaction must never be sent. Surplus empty lines would move requests to another list.
+They are reported where the input shows them.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def _read_request(asks: bool) -> Message:
     success: list[Message] = []
     failure: list[Message] = []
     for name, branch in (("success", success), ("failure", failure)):
-        for line in _lines(asks, f"{name} requests (get, put, del):", lambda: bool(success or failure)):
+        for line in _lines(asks, f"{name} requests (get, put, del):", lambda: bool(success)):
             if "(" in line and line.partition("(")[0] in TARGETS:
                 cause = f"line {STDIN.number} is a comparison, but an empty line has ended the comparisons"
                 raise Exit(INVALID_INPUT, f"invalid txn request: {line} ({cause})")
@@ -68,15 +68,15 @@ def _read_request(asks: bool) -> Message:
     return Message("etcdserverpb.TxnRequest", compare=compares, success=success, failure=failure)
 
 
-def _lines(asks: bool, prompt: str, has_request: Callable[[], bool] = lambda: False) -> Iterator[str]:
-    """Yield the lines of one list. Raise Exit if the input ends too early."""
+def _lines(asks: bool, prompt: str, may_end: Callable[[], bool] = lambda: False) -> Iterator[str]:
+    """Yield the lines of one list. Raise Exit if the input ends, unless it is a file and `may_end()`."""
     if asks:
         emit(prompt + "\n")
         flush()
     while True:
         line = STDIN.read_line()
         text = line.strip()
-        if not line.endswith("\n") and not (STDIN.is_file and (text or has_request())):
+        if not line.endswith("\n") and not (STDIN.is_file and (text or may_end())):
             if STDIN.is_terminal or not STDIN.number:
                 raise Exit(INVALID_INPUT, "EOF")
             raise Exit(INVALID_INPUT, f"EOF: an empty line is missing after line {STDIN.number} ({LAYOUT})")
