@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 PREFIX = "ETCDCTL_"
 VERBATIM = ("ETCDCTL_USER", "ETCDCTL_PASSWORD", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
+# `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
+AROUND_TOKEN = "\ufeff\udcff\udcfe \t\r\n"
 DEFAULT_SEND_BYTES = 2 * 1024 * 1024
 NS = 1e-9
 
@@ -201,8 +203,7 @@ def _file_name(call: Invocation, flag: str) -> str:
 def _credentials(call: Invocation) -> tuple[str, str, str]:
     """Return user, password and token. A token takes precedence, and the other two are then empty."""
     user, password = call.text("user"), call.text("password")
-    # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
-    token = call.text("auth-jwt-token").strip("\ufeff\udcff\udcfe \t\r\n")
+    token = call.text("auth-jwt-token").strip(AROUND_TOKEN)
     if token:
         return "", "", token
     return *name_and_password(user, password, "Password: "), ""
