@@ -9,11 +9,10 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-import selectors
 from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -25,39 +24,11 @@ from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import Message
 
-Result = TypeVar("Result")
 Body = bytes | Sequence[bytes]
 Headers = Sequence[tuple[str, str]]
 
 _PATTERN = bytes([block for block in range(256) for _ in range(256)])
 CLUSTER_ID = 0xCDF818194E3A8C32
-
-
-class _Jumping(selectors.DefaultSelector):  # type: ignore[misc, valid-type]
-    """Advances virtual time instead of waiting."""
-
-    now = 0.0
-
-    def select(self, timeout: float | None = None) -> list[Any]:
-        ready: list[Any] = super().select(0)
-        if not ready and timeout:
-            self.now += timeout
-        return ready
-
-
-class VirtualTimeLoop(asyncio.SelectorEventLoop):
-    def __init__(self) -> None:
-        self._jumping = _Jumping()
-        super().__init__(self._jumping)
-
-    def time(self) -> float:
-        return self._jumping.now
-
-
-def run(work: Coroutine[Any, Any, Result]) -> Result:
-    """Run to the end in virtual time."""
-    with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
-        return runner.run(work)
 
 
 @dataclass

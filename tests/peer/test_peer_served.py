@@ -8,7 +8,8 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 
 import pytest
-from peer_fakes import CLUSTER_ID, FakeRequest, Member, Net, run
+from peer_fakes import CLUSTER_ID, FakeRequest, Member, Net
+from virtual_time import run
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE, HttpRequest, Meta
 from pyetcd.peer.port import Handler, PeerPort

@@ -6,7 +6,8 @@ import asyncio
 from collections.abc import Callable
 
 import pytest
-from peer_fakes import Data, FakeRequest, Member, Net, Sink, pair, run
+from peer_fakes import Data, FakeRequest, Member, Net, Sink, pair
+from virtual_time import run
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE
 from pyetcd.peer import snapshot_in, snapshot_out

@@ -8,7 +8,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 import pytest
-from peer_fakes import FakeRequest, Member, Net, pair, run
+from peer_fakes import FakeRequest, Member, Net, pair
+from virtual_time import run
 
 from pyetcd._native import CANCEL
 from pyetcd.peer import stream_out
