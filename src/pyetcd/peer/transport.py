@@ -1,8 +1,9 @@
-"""Raft's messages to and from the other members: who they are, what is sent to whom, what is served to them.
+"""Keeps the set of peers and carries raft's messages to and from them.
 
-`add_peer`, `update_peer` and `remove_peer` follow the membership; `send` queues messages, `flush` ends the
-turn; `handle` answers requests under `/raft`. Nothing here waits: whatever cannot be delivered is dropped,
-and raft is told. Messages to nobody we know are dropped without a word, as in etcd.
+`add_peer`, `update_peer` and `remove_peer` follow the membership. `send` queues messages, `flush` sends them
+at the end of a turn, and `handle` serves the requests under `/raft`. Nothing here blocks: an undeliverable
+message is dropped and reported to raft. As in etcd, a message to an unknown member is dropped without a
+report.
 """
 
 from __future__ import annotations
@@ -33,14 +34,14 @@ from pyetcd.raft import NONE, Message
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
 
-REMOTES_MAX = 64  # senders we do not know: whoever they say they are, they do not make memory grow
+REMOTES_MAX = 64  # bounds the memory that unknown senders can take
 DEFAULT_TIMEOUTS = Timeouts()
 
 _log = logs.get("peer")
 
 
 class Transport:
-    """`advertised`: our own peer URLs, which requests carry. Every method is called from the loop."""
+    """`advertised` holds our peer URLs, which requests carry. Every method is called from the loop."""
 
     def __init__(
         self,
@@ -53,8 +54,8 @@ class Transport:
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
         self.identity = Identity(local_id, cluster_id, tuple(advertised))
-        self.counters: dict[int, Counters] = {}  # by ID; those of members that are gone are kept
-        self.unknown = Counters()  # of senders that are nobody
+        self.counters: dict[int, Counters] = {}  # by member ID, including removed members
+        self.unknown = Counters()  # shared by all unknown senders
         self._wire = wire
         self._raft = raft
         self._loop = loop
@@ -69,7 +70,7 @@ class Transport:
         self._served = Served(self, wire, raft, self._receiver, self._messages)
 
     def add_peer(self, id: int, urls: Sequence[Url]) -> None:
-        """A member of the cluster; not ourselves. Nothing happens if it is one already."""
+        """Start communicating with another member. Adding an existing peer does nothing."""
         assert id != self.identity.local_id, "a member is not its own peer"
         if self._stopped or id in self._peers:
             return
@@ -80,7 +81,7 @@ class Transport:
         _log.info("added remote peer", self._fields(id, urls=[url.text for url in urls]))
 
     def update_peer(self, id: int, urls: Sequence[Url]) -> None:
-        """Its peer URLs have changed."""
+        """Replace a peer's URLs."""
         peer = self._peers.get(id)
         if peer is None:
             return
@@ -95,7 +96,7 @@ class Transport:
         )
 
     def remove_peer(self, id: int) -> None:
-        """It is no member any more; removed twice while the log is replayed, perhaps."""
+        """Stop communicating with a removed member. Replaying the log may remove one twice."""
         fields = {
             "local-member-id": hex_id(self.identity.local_id),
             "removed-remote-peer-id": hex_id(id),
@@ -104,12 +105,12 @@ class Transport:
         if peer is None:
             _log.warn("skipped removing already removed peer", fields)
             return
-        self._outbox.flush()  # what it has been told so far may be that it is removed
+        self._outbox.flush()  # the queued messages may tell the peer of its removal
         self._forget_when_done(peer.stop())
         _log.info("removed remote peer", fields)
 
     def add_remote(self, id: int, urls: Sequence[Url]) -> None:
-        """A sender that is no peer, to be answered nevertheless."""
+        """Allow messages to a sender that is not a peer yet."""
         if self._stopped or id in self._peers or id in self._remotes or len(self._remotes) >= REMOTES_MAX:
             return
         self._remotes[id] = Remote(self._link(id, urls))
@@ -122,7 +123,7 @@ class Transport:
         return id in self._remotes
 
     def active_since(self, id: int) -> float | None:
-        """The loop's time since when traffic with this peer has gone well; None: it does not."""
+        """Return the loop time since which a peer has been reachable, or None if it is not."""
         peer = self._peers.get(id)
         return None if peer is None else peer.link.status.since
 
@@ -147,15 +148,16 @@ class Transport:
                 )
 
     def begin_turn(self) -> None:
-        """A turn has begun that will `flush`. It spares a turn of the loop for nothing."""
+        """Announce that `flush` will follow, so that the outbox need not schedule its own."""
         self._outbox.begin_turn()
 
     def flush(self) -> None:
-        """The end of a turn: everything for streams goes to the wire at once."""
+        """Hand the queued output of all streams to the wire."""
         self._outbox.flush()
 
     def send_snapshot(self, message: Message, database: Database) -> None:
-        """Raft is told how it ends; the database is closed then. Only peers get snapshots."""
+        """Send a snapshot to a peer and report the outcome to raft. The database is always closed, even if
+        the receiver is not a peer and nothing is sent."""
         peer = self._peers.get(message.to)
         if peer is None or self._stopped:
             database.close()
@@ -163,22 +165,22 @@ class Transport:
         peer.snapshots.send(message, database)
 
     def handle(self, call: int, request: HttpRequest, meta: Meta) -> bool:
-        """Answer a request whose path is ours; False when it is not."""
+        """Serve a request under `/raft`. Return False for any other path."""
         if self._stopped:
             replies.error(self._wire.server, call, 503, "etcdserver: server stopped")
             return True
         return self._served.handle(call, request)
 
     def attach(self, id: int, call: int, kind: StreamKind) -> None:
-        """A peer's request for a stream has been answered: it begins."""
+        """Attach a peer's accepted request to its outgoing stream."""
         self._peers[id].attach(call, kind)
 
     def counters_of(self, id: int) -> Counters:
-        """Those of a member we know, peer or remote; else those of everybody else."""
+        """Return the counters of a peer or remote, or `unknown` for any other sender."""
         return self.counters.get(id, self.unknown)
 
     async def stop(self) -> None:
-        """End all streams, give up what is under way."""
+        """End all streams and abort the requests in flight."""
         self._stopped = True
         self._outbox.flush()
         for remote in self._remotes.values():

@@ -1,12 +1,12 @@
-"""The peers' own wire: one native `Server` that listens to the other members and dials them.
+"""Runs the native `Server` that accepts and dials peer connections, and dispatches its events.
 
-It is apart from the clients' wire, so that what members tell each other never queues behind requests. Rules
-that hold here:
+It is separate from the clients' server, so peer messages never queue behind client requests. Rules that hold
+here:
 
-* An event of a call goes to the call's owner; a request nobody owns goes to `on_request`, and is answered
-  503 before that is set. A call that is over has no owner any more: an owner hears its last event once.
-* What a handler raises is logged and costs nobody else anything.
-* Every failure to reach another member has a text in Go's words. A dial never raises: it fails with an event.
+* A new request goes to `on_request`, or gets 503 until that is set.
+* Other events go to the call's owner, which is unregistered with the call's last event.
+* A handler's exception is logged and affects no other call.
+* `dial` never raises. It reports every failure as a FAILED event with Go's error text.
 * Events are handled inside `run_turn`, which a member sets to its `Turn.run`.
 """
 
@@ -37,28 +37,28 @@ from pyetcd.logs.rejected import log_rejected
 
 EVENTS_PER_TURN: Final = 512
 STREAM_BACKLOG_BYTES: Final = 1 << 20  # unsent bytes of a call beyond which its sender should wait
-HEADER_BYTES: Final = (1 << 20) + 4096  # as Go's server takes
-REQUEST_BYTES: Final = 64 << 10  # what others ask beside raft is small; anybody may ask it
+HEADER_BYTES: Final = (1 << 20) + 4096  # the limit of Go's HTTP server
+REQUEST_BYTES: Final = 64 << 10  # non-raft requests are small, and anyone can send them
 RAFT_PATH: Final = "/raft"
 SNAPSHOT_PATH: Final = "/raft/snapshot"
-STREAMED_PATHS: Final = (RAFT_PATH, SNAPSHOT_PATH)  # whose requests' bodies come in pieces, after the head
+STREAMED_PATHS: Final = (RAFT_PATH, SNAPSHOT_PATH)  # their request bodies are streamed
 SHUTDOWN_GRACE_SECONDS: Final = 0.0
 
 _log = logs.get("peer")
 
 
 class Unreachable(Exception):
-    """No answer from another member; the text is Go's."""
+    """Another member did not respond. The text is Go's."""
 
     @property
     def has_left(self) -> bool:
-        """The request may have reached the other member, and been carried out."""
+        """Whether the request may have reached the member and taken effect."""
         return not str(self).startswith("dial ")
 
 
 class CallOwner(Protocol):
-    """Who hears the events of a call. After FAILED, CANCEL, a RESPONSE that is whole or the HALF_CLOSE of a
-    stream we dialled, no more will come."""
+    """Receives a call's events. The last one is FAILED, CANCEL, a complete RESPONSE, or the HALF_CLOSE of a
+    stream that we dialled."""
 
     def on_event(self, kind: int, payload: object) -> None: ...
 
@@ -67,11 +67,11 @@ OnRequest = Callable[[int, HttpRequest, Meta], None]
 
 
 class PeerWire:
-    """Make it, `start` it, `close` it. Every method is called from the loop.
+    """The network endpoint for peers. It needs `start` and `close`, and is only called from the loop.
 
-    `tls`: how https URLs are dialled; None: with the system's authorities and no certificate of our own.
-    `connections`: that others may have to it at once, 0 for any number. `local_address`: where it dials from;
-    None: the system chooses.
+    * `tls` is used to dial https URLs. None trusts the system's authorities and sends no certificate.
+    * `connections` limits concurrent incoming connections; 0 means no limit.
+    * `local_address` is the source address for dialling. With None, the system chooses.
     """
 
     def __init__(
@@ -112,7 +112,7 @@ class PeerWire:
         self._loop.add_reader(self._wake.fileno(), self._turn)
 
     def use_tls(self, tls: ClientTls) -> None:
-        """How https URLs are dialled from now on; connections that stand go on."""
+        """Use these TLS settings for future connections. Open ones are kept."""
         self._tls = tls
 
     async def request(
@@ -125,7 +125,7 @@ class PeerWire:
         *,
         timeout_seconds: float,
     ) -> HttpResponse:
-        """One request with its whole answer, whatever its status. Raises Unreachable."""
+        """Send a request and return its complete response, whatever the status. Raises Unreachable."""
         waiter = _Waiter(self._loop)
         call = self.dial(url, method, path, headers, waiter, body=body, timeout_seconds=timeout_seconds)
         try:
@@ -148,8 +148,11 @@ class PeerWire:
         body: bytes = b"",
         timeout_seconds: float = 0,
     ) -> int:
-        """Make a request; its events go to `owner`. `stream`: the answer comes in pieces. `upload`: the body
-        is sent with `server.send_many` and ended with `server.finish_many`. Timeouts of 0: none."""
+        """Start a request whose events go to `owner`. A timeout of 0 means none.
+
+        With `stream`, the response arrives in pieces. With `upload`, the caller sends the body through
+        `server.send_many` and ends it with `server.finish_many`.
+        """
         try:
             if url.is_secure and self._tls is None:
                 self._tls = ClientTls()  # as Go does without a flag: the system's authorities
@@ -166,14 +169,14 @@ class PeerWire:
                 idle_timeout=idle_timeout_seconds,
                 timeout=timeout_seconds,
             )
-        except (ValueError, RuntimeError) as error:  # what no request can be made of; a wire that is closed
+        except (ValueError, RuntimeError) as error:  # an invalid request, or the wire is closed
             return self._fail_soon(owner, str(error))
         self._owners[call] = owner
         self._dialled[call] = stream
         return call
 
     def hang_up(self, call: int) -> None:
-        """Forget a call of either direction; unsent bytes are dropped, its owner hears nothing more."""
+        """Abort a served or dialled call. Unsent bytes are dropped, and its owner gets no more events."""
         self._dialled.pop(call, None)
         self._owners.pop(call, None)
         if call >= 0:
@@ -184,12 +187,12 @@ class PeerWire:
         self._owners[call] = owner
 
     def disown(self, call: int) -> None:
-        """Nobody listens to this call any more."""
+        """Stop delivering this call's events."""
         self._owners.pop(call, None)
         self._dialled.pop(call, None)
 
     async def close(self) -> None:
-        """Answer nothing more and drop all connections."""
+        """Stop serving and drop all connections."""
         if self._closed:
             return
         self._closed = True
@@ -218,7 +221,7 @@ class PeerWire:
                     self._hand_over(kind, call, payload)
             except Exception as error:
                 _log.error("failed to handle peer traffic", {"error": repr(error)}, exc=error)
-                if kind == HTTP:  # it is not known whether it has been answered; a second answer is dropped
+                if kind == HTTP:  # if the handler has already responded, this response is dropped
                     self.server.http_reply(call, 500, (), b"")
         if len(events) == EVENTS_PER_TURN:
             self._loop.call_soon(self._turn)
@@ -240,7 +243,7 @@ class PeerWire:
         self.server.http_reply(call, 503, (), b"")
 
     def _fail_soon(self, owner: CallOwner, reason: str) -> int:
-        """An event for a call that never was; its number is negative."""
+        """Schedule FAILED for a request that could not start, and return a negative call ID for it."""
         self._failures += 1
         call = -self._failures
         self._owners[call] = owner
@@ -249,7 +252,7 @@ class PeerWire:
 
 
 class _Waiter:
-    """Owns a call for whoever awaits its answer."""
+    """Resolves a future with a call's response."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.answer: asyncio.Future[HttpResponse] = loop.create_future()
@@ -269,7 +272,7 @@ def reason_of(payload: object) -> str:
 
 
 def target_of(url: Url) -> str:
-    """What the wire dials: `host:port`, or `unix:path`."""
+    """Convert a URL to the wire's target: `host:port` or `unix:path`."""
     if url.is_unix:
         return "unix:" + url.socket_path
     if url.port:
