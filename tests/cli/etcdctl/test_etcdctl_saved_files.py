@@ -175,3 +175,9 @@ def test_input_may_arrive_byte_by_byte(
     (tmp_path / "txn").write_bytes(TXN.encode(encoding))
     with (tmp_path / "txn").open("rb") as file:
         assert list(iter(stdin.LineReader(file.fileno()).read_line, "")) == TXN.splitlines(keepends=True)
+
+
+def test_carriage_returns_end_the_lines_of_an_input_without_newlines(tmp_path: Path) -> None:
+    (tmp_path / "txn").write_bytes(TXN.replace("\n", "\r").encode())
+    with (tmp_path / "txn").open("rb") as file:
+        assert list(iter(stdin.LineReader(file.fileno()).read_line, "")) == TXN.splitlines(keepends=True)

@@ -46,6 +46,8 @@ class LineReader:
         """Return the next line with its newline, if it has one, or "" at the end. Raises Exit."""
         while "\n" not in self._text and self._fill():
             pass
+        if not self.number and "\n" not in self._text:  # the whole input has no LF, so CR ends its lines
+            self._text = self._text.replace("\r", "\n")
         line, newline, self._text = self._text.partition("\n")
         self.number += bool(line or newline)
         # Files that were concatenated have byte order marks on later lines too.
