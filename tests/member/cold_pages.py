@@ -8,7 +8,7 @@ from concurrent.futures import Executor, Future
 from typing import TypeVar
 
 import pytest
-from whole_member import UnsyncedFiles
+from member_seams import UnsyncedFiles
 
 from pyetcd._native import Map, find_many
 from pyetcd.storage.bolt import tree

@@ -1,7 +1,7 @@
-"""How long the steps of the loop are, and a data directory with very many keys.
+"""Measures the steps of the loop, and fills a data directory with very many keys.
 
-A step is measured by the CPU time of the loop's thread: however busy the machine is, it is no other process's
-time. What is waited for, such as the interpreter's lock in the hands of another thread, is not in it.
+A step is measured in CPU time of the loop's thread, so other processes do not affect it. Waiting, for example
+for the interpreter lock, is not counted.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ COMMIT_KEYS = 100_000
 
 
 class Steps:
-    """The longest step since it was last asked for, in seconds, and whose it was."""
+    """Tracks the longest step since the last `take`: its seconds and its callback."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self._longest = 0.0
@@ -51,9 +51,7 @@ def key(number: int) -> bytes:
 
 
 def fill(database: Path, keys: int) -> None:
-    """Put keys into the database of a stopped member that has none, in an order that is not theirs. All hang
-    on `LEASE`.
-    """
+    """Fill the empty database of a stopped member with keys in shuffled order, all attached to `LEASE`."""
     backend = Backend.open(OsFiles(), str(database), None, sync=False)
     for number in range(keys):
         main = varint(number + 2)

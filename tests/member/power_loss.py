@@ -1,10 +1,8 @@
-"""A disk that remembers everything that changed it, in order, and what it could look like after the power
-failed.
+"""Records every change to a disk, and computes what a power loss could leave at each point.
 
-The files are real, since the database maps them; their history is kept beside them. A `Past` is fed with
-operations one by one and says what may be left at that moment: of each file all that was synced and, of what
-came after, any part down to single sectors; of each directory the names that were synced and any of the later
-changes. That is more than file systems promise to do, and all that POSIX promises not to.
+The files are real, because the database maps them. `Past` replays the recorded operations one by one. Synced
+data and names always survive. Any subset of the later sectors and directory changes may survive. That is
+harsher than real file systems, but POSIX allows it.
 """
 
 from __future__ import annotations
@@ -36,7 +34,7 @@ class Operation:
 
 
 class RecordingFiles(OsFiles):
-    """Keeps what would change the disk below `root`, which exists and is empty."""
+    """Records all changes below `root`, which must be an empty directory."""
 
     def __init__(self, root: Path) -> None:
         self.operations: list[Operation] = []
@@ -198,7 +196,7 @@ def _survives(rnd: random.Random, how: str) -> bool:
 
 
 def _sectors(write: Operation) -> Iterator[Operation]:
-    """A write by sectors; another operation as it is."""
+    """Split a write into sectors. Other operations stay whole."""
     at = 0
     if write.kind != "write":
         yield write
@@ -220,7 +218,7 @@ def _change(data: bytearray, operation: Operation) -> None:
 
 
 def _rename(names: dict[str, int], operation: Operation) -> None:
-    """Carry out a change of names; one whose beginning was lost is lost, too."""
+    """Apply a directory change. It is lost if the name that it starts from was lost."""
     if operation.kind == "add":
         names[operation.name] = operation.child
     elif operation.name in names:
@@ -230,7 +228,7 @@ def _rename(names: dict[str, int], operation: Operation) -> None:
 
 
 def place(root: Path, tree: Tree) -> None:
-    """Write what is left into a directory that is empty or not there."""
+    """Write the surviving files into an empty or new directory."""
     root.mkdir(mode=0o700, exist_ok=True)
     for name, content in tree.items():
         if isinstance(content, dict):

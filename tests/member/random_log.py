@@ -1,6 +1,5 @@
-"""A random log with everything that members apply: requests of all kinds, odd ones among them, changes of
-members, what leaders begin their terms with, and what is no request at all.
-"""
+"""Generates a random log: valid and odd requests of all kinds, membership changes, the empty entries of new
+leaders, and entries that hold no request."""
 
 from __future__ import annotations
 
@@ -8,7 +7,7 @@ import random
 from base64 import b64encode
 from collections.abc import Callable
 
-from fed_members import Log
+from driven_members import Log
 from google.protobuf.message import Message
 
 from pyetcd.auth.caller import Caller
@@ -63,7 +62,7 @@ SPANS = {"root": (b"", b""), "few": (b"k", b"l"), "many": (b"m", b"\0")}
 
 
 class Author:
-    """Writes a log, looking at a member that applies it: so most requests mean something."""
+    """Writes a log. It consults a member that applies the log, so that most requests have an effect."""
 
     def __init__(self, seed: int, log: Log, member: Member) -> None:
         self.chance = random.Random(seed)
@@ -96,7 +95,7 @@ class Author:
         kind()
 
     def _ask(self, request: Message, user: str = "") -> None:
-        """`user`: who asks, if it must be somebody."""
+        """Add a request, from `user` if one is given."""
         auth = self._member.auth
         caller = None
         if auth.enabled:
@@ -156,7 +155,7 @@ class Author:
         )
 
     def _compare(self) -> Compare:
-        """It holds more often than not."""
+        """Return a comparison that usually holds."""
         chance = self.chance
         key, range_end = self._span() if self._flag(2) else (b"m", b"n")
         target = chance.choice((Compare.VERSION, Compare.CREATE, Compare.MOD, Compare.LEASE))
@@ -185,7 +184,7 @@ class Author:
         return TxnRequest(compare=compares, success=operations(), failure=operations())
 
     def _many(self) -> None:
-        """Keys enough for work that takes many steps, on a lease at times."""
+        """Put enough keys for work that takes many steps, sometimes with a lease."""
         lease = self.chance.choice((0, 0, self.chance.randint(1, LEASES)))
         self._ask(self._many_on(lease))
 
@@ -196,7 +195,7 @@ class Author:
         return TxnRequest(success=[RequestOp(request_put=put) for put in puts])
 
     def _delete_leased(self) -> None:
-        """The many hang on a lease, and are deleted; then others want to use the lease."""
+        """Delete many keys of a lease, then let other users use that lease."""
         lease = self.chance.randint(1, LEASES)
         self._ask(LeaseGrantRequest(ID=lease, TTL=60), "root")
         self._ask(self._many_on(lease), "root")
@@ -248,7 +247,7 @@ class Author:
         self._ask(AuthEnableRequest() if self._flag(2) else self.chance.choice(changes))
 
     def _first_users(self) -> None:
-        """As a cluster has them that uses authentication."""
+        """Add the users that a cluster with authentication typically has."""
         for user, role in zip(USERS, ROLES, strict=True):
             self._ask(AuthUserAddRequest(name=user, hashedPassword=HASHED))
             self._ask(AuthRoleAddRequest(name=role))
@@ -277,7 +276,7 @@ class Author:
     # The cluster
 
     def _alarm(self) -> None:
-        """One that is over soon: nothing is written meanwhile."""
+        """Raise an alarm and clear it soon, because it blocks writes."""
         alarm = self.chance.choice((NOSPACE, NOSPACE, CORRUPT))
         self._ask(AlarmRequest(action=AlarmRequest.ACTIVATE, memberID=7, alarm=alarm))
         self._ask(AlarmRequest(action=AlarmRequest.GET))

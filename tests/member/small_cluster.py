@@ -1,4 +1,4 @@
-"""A membership in memory, for tests of what a member decides by it."""
+"""An in-memory membership, for tests of decisions that depend on it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ CLUSTER_ID = 0xC1
 
 
 class Buckets:
-    """In the place of a database."""
+    """An in-memory replacement for the database."""
 
     def __init__(self) -> None:
         self._data: dict[bytes, dict[bytes, bytes]] = {}

@@ -1,4 +1,5 @@
-"""A member that has lost what it acknowledged takes part no more; one that has lost nothing is not misled."""
+"""A member that has lost acknowledged entries stops taking part. A member that has lost nothing carries
+on."""
 
 from __future__ import annotations
 
@@ -9,9 +10,10 @@ from typing import Any
 
 import pytest
 import virtual_time
+from member_seams import UnsyncedFiles
 from small_cluster import member
 from test_whose_word import LOCAL, OTHER, THIRD, World
-from whole_member import UnsyncedFiles, configured, opened
+from whole_members import configured, opened
 
 from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_directory
 from pyetcd.cluster.members import Member

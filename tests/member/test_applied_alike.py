@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 import virtual_time
-from fed_members import FedMember, Log, fed, leases_of
+from driven_members import FedMember, Log, fed, leases_of
 from google.protobuf.message import Message
-from whole_member import content
+from whole_members import content
 
 from pyetcd.auth.caller import Caller
 from pyetcd.cluster import changes

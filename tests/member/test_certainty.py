@@ -1,4 +1,4 @@
-"""What a member may say of itself: how far it has applied, whether it is current, whether it still leads."""
+"""A member's claims about itself: its applied index, whether it is current, and whether it still leads."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from typing import Any
 
 import pytest
 import virtual_time
-from whole_member import UnsyncedFiles, configured, put, serving
+from member_seams import UnsyncedFiles
+from whole_members import configured, put, serving
 
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
@@ -150,9 +151,7 @@ class Suspended:
 
     def pause(self) -> None:
         """SIGSTOP, a second, SIGCONT."""
-        loop = asyncio.get_running_loop()
-        assert isinstance(loop, virtual_time.VirtualTimeLoop)
-        loop._jumping.now += 1.0
+        virtual_time.stand_still(1.0)
 
     async def tick(self) -> None:
         await asyncio.sleep(1.5 * self.member.config.heartbeat_interval_ms / 1000)

@@ -1,4 +1,4 @@
-"""A member that stops waits for its disk beside the loop: who has lost patience with a hung one is heard."""
+"""A stopping member waits for its disk in a thread, so the loop still responds if the disk hangs."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from whole_member import UnsyncedFiles, configured, put, serving
+from member_seams import UnsyncedFiles
+from whole_members import configured, put, serving
 
 
 class Watched(UnsyncedFiles):

@@ -1,4 +1,4 @@
-"""Members that hold the same are never told apart, however far their compactions are. In virtual time."""
+"""Members with equal data are never reported as corrupt, however far their compactions have got."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from two_members import ask, running
+from member_seams import Network, SlowDisk, UnsyncedFiles
 from virtual_time import run
-from voters import Network, SlowDisk, config_of, until, voting
-from whole_member import UnsyncedFiles, put
+from whole_members import ask, config_of, put, running, until, voting
 
 from pyetcd.cluster.urls import Url
 from pyetcd.member.corruption import Corruption, Inconsistent

@@ -1,4 +1,4 @@
-"""Sizes beyond what etcd recommends are told at the start, with its keys."""
+"""Sizes above etcd's recommendations are logged at start-up, with etcd's field names."""
 
 from __future__ import annotations
 
@@ -29,7 +29,5 @@ def test_who_asks_for_more_is_warned(
     log_start(config, member_initialized=True)
     logs.setup("info", "json", [Writer(2)])
     lines = [json.loads(line) for line in capfd.readouterr().err.splitlines()]
-    told = {
-        line["msg"]: line.get("recommended-request-size") or line["quota-maximum-size"] for line in lines
-    }
+    told = {line["msg"]: line.get("recommended-request-size") or line["quota-maximum-size"] for line in lines}
     assert told == warnings

@@ -1,4 +1,4 @@
-"""Who is blamed for which hash: the rules by which members compare what they hold. In virtual time."""
+"""The rules that decide which member is blamed when hashes differ."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What waits at a leader for other members ends with its leadership, unless that is handed over."""
+"""A leader drops queued forwarded proposals when it loses leadership, unless it transfers leadership."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 from virtual_time import run
-from voters import ELECTION_MS, Voters, until, voting
-from whole_member import content, put
+from whole_members import ELECTION_MS, Voters, content, put, until, voting
 
 from pyetcd.member.member import Member
 from pyetcd.proto import errors

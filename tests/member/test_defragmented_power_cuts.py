@@ -1,6 +1,4 @@
-"""The power fails at any moment of a defragmentation: what is found is a whole database, with all that was
-committed by then.
-"""
+"""A power loss at any point of a defragmentation leaves an intact database with all committed data."""
 
 from __future__ import annotations
 

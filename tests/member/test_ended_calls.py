@@ -1,5 +1,4 @@
-"""A request ends with its client: what has been given up before it went into the log, or out to the leader,
-is not proposed later."""
+"""A request that its client cancels before it is logged or forwarded is never proposed later."""
 
 from __future__ import annotations
 
@@ -8,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from google.protobuf.message import Message
-from three_members import Served, stand_still, three_members
-from virtual_time import run
+from virtual_time import run, stand_still
+from whole_members import Served, three_members
 
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, EtcdError
 from pyetcd.proto.rpc_pb2 import (

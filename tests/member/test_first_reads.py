@@ -6,8 +6,7 @@ import shutil
 from pathlib import Path
 
 from virtual_time import run
-from voters import until, voting
-from whole_member import content, put
+from whole_members import content, put, until, voting
 
 
 def test_a_sole_voter_that_was_killed_serves_no_old_state_when_it_begins_to_lead(tmp_path: Path) -> None:

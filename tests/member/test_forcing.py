@@ -6,9 +6,9 @@ import shutil
 from pathlib import Path
 
 import pytest
-from bare_members import BareMember, bare, elect, settle
+from driven_members import BareMember, bare, elect, settle
+from member_seams import UnsyncedFiles
 from test_opening_several import CLUSTER, NAMES, config, stop, trio
-from whole_member import UnsyncedFiles
 
 from pyetcd.cluster import changes
 from pyetcd.cluster.bootstrap import Beginning, NewCluster

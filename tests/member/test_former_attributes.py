@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 import virtual_time
-from whole_member import UnsyncedFiles, configured, serving
+from member_seams import UnsyncedFiles
+from whole_members import configured, serving
 
 from pyetcd.former_names import MEMBER
 

@@ -1,11 +1,12 @@
-"""Hashes taken while others write: each is told with the revision that it holds for."""
+"""A hash taken during writes is returned with the revision that it covers."""
 
 from __future__ import annotations
 
 import asyncio
 from pathlib import Path
 
-from whole_member import UnsyncedFiles, configured, delete, put, serving
+from member_seams import UnsyncedFiles
+from whole_members import configured, delete, put, serving
 
 from pyetcd._native import crc32c
 from pyetcd.member.member import Member

@@ -1,4 +1,4 @@
-"""How a member without a log finds the cluster it belongs to, and what keeps it from beginning."""
+"""How a member without a log finds its cluster, and when it refuses to start."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from bare_members import bare, settle
+from driven_members import bare, settle
 from fake_peers import Answer, Request, Wire, silent
-from whole_member import InPlace, UnsyncedFiles, configured
+from member_seams import InPlace, UnsyncedFiles
+from whole_members import configured
 
 from pyetcd.cluster import dns
 from pyetcd.cluster.bootstrap import BadCluster, Beginning, new_cluster

@@ -1,4 +1,4 @@
-"""Asking whoever leads, and having another one lead."""
+"""Forwarding requests to the leader, and transferring leadership."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""A database that does not fit into memory: no page of it holds up the loop, and nothing is answered or
-applied otherwise than if all were there."""
+"""A database larger than memory: missing pages neither block the loop nor change any result."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ import pytest
 from cold_pages import ColdFiles, ColdMap, Disk, watch_lookups
 from google.protobuf.message import Message
 from watching_clients import Streams
-from whole_member import configured, content, put, serving
+from whole_members import configured, content, put, serving
 
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer

@@ -7,7 +7,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from whole_member import UnsyncedFiles, configured, content, opened, put, serving
+from member_seams import UnsyncedFiles
+from whole_members import configured, content, opened, put, serving
 
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.member.config import ServerConfig

@@ -1,12 +1,12 @@
-"""Clusters of several members: what they begin with, and how they go on."""
+"""Bootstrapping and reopening the data directories of a cluster with several members."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 import pytest
-from bare_members import BareMember, bare, elect, settle
-from whole_member import configured
+from driven_members import BareMember, bare, elect, settle
+from whole_members import configured
 
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError

@@ -1,5 +1,5 @@
-"""Who was told that it did not get a lock, or was not elected, has no place in the line, and takes nobody's
-away."""
+"""A client whose lock or campaign request failed keeps no place in the queue, and removes no other
+client's."""
 
 from __future__ import annotations
 
@@ -9,9 +9,8 @@ from pathlib import Path
 
 import pytest
 from google.protobuf.message import Message
-from three_members import Served, Three, three_members
-from two_members import until
 from virtual_time import run
+from whole_members import Served, Three, three_members, until
 
 from pyetcd.proto.election_pb2 import CampaignRequest, CampaignResponse
 from pyetcd.proto.errors import EtcdError
@@ -89,7 +88,7 @@ def test_a_place_whose_request_was_out_of_reach_is_given_back(
         async with three_members(tmp_path) as three:
             await grant(three)
             leader = await three.leader()
-            three.network.cut.update(each.member.id for each in three.members)
+            three.network.isolated.update(each.member.id for each in three.members)
             call = leader.clients.begin(path, request_of(7))
             leader.clients.turn()
             last = leader.member.consensus.node.last_index
@@ -102,8 +101,8 @@ def test_a_place_whose_request_was_out_of_reach_is_given_back(
                     await leader.clients.answer(call, response)
             await asyncio.sleep(seconds)
             # Of these two only the one whose log has the request can lead.
-            three.network.cut.remove(leader.member.id)
-            three.network.cut.pop()
+            three.network.isolated.remove(leader.member.id)
+            three.network.isolated.pop()
             while leader.member.applied_index <= last:
                 await asyncio.sleep(0.01)
             await three.heal()
@@ -126,7 +125,7 @@ def test_who_gives_up_waiting_leaves_the_line_as_soon_as_there_is_a_leader(
             call = waits.clients.begin(path, request_of(7))
             waits.clients.turn()
             assert await line(three) == [b"l/7", b"l/8"]
-            three.network.cut.add(waits.member.id)
+            three.network.isolated.add(waits.member.id)
             await asyncio.sleep(3)
             waits.clients.give_up(call)
             waits.clients.turn()
@@ -152,8 +151,8 @@ def test_who_asks_again_elsewhere_keeps_what_it_gets(
             last = node.last_index
             call = first.clients.begin(path, request_of(7))
             first.clients.turn()
-            await until(lambda: node.last_index > last)
-            three.network.cut.add(first.member.id)
+            await until(lambda: node.last_index > last, pause_seconds=0)
+            three.network.isolated.add(first.member.id)
             first.clients.give_up(call)
             first.clients.turn()
             await asyncio.sleep(0.5)

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from member_seams import LaterAppender, UnsyncedFiles
 from power_loss import Operation, Past, RecordingFiles, place
-from whole_member import LaterAppender, UnsyncedFiles, configured, content, delete, put, serving
+from whole_members import configured, content, delete, put, serving
 
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage.bolt import database

@@ -1,6 +1,5 @@
-"""The power of a follower fails while its disk is busy: whatever blocks are left of what was not synced, it
-starts again with all that it has acknowledged, and its leader brings the rest.
-"""
+"""A follower loses power during a write. Whichever unsynced blocks survive, it restarts with all entries
+that it acknowledged, and the leader sends the rest."""
 
 from __future__ import annotations
 
@@ -12,11 +11,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+from member_seams import Network, SlowDisk, UnsyncedFiles
 from power_loss import Operation, Past, RecordingFiles, place
-from two_members import running
 from virtual_time import run
-from voters import Network, SlowDisk, Voters, config_of, until
-from whole_member import UnsyncedFiles, content, put
+from whole_members import Voters, config_of, content, put, running, until
 
 from pyetcd.member.member import Member
 from pyetcd.proto.kv_pb2 import KeyValue
@@ -26,12 +24,6 @@ from pyetcd.storage.files import Files
 WRITES = 40
 SYNC_SECONDS = 0.02  # of the follower's disk: several messages of the leader's go into each
 GOES_ON_EVERY = 25
-
-
-class Disk(SlowDisk):
-    def __init__(self, files: Files, seconds: float) -> None:
-        super().__init__(seconds)
-        self._files = files
 
 
 @dataclass
@@ -48,7 +40,7 @@ async def start(stack: AsyncExitStack, root: Path, files: Files) -> tuple[Voters
     voters = Voters(Network())
     for number, seconds in enumerate((0.0, 0.0, SYNC_SECONDS)):
         own = files if seconds else UnsyncedFiles()
-        disk = Disk(own, seconds)
+        disk = SlowDisk(seconds, own)
         parts = running(voters.network, config_of(number, 3, root), own, appender=disk, seed=number)
         voters.members.append(await stack.enter_async_context(parts))
     follower = voters.members[-1]

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 import virtual_time
-from whole_member import UnsyncedFiles, configured, put, serving
+from member_seams import UnsyncedFiles
+from whole_members import configured, put, serving
 
 from pyetcd.member.features import FeatureGates
 from pyetcd.member.member import Member

@@ -1,4 +1,4 @@
-"""What a member promises to others stands on its disk, so that no crash makes it forget a promise."""
+"""Votes and acknowledgements are on disk before they are sent, so a crash cannot undo them."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from collections.abc import Coroutine
 from pathlib import Path
 
 import pytest
+from member_seams import UnsyncedFiles
 from virtual_time import run
-from voters import Voters, until, voting
-from whole_member import UnsyncedFiles, content, put
+from whole_members import Voters, content, put, until, voting
 
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.member.member import Member

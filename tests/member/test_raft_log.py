@@ -1,4 +1,4 @@
-"""What is said of elections, in the words that people search for."""
+"""Elections are logged with the phrases that operators search for."""
 
 from __future__ import annotations
 

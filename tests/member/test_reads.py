@@ -1,4 +1,4 @@
-"""Linearizable reads that wait: who asks raft what and when, and that each reader is answered once."""
+"""Linearizable reads: when a read index is requested, and that each reader gets exactly one response."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What becomes of a database on its way in: damaged, its sender gone, the member stopped."""
+"""Receiving a snapshot's database when it is damaged, the sender disappears or the member stops."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from member_seams import Network, UnsyncedFiles
 from test_received_snapshots import fall_behind, installed, same, with_two, write
-from two_members import Between, leading, learner_of, level, running, until
-from whole_member import UnsyncedFiles, configured
+from whole_members import configured, leading, learner_of, level, running, until
 
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.member import retention, snapshot_out
@@ -48,7 +48,7 @@ def files_of(member: Member) -> list[str]:
 
 @pytest.mark.parametrize("kind", ["root", "leaf", "meta"])
 def test_a_damaged_database_is_refused_and_the_next_one_taken(tmp_path: Path, kind: str) -> None:
-    async def act(between: Between, leader: Member, other: Member) -> None:
+    async def act(network: Network, leader: Member, other: Member) -> None:
         damaged: list[int] = []
 
         def damage(offset: int, chunk: bytes) -> bytes:
@@ -64,17 +64,17 @@ def test_a_damaged_database_is_refused_and_the_next_one_taken(tmp_path: Path, ki
 
         await other.backend.commit()
         revision, before = other.store.revision, files_of(other)
-        await fall_behind(between, leader, other)
-        between.on_chunk = damage
-        between.is_open = True
-        await until(lambda: bool(between.refused))
-        between.is_open = False
+        await fall_behind(network, leader, other)
+        network.on_chunk = damage
+        network.is_open = True
+        await until(lambda: bool(network.refused))
+        network.is_open = False
         assert damaged
-        assert "snap" in str(between.refused[0]), between.refused
+        assert "snap" in str(network.refused[0]), network.refused
         assert other.store.revision == revision
         await until(lambda: files_of(other) == before)
         assert (await other.upkeep.hash_kv(0)).revision == revision
-        await installed(between, leader, other)
+        await installed(network, leader, other)
 
     with_two(tmp_path, act)
 
@@ -175,23 +175,23 @@ def test_a_database_without_an_end_is_refused_at_the_end_it_should_have(tmp_path
 
 
 def two(
-    tmp_path: Path, files: Gated, act: Callable[[Between, Member, Member], object], **settings: object
+    tmp_path: Path, files: Gated, act: Callable[[Network, Member, Member], object], **settings: object
 ) -> None:
     """Run `act` on two members that are level; the learner, on `files`, is then stopped and started again,
     and has to get level once more."""
 
     async def work() -> None:
-        between = Between()
-        async with leading(between, config(tmp_path / "1"), UnsyncedFiles()) as leader:
+        network = Network()
+        async with leading(network, config(tmp_path / "1"), UnsyncedFiles()) as leader:
             beginning = await learner_of(leader)
             places = config(tmp_path / "2", **settings)
             with ThreadPoolExecutor(4) as executor:
-                async with running(between, places, files, beginning=beginning, executor=executor) as other:
+                async with running(network, places, files, beginning=beginning, executor=executor) as other:
                     await level(leader, other)
-                    await act(between, leader, other)  # type: ignore[misc]
-                between.is_open = True
+                    await act(network, leader, other)  # type: ignore[misc]
+                network.is_open = True
                 async with running(
-                    between, places, UnsyncedFiles(), beginning=beginning, executor=executor
+                    network, places, UnsyncedFiles(), beginning=beginning, executor=executor
                 ) as other:
                     await write(leader, 10)
                     await same(leader, other)
@@ -214,12 +214,12 @@ def test_a_member_that_stops_meanwhile_leaves_nothing_open(
             "open db": kind == "open" and name == "db",
         }.get(moment, False)
 
-    async def act(between: Between, leader: Member, other: Member) -> None:
-        await fall_behind(between, leader, other)
+    async def act(network: Network, leader: Member, other: Member) -> None:
+        await fall_behind(network, leader, other)
         files.stops = stops
         if moment == "restore":
             monkeypatch.setattr(other.jobs, "_turn", files.waiting.set)  # no job gets on any more
-        between.is_open = True
+        network.is_open = True
         await until(files.waiting.is_set)
         threading.Timer(0.05, files.gate.set).start()  # the loop may be waiting for the thread by then
 
@@ -229,15 +229,15 @@ def test_a_member_that_stops_meanwhile_leaves_nothing_open(
 def test_a_snapshot_of_our_own_that_is_late_leaves_no_marker_behind_the_leaders(tmp_path: Path) -> None:
     files = Gated()
 
-    async def act(between: Between, leader: Member, other: Member) -> None:
+    async def act(network: Network, leader: Member, other: Member) -> None:
         files.stops = lambda what: what.startswith("rename") and what.endswith(".snap")
         other.retention.force()
         await write(leader, 10)
         await until(files.waiting.is_set)
         files.stops = lambda what: False
-        await fall_behind(between, leader, other)
-        between.is_open = True
-        await until(lambda: between.snapshots == 1)
+        await fall_behind(network, leader, other)
+        network.is_open = True
+        await until(lambda: network.snapshots == 1)
         await level(leader, other)
         newest = other.retention.snapshot_index
         files.gate.set()
@@ -253,16 +253,16 @@ def test_entries_that_are_applied_late_before_a_snapshot_are_not_noted_as_one(
 ) -> None:
     monkeypatch.setattr(retention, "COMPACT_EVERY_ENTRIES", 2)
 
-    async def act(between: Between, leader: Member, other: Member) -> None:
+    async def act(network: Network, leader: Member, other: Member) -> None:
         other.consensus._busy = True  # as an entry does that takes turns
         await write(leader, 20)
         await until(lambda: other.committed_index == leader.committed_index)
-        await fall_behind(between, leader, other)
-        between.is_open = True
-        await until(lambda: other.consensus.begun_anew_at > 0 and between.snapshots == 1)
+        await fall_behind(network, leader, other)
+        network.is_open = True
+        await until(lambda: other.consensus.begun_anew_at > 0 and network.snapshots == 1)
         await until(lambda: not other.consensus._markers)
         other.consensus.resume()
-        await installed(between, leader, other)
+        await installed(network, leader, other)
 
     with_two(tmp_path, act)
 
@@ -270,14 +270,14 @@ def test_entries_that_are_applied_late_before_a_snapshot_are_not_noted_as_one(
 def test_another_snapshot_that_comes_meanwhile_is_installed_next(tmp_path: Path) -> None:
     files = Gated()
 
-    async def act(between: Between, leader: Member, other: Member) -> None:
-        await fall_behind(between, leader, other)
+    async def act(network: Network, leader: Member, other: Member) -> None:
+        await fall_behind(network, leader, other)
         files.stops = lambda what: what.startswith("rename") and what.endswith("/db")
-        between.is_open = True
+        network.is_open = True
         await until(files.waiting.is_set)
-        await fall_behind(between, leader, other)
-        between.is_open = True
-        await until(lambda: between.snapshots == 1)
+        await fall_behind(network, leader, other)
+        network.is_open = True
+        await until(lambda: network.snapshots == 1)
         await until(lambda: other.committed_index == leader.committed_index)
         assert other.installer.in_progress == 1
         files.stops = lambda what: False

@@ -1,4 +1,4 @@
-"""A snapshot of the leader's takes the place of what a member has, whatever the member is about."""
+"""The leader's snapshot replaces a member's state, whatever the member is doing at the time."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from two_members import Between, ask, leading, learner_of, level, running, until
+from member_seams import Network, UnsyncedFiles
 from watching_clients import Streams
-from whole_member import UnsyncedFiles, configured, content, delete, put
+from whole_members import ask, configured, content, delete, leading, learner_of, level, put, running, until
 
 from pyetcd.member import snapshot_out
 from pyetcd.member.config import ServerConfig
@@ -92,10 +92,10 @@ async def write(member: Member, count: int, seed: int = 1) -> None:
         await delete(member, keys[9])
 
 
-async def fall_behind(between: Between, leader: Member, other: Member) -> None:
+async def fall_behind(network: Network, leader: Member, other: Member) -> None:
     """Let the other one miss so much that it needs a snapshot; it hears of nothing yet."""
-    between.is_open = False
-    between.snapshots = 0  # the one it began with does not count
+    network.is_open = False
+    network.snapshots = 0  # the one it began with does not count
     await write(leader, BEHIND)
     assert leader.consensus._storage.first_index() > other.consensus._storage.last_index() + 1
 
@@ -127,24 +127,24 @@ async def grant(member: Member, id: int) -> None:
 
 def test_everything_is_the_sources_and_watchers_miss_nothing(tmp_path: Path) -> None:
     async def work() -> None:
-        between = Between()
+        network = Network()
         with ThreadPoolExecutor(4) as executor:
-            async with leading(between, config(tmp_path / "1"), UnsyncedFiles(), executor=executor) as leader:
+            async with leading(network, config(tmp_path / "1"), UnsyncedFiles(), executor=executor) as leader:
                 await asyncio.gather(*(put(leader, b"key-%03d" % number, b"") for number in range(KEYS)))
                 for lease in (1, 2, 3):
                     await grant(leader, lease)
                     await ask(leader, PutRequest(key=b"key-leased-%d" % lease, value=b"v", lease=lease))
                 beginning = await learner_of(leader)
                 async with running(
-                    between, config(tmp_path / "2"), UnsyncedFiles(), beginning=beginning, executor=executor
+                    network, config(tmp_path / "2"), UnsyncedFiles(), beginning=beginning, executor=executor
                 ) as other:
                     await level(leader, other)
-                    await everything(between, leader, other)
+                    await everything(network, leader, other)
 
     asyncio.run(work())
 
 
-async def everything(between: Between, leader: Member, other: Member) -> None:
+async def everything(network: Network, leader: Member, other: Member) -> None:
     streams, journal = Streams(other), Journal(leader)
     first = other.store.revision + 1
     streams.watch(1)
@@ -155,14 +155,14 @@ async def everything(between: Between, leader: Member, other: Member) -> None:
     await write(leader, 60, seed=2)
     await level(leader, other)
     assert other.store.revision > first
-    await fall_behind(between, leader, other)
+    await fall_behind(network, leader, other)
     await ask(leader, LeaseRevokeRequest(ID=2))
     await grant(leader, 4)
     await ask(leader, PutRequest(key=b"key-leased-1", value=b"moved", lease=4))
     await ask(leader, AlarmRequest(memberID=7, action=AlarmRequest.ACTIVATE, alarm=NOSPACE))
     reading = [asyncio.ensure_future(read_all_along(leader, other, journal, each)) for each in (False, True)]
-    between.is_open, between.pause_seconds = True, 0.002
-    await until(lambda: between.snapshots == 1)
+    network.is_open, network.pause_seconds = True, 0.002
+    await until(lambda: network.snapshots == 1)
     await same(leader, other)
     assert [alarm.memberID for alarm in other.alarms.active()] == [7]
     await ask(leader, AlarmRequest(memberID=7, action=AlarmRequest.DEACTIVATE, alarm=NOSPACE))
@@ -173,7 +173,7 @@ async def everything(between: Between, leader: Member, other: Member) -> None:
     stale, current = await asyncio.gather(*reading)
     assert stale > 5
     assert current > 1
-    assert between.snapshots == 1
+    assert network.snapshots == 1
     await same(leader, other)
     streams.read_on(4, asleep)
     last = leader.store.revision
@@ -217,7 +217,7 @@ async def read_all_along(leader: Member, other: Member, journal: Journal, linear
 
 def with_two(
     tmp_path: Path,
-    act: Callable[[Between, Member, Member], object],
+    act: Callable[[Network, Member, Member], object],
     *,
     threads: bool = False,
     leader_settings: dict[str, object] | None = None,
@@ -226,14 +226,14 @@ def with_two(
     """Run `act` on a leader and its learner, which are level."""
 
     async def work() -> None:
-        between = Between()
+        network = Network()
         with ThreadPoolExecutor(4) as pool:
             executor = pool if threads else None
             settled = config(tmp_path / "1", **(leader_settings or {}))
-            async with leading(between, settled, UnsyncedFiles(), executor=executor) as leader:
+            async with leading(network, settled, UnsyncedFiles(), executor=executor) as leader:
                 beginning = await learner_of(leader)
                 async with running(
-                    between,
+                    network,
                     config(tmp_path / "2", **settings),
                     UnsyncedFiles(),
                     beginning=beginning,
@@ -241,28 +241,28 @@ def with_two(
                 ) as other:
                     await write(leader, 100, seed=9)
                     await level(leader, other)
-                    await act(between, leader, other)  # type: ignore[misc]
+                    await act(network, leader, other)  # type: ignore[misc]
 
     asyncio.run(work())
 
 
-async def installed(between: Between, leader: Member, other: Member) -> None:
-    between.is_open = True
-    await until(lambda: between.snapshots == 1)
+async def installed(network: Network, leader: Member, other: Member) -> None:
+    network.is_open = True
+    await until(lambda: network.snapshots == 1)
     await same(leader, other)
 
 
 def test_a_compaction_under_way_does_not_touch_the_new_database(tmp_path: Path) -> None:
-    async def act(between: Between, leader: Member, other: Member) -> None:
+    async def act(network: Network, leader: Member, other: Member) -> None:
         await ask(leader, CompactionRequest(revision=leader.store.revision))
         await level(leader, other)
         told: list[bool] = []
         other.upkeep.after_compaction(lambda: told.append(True))
-        await fall_behind(between, leader, other)
+        await fall_behind(network, leader, other)
         await ask(leader, CompactionRequest(revision=leader.store.revision))
         await leader.store.compacted()
         [old] = other.store._compactor._tasks
-        await installed(between, leader, other)
+        await installed(network, leader, other)
         await asyncio.wait([old])
         await until(lambda: told == [True])
         finished = leader.backend.get(schema.META, schema.FINISHED_COMPACT)
@@ -274,15 +274,15 @@ def test_a_compaction_under_way_does_not_touch_the_new_database(tmp_path: Path) 
 
 
 def test_a_large_deletion_under_way_is_let_go_of(tmp_path: Path) -> None:
-    async def act(between: Between, leader: Member, other: Member) -> None:
+    async def act(network: Network, leader: Member, other: Member) -> None:
         await asyncio.gather(*(put(leader, b"key-%03d" % number, b"") for number in range(KEYS)))
         await level(leader, other)
         other.store._deletions._background = lambda job: None  # it takes for ever
         await ask(leader, DeleteRangeRequest(key=b"key-1", range_end=b"key-8"))
         await level(leader, other)
         assert other.store._deletions.pending
-        await fall_behind(between, leader, other)
-        await installed(between, leader, other)
+        await fall_behind(network, leader, other)
+        await installed(network, leader, other)
         assert not other.backend.is_held
         await other.backend.commit()
         await write(leader, 20)
@@ -292,14 +292,14 @@ def test_a_large_deletion_under_way_is_let_go_of(tmp_path: Path) -> None:
 
 
 def test_a_range_whose_client_does_not_read_ends(tmp_path: Path) -> None:
-    async def act(between: Between, leader: Member, other: Member) -> None:
+    async def act(network: Network, leader: Member, other: Member) -> None:
         await asyncio.gather(*(put(leader, b"key-%03d" % number, bytes(5000)) for number in range(KEYS)))
         await level(leader, other)
         stream = other.store.range_stream(EVERYTHING, 1 << 20)
         while next(stream) is None:
             continue
-        await fall_behind(between, leader, other)
-        await installed(between, leader, other)
+        await fall_behind(network, leader, other)
+        await installed(network, leader, other)
         with pytest.raises(errors.LEADER_CHANGED):
             next(stream)
 
@@ -307,13 +307,13 @@ def test_a_range_whose_client_does_not_read_ends(tmp_path: Path) -> None:
 
 
 def test_the_old_index_is_not_kept(tmp_path: Path) -> None:
-    async def act(between: Between, leader: Member, other: Member) -> None:
+    async def act(network: Network, leader: Member, other: Member) -> None:
         await ask(leader, CompactionRequest(revision=leader.store.revision))
         streams = Streams(other)
         streams.watch(1)
         streams.watch(2, lazy=True)
-        await fall_behind(between, leader, other)
-        await installed(between, leader, other)
+        await fall_behind(network, leader, other)
+        await installed(network, leader, other)
         gc.collect()
         indexes = [each for each in gc.get_objects() if type(each) is KeyIndex]
         assert {id(each) for each in indexes} == {id(leader.store._index), id(other.store._index)}

@@ -1,4 +1,4 @@
-"""Which changes of members are asked for, refused at once, waited for; by etcd's rules, in its words."""
+"""Membership changes are proposed, refused and awaited by etcd's rules, with etcd's error texts."""
 
 from __future__ import annotations
 

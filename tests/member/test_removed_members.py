@@ -1,4 +1,4 @@
-"""A change of members outlives a crash as soon as somebody was told of it."""
+"""A membership change survives a crash once it has been acknowledged."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 from virtual_time import run
-from voters import HEALTHY_SECONDS, until, voting
+from whole_members import HEALTHY_SECONDS, until, voting
 
 
 def test_who_has_removed_the_only_other_member_leads_alone_after_a_kill(tmp_path: Path) -> None:

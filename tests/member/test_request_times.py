@@ -1,4 +1,4 @@
-"""Times of entries and requests: every one counted, slow ones told."""
+"""Every entry and request is timed, and slow ones are logged."""
 
 from __future__ import annotations
 

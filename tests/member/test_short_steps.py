@@ -18,8 +18,8 @@ from pathlib import Path
 
 import pytest
 from loop_steps import LEASE, Steps, fill, key
-from two_members import Between, ask, leading, learner_of, level, running
-from whole_member import LaterAppender, UnsyncedFiles, configured, put, serving
+from member_seams import LaterAppender, Network, UnsyncedFiles
+from whole_members import ask, configured, leading, learner_of, level, put, running, serving
 
 from pyetcd.member import snapshot_out
 from pyetcd.member.config import ServerConfig
@@ -138,7 +138,7 @@ def test_the_arrival_of_a_snapshot(
     """In the place of nothing, and in that of all the keys."""
     monkeypatch.setattr(snapshot_out, "HOLD_SECONDS", 0.0)
     config, other_config = settings(full, tmp_path / "leader"), calm(tmp_path / "learner")
-    between = Between()
+    network = Network()
     files = UnsyncedFiles()
 
     async def fall_behind(leader: Member) -> None:
@@ -147,25 +147,25 @@ def test_the_arrival_of_a_snapshot(
 
     async def work() -> None:
         with ThreadPoolExecutor(2) as executor:
-            async with leading(between, config, files, executor=executor) as leader:
+            async with leading(network, config, files, executor=executor) as leader:
                 await fall_behind(leader)
                 beginning = await learner_of(leader)
                 await begun()
                 async with running(
-                    between, other_config, files, beginning=beginning, executor=executor
+                    network, other_config, files, beginning=beginning, executor=executor
                 ) as learner:
                     steps.take()
                     for count in (1, 2):
-                        while between.snapshots < count or learner.installer.in_progress:
+                        while network.snapshots < count or learner.installer.in_progress:
                             await asyncio.sleep(0.01)
                         await level(leader, learner)
                         await settled(learner)
                         check(steps)
                         assert learner.store.key_count == KEYS + 1
                         assert await learner.hash_kv(0) == await leader.upkeep.hash_kv(0)
-                        between.is_open = False
+                        network.is_open = False
                         await fall_behind(leader)
-                        between.is_open = True
+                        network.is_open = True
                         steps.take()
 
     run(work)
@@ -173,7 +173,7 @@ def test_the_arrival_of_a_snapshot(
 
 def test_a_long_backlog_of_entries(tmp_path: Path, steps: Steps) -> None:
     """What a member has missed comes in a few messages."""
-    between = Between()
+    network = Network()
     files = UnsyncedFiles()
     config, other_config = configured(tmp_path / "leader"), configured(tmp_path / "learner")
 
@@ -183,18 +183,18 @@ def test_a_long_backlog_of_entries(tmp_path: Path, steps: Steps) -> None:
             await asyncio.gather(*puts[start : start + 1000])
 
     async def work() -> None:
-        async with leading(between, config, files) as leader:
+        async with leading(network, config, files) as leader:
             beginning = await learner_of(leader)
-            async with running(between, other_config, files, beginning=beginning) as learner:
+            async with running(network, other_config, files, beginning=beginning) as learner:
                 await level(leader, learner)
-                between.is_open = False
+                network.is_open = False
                 await write(leader, BACKLOG)
                 await begun()
                 steps.take()
-                between.is_open = True
+                network.is_open = True
                 await level(leader, learner)
                 assert learner.store.key_count == BACKLOG
-                assert not between.snapshots
+                assert not network.snapshots
                 check(steps)
 
     run(work)

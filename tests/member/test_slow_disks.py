@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 from virtual_time import run
-from voters import ELECTION_MS, Voters, until, voting
-from whole_member import content, put
+from whole_members import ELECTION_MS, Voters, content, put, until, voting
 
 from pyetcd.member.member import Member
 from pyetcd.proto.errors import EtcdError

@@ -1,6 +1,5 @@
-"""The power, or the disk, fails at any moment while a leader's snapshot takes the place of what a member has:
-it starts again with the old state and its log or with the new one, and goes on.
-"""
+"""The power or the disk fails at any point while a snapshot is installed. The member restarts with either
+the old state and its log or the new state, and carries on."""
 
 from __future__ import annotations
 
@@ -11,12 +10,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import member_seams
 import pytest
-import two_members
+from member_seams import LaterAppender, Network, UnsyncedFiles
 from power_loss import Operation, Past, RecordingFiles, place
 from test_received_snapshots import BEHIND, Journal, State, fall_behind, same, write
-from two_members import Between, leading, learner_of, level, running, until
-from whole_member import LaterAppender, UnsyncedFiles, configured, content
+from whole_members import configured, content, leading, learner_of, level, running, until
 
 from pyetcd.cluster.bootstrap import Beginning
 from pyetcd.member import snapshot_out
@@ -58,16 +57,16 @@ class Life:
 
 async def live(root: Path, late: bool) -> Life:
     """`late`: the log becomes durable a turn later."""
-    life, files, between = Life(), RecordingFiles(root / "life"), Between()
+    life, files, network = Life(), RecordingFiles(root / "life"), Network()
 
     def note(other: Member) -> None:
         life.due.append((len(files.operations), other.store.revision))
 
-    async with leading(between, leaders(root / "1"), UnsyncedFiles()) as leader:
+    async with leading(network, leaders(root / "1"), UnsyncedFiles()) as leader:
         journal = Journal(leader)
         life.beginning = await learner_of(leader)
         async with running(
-            between,
+            network,
             config(root / "life" / "data"),
             files,
             beginning=life.beginning,
@@ -75,11 +74,11 @@ async def live(root: Path, late: bool) -> Life:
         ) as other:
             await write(leader, 30)
             await level(leader, other)
-            await fall_behind(between, leader, other)
+            await fall_behind(network, leader, other)
             life.begun = len(files.operations)
             note(other)
-            between.is_open = True
-            await until(lambda: between.snapshots == 1)
+            network.is_open = True
+            await until(lambda: network.snapshots == 1)
             await level(leader, other)
             note(other)
             await write(leader, 20)
@@ -93,13 +92,13 @@ async def live(root: Path, late: bool) -> Life:
 async def find(root: Path, life: Life, goes_on: bool) -> tuple[int, State]:
     """What a member finds that starts on what is left; and whether it can go on with its leader."""
     settings = config(root / "left" / "data")
-    between = Between()
-    async with running(between, settings, UnsyncedFiles(), beginning=life.beginning) as other:
+    network = Network()
+    async with running(network, settings, UnsyncedFiles(), beginning=life.beginning) as other:
         await until(lambda: other.applied_index >= other.committed_index)
         revision, keys = other.store.revision, tuple((kv.key, kv.value) for kv in content(other))
         if goes_on:
             shutil.copytree(root / "1", root / "leader")
-            async with leading(between, leaders(root / "leader"), UnsyncedFiles()) as leader:
+            async with leading(network, leaders(root / "leader"), UnsyncedFiles()) as leader:
                 await write(leader, 10)
                 await same(leader, other)
             shutil.rmtree(root / "leader")
@@ -173,33 +172,33 @@ class FailingFiles(UnsyncedFiles):
 def test_whichever_operation_fails_the_member_says_so_and_the_next_start_goes_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(two_members, "CHUNK_BYTES", 8 << 20)  # all of it at once
+    monkeypatch.setattr(member_seams, "CHUNK_BYTES", 8 << 20)  # all of it at once
 
     async def work() -> None:
-        between = Between()
-        async with leading(between, leaders(tmp_path / "1"), UnsyncedFiles()) as leader:
+        network = Network()
+        async with leading(network, leaders(tmp_path / "1"), UnsyncedFiles()) as leader:
             beginning = await learner_of(leader)
             settings = config(tmp_path / "2")
             for at in range(1, 1000):
                 files, failures = FailingFiles(), list[BaseException]()
-                between.is_open, between.refused = True, []
-                async with running(between, settings, files, beginning=beginning, failures=failures) as other:
+                network.is_open, network.refused = True, []
+                async with running(network, settings, files, beginning=beginning, failures=failures) as other:
                     await level(leader, other)
-                    await fall_behind(between, leader, other)
+                    await fall_behind(network, leader, other)
                     files.left = at
-                    between.is_open = True
+                    network.is_open = True
                     await until(
                         lambda other=other, failures=failures: (
                             bool(failures) or other.applied_index == leader.applied_index
                         )
                     )
                     has_failed, files.left = files.failed_at, -1
-                    between.is_open = False
+                    network.is_open = False
                 if not has_failed:
                     break
-                assert failures or between.refused or "unlink" in has_failed, has_failed
-                between.is_open = True
-                async with running(between, settings, UnsyncedFiles(), beginning=beginning) as other:
+                assert failures or network.refused or "unlink" in has_failed, has_failed
+                network.is_open = True
+                async with running(network, settings, UnsyncedFiles(), beginning=beginning) as other:
                     await same(leader, other)
         assert at > 15
         assert not list((tmp_path / "2" / "member" / "snap").glob("tmp*"))

@@ -1,4 +1,4 @@
-"""The log is let go of in time, and only what the database holds; nobody waits for it."""
+"""The log is released promptly, only as far as the database covers it, and without blocking requests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from whole_member import UnsyncedFiles, configured, content, put, serving
+from member_seams import UnsyncedFiles
+from whole_members import configured, content, put, serving
 
 from pyetcd.cluster.bootstrap import set_version
 from pyetcd.cluster.versions import Version
@@ -226,7 +227,7 @@ class FullForSnapshots(UnsyncedFiles):
 def test_a_snapshot_that_cannot_be_saved_ends_the_member_and_the_log_is_kept(tmp_path: Path) -> None:
     async def work() -> None:
         failures: list[BaseException] = []
-        async with serving(config(tmp_path), FullForSnapshots(), None, failures) as member:
+        async with serving(config(tmp_path), FullForSnapshots(), failures=failures) as member:
             await write_one_by_one(member, 25)
             await until(lambda: bool(failures))
             assert [getattr(failure, "errno", None) for failure in failures] == [28]

@@ -1,4 +1,4 @@
-"""A compaction waits for those who read what it would remove, and for nobody else."""
+"""A compaction waits only for readers of the revisions that it would remove."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import virtual_time
-from fed_members import Log, fed
+from driven_members import Log, fed
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,

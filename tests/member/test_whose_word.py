@@ -1,4 +1,4 @@
-"""Whose messages a member's raft hears, who vouches for strangers, and who is connected to."""
+"""Which senders raft accepts messages from, how unknown senders are verified, and which peers are dialled."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import virtual_time
 from fake_peers import Answer, Request, Wire
+from member_seams import UnsyncedFiles
 from small_cluster import CLUSTER_ID, member, membership
-from whole_member import UnsyncedFiles
 
 from pyetcd.cluster import changes
 from pyetcd.cluster.datadir import DataDir

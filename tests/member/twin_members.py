@@ -1,7 +1,7 @@
-"""Twins: members that apply one log, each in its own way, and must be equal behind every entry.
+"""Twins are members that apply one log in different ways. They must be equal after every entry.
 
-What is random about a log and about how it is applied comes from one seed. This file also runs by itself, so
-that a test can start it with another build of the package: it prints what the first twin came to.
+One seed decides the log and how it is applied. Run as a script, this file prints the first twin's record, so
+that a test can compare two builds of the package.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-sys.path.append(str(Path(__file__).parents[1] / "peer"))
+sys.path.extend(str(Path(__file__).parents[1] / room) for room in ("", "peer"))
 
 import virtual_time
-from fed_members import FedMember, Log, fed, leases_of
+from driven_members import FedMember, Log, fed, leases_of
 from random_log import Author
 
 from pyetcd.member.member import Member
@@ -40,7 +40,7 @@ State = Mapping[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """How a twin applies the log. The chances are those that something comes before a batch of entries."""
+    """How a twin applies the log. Each probability applies before each batch of entries."""
 
     batch_max: int = 1  # entries handed over at once
     turns_max: int | None = None  # of the loop between two batches; None: until nothing is left to do
@@ -86,7 +86,7 @@ def digest(value: object) -> str:
 
 @dataclass
 class Record:
-    """What became of a twin: its state behind each entry, the answers, and what is there at the end."""
+    """A twin's state after each entry, its responses, and its final state."""
 
     states: dict[int, State] = field(default_factory=dict)
     answers: dict[int, str] = field(default_factory=dict)
@@ -94,7 +94,7 @@ class Record:
 
 
 class Forgetful(Paging):
-    """Half of what is asked for has to be read first; from then on it is there."""
+    """Reports half of the requested data as not in memory the first time."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
@@ -130,7 +130,7 @@ class Witness:
         self._told = None
 
     def note(self, index: int) -> None:
-        """All entries up to `index` are applied, and none behind it."""
+        """Record the state when exactly the entries up to `index` are applied."""
         state = state_of(self._member)
         if self._told is not None:
             state["what watchers are told"] = digest(self._told)
@@ -162,7 +162,7 @@ def state_of(member: Member) -> dict[str, str]:
 
 
 async def end_of(member: Member) -> State:
-    """Everything, once there is nothing left to do."""
+    """Return the whole state once the background work is done."""
     store = member.store
     first = max(store.compact_revision + 1, 1)
     revisions = range(first, store.revision + 1, max((store.revision - first) // 5, 1))
@@ -181,7 +181,7 @@ def told(answer: Answer | Exception) -> str:
 
 
 async def write(seed: int, entries: int, directory: Path) -> tuple[Log, Record]:
-    """A log of so many entries, and what the first twin makes of it."""
+    """Generate a log, and return it with the first twin's record."""
     log, record = Log(), Record()
     log.add(b"")
     async with fed(directory, log) as member:
@@ -204,7 +204,7 @@ async def close(member: FedMember, witness: Witness, record: Record) -> None:
 
 
 async def apply(log: Log, way: Way, chance: random.Random, directory: Path) -> Record:
-    """What another twin makes of the log."""
+    """Apply the log to another twin and return its record."""
     record = Record()
     async with fed(directory / "donor", log) as donor:
         for life in count():
@@ -229,7 +229,7 @@ async def apply(log: Log, way: Way, chance: random.Random, directory: Path) -> R
 async def live(
     member: FedMember, witness: Witness, way: Way, chance: random.Random, donor: FedMember
 ) -> bool:
-    """Apply the rest of the log. False: this life ends before."""
+    """Apply the rest of the log. Return False if the member is stopped first."""
     defragmenting: list[asyncio.Task[None]] = []
     while (at := member.member.consensus.node.last_index) < member.log.last:
         if chance.random() < way.pause:
@@ -253,7 +253,7 @@ async def live(
 
 
 def difference(first: Record, other: Record, way: Way) -> str:
-    """Where two twins differ first; empty: nowhere."""
+    """Describe the first difference between two twins. The result is empty if they are equal."""
     for index, state in sorted(other.states.items()):
         wrong = [name for name, piece in state.items() if first.states[index].get(name, piece) != piece]
         if wrong:
@@ -268,7 +268,7 @@ def difference(first: Record, other: Record, way: Way) -> str:
 
 
 def read_record(printed: dict[str, Any]) -> Record:
-    """What another process has printed."""
+    """Parse the record that another process has printed."""
     states, answers = (
         {int(index): value for index, value in printed[name].items()} for name in ("states", "answers")
     )

@@ -1,38 +1,31 @@
-"""An asyncio loop whose clock jumps to the next timer instead of waiting for it."""
+"""Runs a test on the simulator's loop. Time starts at 0 and passes only while all tasks wait."""
 
 from __future__ import annotations
 
 import asyncio
-import selectors
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from math import inf
+from typing import Any, TypeVar, cast
+
+from simulator.world import Loop, World
 
 Result = TypeVar("Result")
 
 
-class _Jumping(selectors.DefaultSelector):  # type: ignore[misc, valid-type]
-    """Never waits: what it would have waited has passed."""
-
-    now = 0.0
-
-    def select(self, timeout: float | None = None) -> list[Any]:
-        ready: list[Any] = super().select(0)
-        if not ready and timeout:
-            self.now += timeout
-        return ready
-
-
-class VirtualTimeLoop(asyncio.SelectorEventLoop):
-    """Time begins at 0 and passes only while everybody waits."""
-
-    def __init__(self) -> None:
-        self._jumping = _Jumping()
-        super().__init__(self._jumping)
-
-    def time(self) -> float:
-        return self._jumping.now
-
-
 def run(work: Coroutine[Any, Any, Result]) -> Result:
-    with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
-        return runner.run(work)
+    """Like `asyncio.run`. The work must not use real threads or sockets."""
+    world = World(0)
+    loop = Loop(world, turn_seconds=0.0)
+    task = loop.create_task(work)
+    world.advance(inf, task.done)
+    assert task.done(), "all tasks wait, and no timer is left"
+    for left in asyncio.all_tasks(loop):
+        left.cancel()
+    world.advance(inf, lambda: not asyncio.all_tasks(loop))
+    loop.kill()
+    return task.result()
+
+
+def stand_still(seconds: float) -> None:
+    """Let time pass without running anything, as in a suspended process."""
+    cast(Loop, asyncio.get_running_loop())._world.skip(seconds)

@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
-from live_member import ask, running, until
+import whole_members
+from member_seams import Network
+from whole_members import ask, running
 
+from pyetcd._native import Appender, Wake
 from pyetcd.lease import lessor as lessor_module
 from pyetcd.lease.lease import Lease
+from pyetcd.member.config import ServerConfig
+from pyetcd.member.features import FeatureGates
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
@@ -33,10 +42,29 @@ from pyetcd.proto.splice import key_value
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from pyetcd.storage.wal import SEGMENT_BYTES
 
 DATABASE = "data/member/snap/db"
 MANY = 50_000
 GO_RATE = 1000  # leases a second that etcd lets expire
+
+until = partial(whole_members.until, pause_seconds=0.005, seconds=30.0)
+
+
+@asynccontextmanager
+async def live(directory: Path, features: str = "") -> AsyncIterator[Member]:
+    """Start a single member with real threads and real syncs, and wait until it leads."""
+    loop, wake = asyncio.get_running_loop(), Wake()
+    config = ServerConfig(data_dir=str(directory / "data"), features=FeatureGates().with_text(features))
+    with ThreadPoolExecutor(2) as executor:
+        parts = {"executor": executor, "appender": Appender(wake), "segment_bytes": SEGMENT_BYTES}
+        async with running(Network(), config, OsFiles(), **parts) as member:
+            loop.add_reader(wake.fileno(), lambda: (wake.clear(), member.turn.run()))
+            try:
+                await until(lambda: member.leases.lessor.is_primary)
+                yield member
+            finally:
+                loop.remove_reader(wake.fileno())
 
 
 def record(member: Member, lease: int) -> Record:
@@ -58,7 +86,7 @@ def keys_of(member: Member, lease: int) -> list[bytes]:
 
 def test_grants_and_revocations_go_through_the_log(tmp_path: Path) -> None:
     async def run() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             answer = await ask(member, LeaseGrantRequest(ID=7, TTL=1))
             assert LeaseGrantResponse.FromString(b"".join(answer.body)) == LeaseGrantResponse(ID=7, TTL=2)
             assert answer.revision == 1
@@ -75,7 +103,7 @@ def test_grants_and_revocations_go_through_the_log(tmp_path: Path) -> None:
 
 def test_the_store_tells_the_lessor_which_keys_hang_on_which_lease(tmp_path: Path) -> None:
     async def run() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))
             await ask(member, LeaseGrantRequest(ID=2, TTL=100))
             with pytest.raises(errors.LEASE_NOT_FOUND):
@@ -100,7 +128,7 @@ def test_the_store_tells_the_lessor_which_keys_hang_on_which_lease(tmp_path: Pat
 
 def test_a_revocation_deletes_its_keys_in_order_under_one_revision(tmp_path: Path) -> None:
     async def run() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))
             for key in (b"c", b"a", b"b"):
                 await ask(member, PutRequest(key=key, value=b"v", lease=1))
@@ -120,7 +148,7 @@ def test_a_lease_of_very_many_keys_is_revoked_and_its_id_can_be_granted_at_once(
     count = 3000
 
     async def run() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))
             for start in range(0, count, 100):
                 puts = [PutRequest(key=b"%05d" % number, lease=1) for number in range(start, start + 100)]
@@ -140,7 +168,7 @@ def test_a_lease_of_very_many_keys_is_revoked_and_its_id_can_be_granted_at_once(
 
 def test_without_space_nothing_is_granted_but_leases_can_still_be_revoked(tmp_path: Path) -> None:
     async def run() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))
             alarm = AlarmRequest(action=AlarmRequest.ACTIVATE, memberID=member.id, alarm=NOSPACE)
             await ask(member, alarm)
@@ -154,14 +182,14 @@ def test_without_space_nothing_is_granted_but_leases_can_still_be_revoked(tmp_pa
 
 def test_leases_keys_and_times_to_live_are_there_after_a_restart(tmp_path: Path) -> None:
     async def before() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             for lease, ttl in ((1, 100), (2, 2), (3, 500)):
                 await ask(member, LeaseGrantRequest(ID=lease, TTL=ttl))
                 await ask(member, PutRequest(key=b"k%d" % lease, lease=lease))
             await ask(member, LeaseRevokeRequest(ID=3))
 
     async def after() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             lessor = member.leases.lessor
             lease = lessor.lookup(1)
             assert lease is not None
@@ -183,14 +211,14 @@ def test_what_was_left_at_a_checkpoint_is_what_is_left_after_a_restart(
     monkeypatch.setattr(lessor_module, "CHECKPOINT_INTERVAL_SECONDS", 1)
 
     async def before() -> None:
-        async with running(tmp_path, "LeaseCheckpoint=true") as member:
+        async with live(tmp_path, "LeaseCheckpoint=true") as member:
             await until(lambda: member.cluster_version() != "")
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))
             await until(lambda: record(member, 1).RemainingTTL > 0)
             assert record(member, 1) == Record(ID=1, TTL=100, RemainingTTL=99)
 
     async def after() -> None:
-        async with running(tmp_path, "LeaseCheckpoint=true") as member:
+        async with live(tmp_path, "LeaseCheckpoint=true") as member:
             leases = member.leases
             lease = leases.lessor.lookup(1)
             assert lease is not None
@@ -209,7 +237,7 @@ def test_what_was_left_at_a_checkpoint_is_what_is_left_after_a_restart(
 
 def test_a_checkpoint_of_another_member_is_applied_without_the_feature_too(tmp_path: Path) -> None:
     async def run() -> None:
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             await until(lambda: member.cluster_version() != "")
             await ask(member, LeaseGrantRequest(ID=1, TTL=1000))
             noted = [LeaseCheckpoint(ID=1, remaining_TTL=5), LeaseCheckpoint(ID=2, remaining_TTL=5)]
@@ -240,12 +268,12 @@ def test_fifty_thousand_leases_that_run_out_together_are_gone_soon_and_nobody_wa
     ttl = 2
 
     async def empty() -> None:
-        async with running(tmp_path):
+        async with live(tmp_path):
             pass
 
     async def run() -> None:
         loop = asyncio.get_running_loop()
-        async with running(tmp_path) as member:
+        async with live(tmp_path) as member:
             lessor = member.leases.lessor
             assert len(lessor) == MANY
             assert keys_of(member, 10) == [b"k000010"]

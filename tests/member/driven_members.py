@@ -1,39 +1,40 @@
-"""Members that apply the same log, each in its own way. The test is their leader, and hands them its entries.
+"""Members that the test drives step by step, for tests that dictate the contents of the log.
 
-All of them are the same member of a cluster of three, each in a world of its own. So whatever they differ in
-lies in how they have applied the log, not in what it says.
+* `fed` gives a whole member whose leader is the test. Every fed member is the same member of the same
+  cluster, so two of them can differ only in how they applied the log.
+* `bare` gives the raft node, log and database without a `Member` or a loop. Nothing is proposed or written
+  unless the test causes it, so a test can leave a data directory in an exact state.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import contextlib
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from google.protobuf.message import Message as Request
-from two_members import Between, running
-from whole_member import UnsyncedFiles, configured
+from member_seams import Network, UnsyncedFiles
+from whole_members import KINDS, configured, opened, running
 
 from pyetcd.auth.caller import Caller
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
+from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, Beginning
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.member.opening import Opened
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.proto.plain_put import plain_put_of_entry
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.proto.splice import field_bytes, field_varint, varint
-from pyetcd.raft import Entry, Message, MessageType, Snapshot
+from pyetcd.raft import Entry, InvalidMessage, Message, MessageType, Snapshot
+from pyetcd.raft.codec import conf_change_of
 
 NAMES = ("m1", "m2", "m3")
 URLS = tuple(f"http://127.0.0.1:{port}" for port in (3380, 3381, 3382))
 TERM = BOOTSTRAP_TERM + 1
-KINDS = {
-    field.message_type.name: field.number
-    for field in InternalRaftRequest.DESCRIPTOR.fields
-    if field.message_type is not None
-}
 
 
 def fed_config(directory: Path, **settings: object) -> ServerConfig:
@@ -44,16 +45,16 @@ def fed_config(directory: Path, **settings: object) -> ServerConfig:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """An entry of the log, and what it was made of."""
+    """A log entry and the request it encodes."""
 
     entry: Entry
-    request: Request | None = None  # None: a change of members, or what a leader begins its term with
+    request: Request | None = None  # None: a membership change, or a new leader's empty entry
     caller: Caller | None = None
 
 
 @dataclass
 class Log:
-    """What the leader has put into its log behind the entries with which the members begin."""
+    """The leader's entries after the bootstrap entries."""
 
     steps: list[Step] = field(default_factory=list)
 
@@ -80,13 +81,13 @@ class Log:
 
 
 def leases_of(member: Member) -> dict[int, list[bytes]]:
-    """Their keys by ID."""
+    """Return the keys of each lease, by lease ID."""
     lessor = member.leases.lessor
     return {id: sorted(lessor.lookup(id).keys) for id in sorted(finish(lessor.ids_by_expiry()))}
 
 
 class FedMember:
-    """`answers`: what clients of this member were told, by the index of the entry."""
+    """`answers` holds the responses to this member's clients, by entry index."""
 
     def __init__(self, member: Member, log: Log) -> None:
         self.member = member
@@ -96,9 +97,8 @@ class FedMember:
         (self._leader,) = (other.id for other in member.cluster.list() if other.peer_urls == URLS[1:2])
 
     async def feed(self, upto: int | None = None, *, is_asked: bool = True, turns: int | None = None) -> None:
-        """Hand over the log up to `upto`, all of it committed. `is_asked`: clients of this member wait for
-        the answers. `turns` of the loop pass then; None: as many as it takes to apply it.
-        """
+        """Deliver the log up to `upto` as committed. With `is_asked`, local clients wait for the responses.
+        Then run `turns` turns of the loop, or by default until the entries are applied."""
         upto = self.log.last if upto is None else upto
         after = self.member.consensus.node.last_index
         steps = self.log.between(after, upto)
@@ -123,13 +123,13 @@ class FedMember:
             await asyncio.sleep(0)
 
     async def rest(self) -> None:
-        """Until all work in the background is done."""
+        """Wait until all background work is done."""
         while len(self.member.jobs):
             await asyncio.sleep(0)
         await self.member.store.compacted()
 
     async def snapshot(self) -> tuple[Snapshot, bytes]:
-        """What another member needs to go on from here without the log before."""
+        """Return a snapshot of the current state, and its database."""
         backend = self.member.backend
         await backend.commit()
         pinned = backend.pin()
@@ -139,7 +139,7 @@ class FedMember:
             pinned.close()
 
     async def install(self, snapshot: Snapshot, database: bytes) -> None:
-        """Hand over a snapshot in the place of the log."""
+        """Deliver a snapshot and wait until it is applied."""
         member = self.member
         message = Message(MessageType.MsgSnap, member.id, self._leader, TERM, snapshot=snapshot)
         sink = member.peers.receive_snapshot(message)
@@ -173,9 +173,83 @@ class FedMember:
 async def fed(
     directory: Path, log: Log, failures: list[BaseException] | None = None, **settings: object
 ) -> AsyncIterator[FedMember]:
-    """A member that is there to be fed this log. Failures that are not asked for must not be."""
+    """Start a member to feed `log` to. See `running` for `failures`."""
     config = fed_config(directory, **settings)
-    async with running(Between(), config, UnsyncedFiles(), failures=failures) as member:
+    async with running(Network(), config, UnsyncedFiles(), failures=failures) as member:
         while not member.cluster.members:
             await asyncio.sleep(0)
         yield FedMember(member, log)
+
+
+def bare(
+    config: ServerConfig, cluster: Beginning | None = None, files: UnsyncedFiles | None = None
+) -> BareMember:
+    """Open a data directory, or create it."""
+    return BareMember(opened(config, files or UnsyncedFiles(), beginning=cluster))
+
+
+class BareMember:
+    """Handles raft's output synchronously. `applied` collects the data of normal entries."""
+
+    def __init__(self, opened: Opened) -> None:
+        self.opened = opened
+        self.applied: list[bytes] = []
+        opened.backend.before_commit = opened.position.save
+
+    def turn(self, members: Sequence[BareMember]) -> bool:
+        """Handle one `Ready`. Return False if there was none."""
+        opened = self.opened
+        ready = opened.node.ready()
+        if ready is None:
+            return False
+        messages = list(ready.messages)
+        if ready.wants_append():
+            opened.wal.save(ready.hard_state, ready.entries, ready.must_sync)
+            opened.storage.append(ready.entries)
+            messages += opened.node.stable(ready)
+        for entry in ready.committed:
+            if entry.index > opened.position.index:
+                opened.position.index, opened.position.term = entry.index, entry.term
+                if entry.type:
+                    change = ConfChange.FromString(entry.data)
+                    opened.cluster.validate(change)
+                    opened.position.conf_state = opened.node.apply_conf_change(conf_change_of(entry))
+                    opened.cluster.apply(change)
+                elif entry.data:
+                    self.applied.append(entry.data)
+            opened.node.applied(entry.index)
+        by_id = {member.opened.member_id: member for member in members}
+        for message in messages:
+            if message.to in by_id:
+                with contextlib.suppress(InvalidMessage):  # the sender was removed
+                    by_id[message.to].opened.node.step(message)
+        return True
+
+    def stop(self, *, keep: bool = True) -> None:
+        """With `keep` the database is committed first."""
+        self.opened.wal.write_held()
+        if keep:
+            self.opened.backend.close_now()
+        else:
+            self.opened.backend.discard()
+        self.opened.wal.close()
+
+
+def settle(members: Sequence[BareMember], rounds: int = 1000) -> None:
+    """Run turns until no member has work left."""
+    for _ in range(rounds):
+        if sum(member.turn(members) for member in members) == 0:
+            return
+    raise AssertionError("the members do not come to rest")
+
+
+def elect(members: Sequence[BareMember], first: int = 0) -> BareMember:
+    """Tick the member at index `first` until it wins an election."""
+    settle(members)
+    node = members[first].opened.node
+    for _ in range(200):
+        node.tick()
+        settle(members)
+        if node.is_leader:
+            return members[first]
+    raise AssertionError("no leader")
