@@ -57,9 +57,9 @@ async def unary(
     call = GrpcCall(
         around, address, method, told, metadata, timeout_seconds, payload=request.SerializeToString()
     )
+    deadline = around.loop.call_later(timeout_seconds, _expire, future)
     try:
-        async with asyncio.timeout(timeout_seconds):
-            return answer.FromString(await future)
+        return answer.FromString(await future)
     except TimeoutError:
         raise CallFailed(DEADLINE_EXCEEDED, "context deadline exceeded", call) from None
     except CallFailed as error:
@@ -67,7 +67,13 @@ async def unary(
             around.metadata = ()  # makes `Users` log in again
         raise
     finally:
+        deadline.cancel()
         call.cancel()
+
+
+def _expire(future: asyncio.Future[bytes]) -> None:
+    if not future.done():
+        future.set_exception(TimeoutError())
 
 
 class Stream:

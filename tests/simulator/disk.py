@@ -32,8 +32,16 @@ class PowerCut(BaseException):
 class _File:
     """The synced contents of a file's changed sectors, and its synced length (-1 if unchanged)."""
 
-    sectors: dict[int, bytes] = field(default_factory=dict)
+    overwritten: list[tuple[int, int, bytes]] = field(default_factory=list)  # start, end, former bytes
     length: int = -1
+
+    def sectors(self) -> dict[int, bytes]:
+        """Return the synced contents of each changed sector. Only a power loss needs them split up."""
+        return {
+            at // SECTOR: old[at - start : at - start + SECTOR]
+            for start, end, old in reversed(self.overwritten)
+            for at in range(start, end, SECTOR)
+        }
 
 
 @dataclass(slots=True)
@@ -82,7 +90,7 @@ class Disk:
         return self._random.randrange(least, most)
 
     def file(self, path: str) -> _File:
-        return self._files.setdefault(path, _File())
+        return self._files.get(path) or self._files.setdefault(path, _File())
 
     def synced(self, path: str) -> None:
         self._files.pop(path, None)
@@ -145,7 +153,7 @@ class Disk:
         """Revert each unsynced sector with the probability `lost`."""
         rnd = self._random
         with open(path, "r+b") as opened:
-            for sector, old in sorted(file.sectors.items()):
+            for sector, old in sorted(file.sectors().items()):
                 if rnd.random() < lost:
                     opened.seek(sector * SECTOR)
                     opened.write(old.ljust(SECTOR, b"\0"))
@@ -252,16 +260,9 @@ class SimulatedFiles(OsFiles):
         os.ftruncate(fd, length)
 
     def _keep(self, fd: int, start: int, end: int) -> None:
-        """Save the current contents of this range's sectors, unless they are saved already."""
-        path = self._fds[fd]
-        sectors = self._disk.file(path).sectors
-        first, last = start // SECTOR, (end - 1) // SECTOR
-        if all(sector in sectors for sector in range(first, last + 1)):
-            return
-        old = os.pread(fd, (last + 1 - first) * SECTOR, first * SECTOR)
-        for sector in range(first, last + 1):
-            at = (sector - first) * SECTOR
-            sectors.setdefault(sector, old[at : at + SECTOR])
+        """Remember the sectors in this range before they change."""
+        start, end = start - start % SECTOR, end + -end % SECTOR
+        self._disk.file(self._fds[fd]).overwritten.append((start, end, os.pread(fd, end - start, start)))
 
     def _keep_length(self, fd: int, size: int) -> None:
         file = self._disk.file(self._fds[fd])
@@ -272,8 +273,7 @@ class SimulatedFiles(OsFiles):
         with open(path, "rb") as opened:
             data = opened.read()
         file = self._disk.file(path)
-        for at in range(0, len(data), SECTOR):
-            file.sectors.setdefault(at // SECTOR, data[at : at + SECTOR])
+        file.overwritten.append((0, len(data), data))
         if file.length < 0:
             file.length = len(data)
 

@@ -36,15 +36,15 @@ class Total:
     """The totals of all runs so far."""
 
     runs: int = 0
-    seconds: float = 0.0
-    cpu_seconds: float = 0.0
+    seconds: Counter[int] = field(default_factory=Counter)  # by cluster size
+    cpu_seconds: Counter[int] = field(default_factory=Counter)
     faults: int = 0
     outcomes: Counter[str] = field(default_factory=Counter)
 
     def add(self, report: Report, cpu_seconds: float) -> None:
         self.runs += 1
-        self.seconds += report.seconds
-        self.cpu_seconds += cpu_seconds
+        self.seconds[report.members] += report.seconds
+        self.cpu_seconds[report.members] += cpu_seconds
         self.faults += report.faults
         self.outcomes += report.outcomes
 
@@ -114,11 +114,12 @@ def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool) -> 
     took = time.monotonic() - began
     asked = ", ".join(f"{count} {outcome}" for outcome, count in sorted(total.outcomes.items()))
     print(
-        f"{total.runs} runs, {total.seconds / 3600:.2f} simulated hours in {took:.0f} s "
-        f"(a core simulates {total.seconds / (total.cpu_seconds or 1):.0f} times as fast as time passes), "
+        f"{total.runs} runs, {total.seconds.total() / 3600:.2f} simulated hours in {took:.0f} s, "
         f"{total.faults} faults, "
         f"requests: {asked}. No violation."
     )
+    for size, simulated in sorted(total.seconds.items()):
+        print(f"clusters of {size}: {simulated / total.cpu_seconds[size]:.0f} times real time on one core")
     return 0
 
 
@@ -159,10 +160,7 @@ def _tell(seed: int, seconds: float, violation: Violation, shrinks: bool) -> Non
     print(f"seed {seed} fails: {violation}", flush=True)
     if not shrinks:
         return
-    print(
-        f"seed {seed} fails: {violation}\n\nlooking for the shortest schedule that fails in this way …",
-        flush=True,
-    )
+    print("\nlooking for the shortest schedule that fails in this way …", flush=True)
     shortest = shrinking.shrink(seed, seconds, violation)
     print(f"\n{len(shortest.schedule)} faults are enough. {shortest.violation}\n")
     print("\n".join(shortest.story))

@@ -44,6 +44,7 @@ KINDS = (
     (Kind.READ_ALL, 7),
     (Kind.STALE_READ, 3),
 )
+LOTS = [kind for kind, weight in KINDS for _ in range(weight)]
 
 
 @dataclass(slots=True)
@@ -90,8 +91,7 @@ class Client:
 
     async def _once(self, member: Machine) -> Outcome:
         rnd, now = self._random, self._around.world
-        kinds, weights = zip(*KINDS, strict=True)
-        [kind] = rnd.choices(kinds, weights)
+        kind = LOTS[int(rnd.random() * len(LOTS))]
         key = PREFIX + (b"" if kind is Kind.READ_ALL else b"%d" % rnd.randrange(KEYS))
         operation = Operation(kind, key, now.now, asked=member.name)
         if kind in (Kind.PUT, Kind.SWAP):

@@ -9,7 +9,8 @@ link's delay, and is held back while the link is cut. Rules that hold here:
 
 from __future__ import annotations
 
-from collections import Counter, deque
+import weakref
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 
@@ -86,13 +87,13 @@ class Network:
         """Decide whether a connection breaks at this delivery."""
         return self.world.random.random() < self.frail.get((source, target), 0.0)
 
-    def arrival(self, source: str, target: str) -> float:
+    def arrival(self, link: tuple[str, str]) -> float:
         """Return the arrival time of data sent now. Data sent together on one link arrives together."""
-        link, now = (source, target), self.world.now
+        now = self.world.now
         last = self._last.get(link)
         if last is not None and last[0] == now:
             return last[1]
-        seconds = self._slow.get(link, LATENCY_SECONDS if source != target else LATENCY_SECONDS / 10)
+        seconds = self._slow.get(link, LATENCY_SECONDS if link[0] != link[1] else LATENCY_SECONDS / 10)
         arrival = now + seconds * (0.5 + self.world.random.random())
         self._last[link] = now, arrival
         return arrival
@@ -104,34 +105,43 @@ class Network:
 class Flow:
     """One direction of one connection. It passes each sent item to `deliver`, in order."""
 
-    __slots__ = ("_armed", "_deliver", "_network", "_queue", "_unsent", "is_closed", "source", "target")
+    __slots__ = (
+        "_busy_for",
+        "_link",
+        "_method",
+        "_network",
+        "_owner",
+        "_queue",
+        "is_closed",
+        "source",
+        "target",
+        "unsent",
+    )
 
     def __init__(self, network: Network, source: str, target: str, deliver: Callable[..., object]) -> None:
         self._network = network
         self.source = source
         self.target = target
-        self._deliver = deliver
-        self._queue: deque[tuple[float, int, tuple[Any, ...]]] = deque()
-        self._unsent = 0
-        self._armed = False
+        self._link = source, target
+        # Only pending deliveries keep the connection alive. A reference cycle would keep every finished
+        # call in memory until the run ends, because the collector is off.
+        self._owner, self._method = weakref.ref(deliver.__self__), deliver.__func__
+        self._busy_for: Connection | None = None
+        self._queue: list[tuple[float, int, tuple[Any, ...]]] = []
+        self.unsent = 0  # bytes that have not arrived
         self.is_closed = False
-
-    @property
-    def unsent(self) -> int:
-        """Bytes that have not arrived."""
-        return self._unsent
 
     def send(self, size: int, *what: Any) -> None:
         if self.is_closed:
             return
         network = self._network
-        when = network.arrival(self.source, self.target)
-        if self._queue:
-            when = max(when, self._queue[-1][0])
+        when = network.arrival(self._link)
+        if self._queue and when < self._queue[-1][0]:
+            when = self._queue[-1][0]
         self._queue.append((when, size, what))
-        self._unsent += size
-        if not self._armed:
-            self._armed = True
+        self.unsent += size
+        if self._busy_for is None:
+            self._busy_for = self._owner()
             network.world.at(when, self._arrive)
 
     def break_off(self) -> None:
@@ -139,40 +149,40 @@ class Flow:
         queue, network = self._queue, self._network
         whole = not network.is_cut(self.source, self.target)
         while queue and whole:
-            _, _, what = queue.popleft()
+            _, _, what = queue.pop(0)
             whole = network.world.random.random() < 0.5
             if whole:
-                self._deliver(*what)
+                self._method(self._busy_for, *what)
             elif what[0] == "part" and len(what[1]) > 1:
-                self._deliver("part", what[1][: network.world.random.randrange(1, len(what[1]))])
+                self._method(
+                    self._busy_for, "part", what[1][: network.world.random.randrange(1, len(what[1]))]
+                )
         self.close()
 
     def close(self) -> None:
         """Close the flow and drop the data in flight."""
         self.is_closed = True
         self._queue.clear()
-        self._unsent = 0
+        self.unsent = 0
 
     def go_on(self, seconds: float) -> None:
         self._network.world.after(seconds, self._arrive)
 
     def _arrive(self) -> None:
         queue, network = self._queue, self._network
-        if queue and network.is_cut(self.source, self.target):
+        if queue and self._link in network._cut:
             network.hold(self)
             return
         now = network.world.now
-        if network.frail and network.world.random.random() < network.frail.get(
-            (self.source, self.target), 0.0
-        ):
-            self._deliver.__self__.reset()
+        if network.frail and network.breaks(*self._link):
+            self._busy_for.reset()
             return
         while queue and queue[0][0] <= now:
-            _, size, what = queue.popleft()
-            self._unsent -= size
+            _, size, what = queue.pop(0)
+            self.unsent -= size
             network.delivered += 1
-            self._deliver(*what)
+            self._method(self._busy_for, *what)
         if queue:
             network.world.at(queue[0][0], self._arrive)
         else:
-            self._armed = False
+            self._busy_for = None

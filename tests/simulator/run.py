@@ -38,6 +38,7 @@ class Report:
     """The result of a run. The same seed gives the same `digest`."""
 
     seed: int
+    members: int
     seconds: float
     digest: str
     outcomes: Counter[str]
@@ -148,7 +149,14 @@ class Run:
             for log in sorted(machine.disk.root.rglob("*.wal")):
                 digest.update(log.read_bytes())
         outcomes = Counter(operation.outcome.value for operation in operations)
-        return Report(self.seed, self.world.now, digest.hexdigest()[:16], outcomes, len(self.schedule))
+        return Report(
+            self.seed,
+            len(self.cluster.machines),
+            self.world.now,
+            digest.hexdigest()[:16],
+            outcomes,
+            len(self.schedule),
+        )
 
 
 def _settings(choice: random.Random) -> dict[str, object]:

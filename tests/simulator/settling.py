@@ -121,7 +121,8 @@ class Settling:
 
         self._ask(lock, "the lock")
         left = self._ask(self._leased, "a read of leased keys")
-        if left and not self.cluster.until(lambda: False, LEASES_SECONDS):
+        if left:
+            self.world.advance(self.world.now + LEASES_SECONDS)
             left = self._ask(self._leased, "a read of leased keys")
         if left:
             raise Violation(f"{left} keys outlive their leases")
@@ -151,7 +152,7 @@ class Settling:
                 return
             if self.world.now > end:
                 raise Violation(f"members differ in their databases: {hashes}")
-            self.cluster.until(lambda: False, 1.0)
+            self.world.advance(self.world.now + 1.0)
 
     def _whole_hash(self, machine: Machine) -> int:
         async def ask() -> int:
@@ -166,9 +167,9 @@ class Settling:
     def _check_lines(self) -> None:
         """Check that no member has logged an unexpected error."""
         for now, name, level, line in self.cluster.lines:
-            fields = json.loads(line)
-            foreseen = fields["msg"] in FORESEEN or any(text in line for text in OF_DISKS)
-            if level >= logs.ERROR and not foreseen:
+            if level < logs.ERROR or any(text in line for text in OF_DISKS):
+                continue
+            if json.loads(line)["msg"] not in FORESEEN:
                 raise Violation(f"{name} logged at {now:.3f}: {line.decode()[:2000]}")
 
     def _revision(self, machine: Machine) -> int:

@@ -66,7 +66,7 @@ class Surroundings:
             rate=machine.clock_rate,
             began=machine.uptime,
             turn_seconds=machine.turn_seconds,
-            enter=lambda: _running.append(self),
+            enter=partial(_running.append, self),
             leave=self._leave,
         )
         self.files = SimulatedFiles(machine.disk)
@@ -90,9 +90,11 @@ class Surroundings:
     def _synced(self) -> None:
         if self._is_aside or not self.machine.is_ready:
             return
-        stack = traceback.extract_stack()[:-2]
-        if not any(frame.name in ("close", "stop") for frame in stack):  # blocking is harmless at shutdown
-            self.machine.waits.append(f"{self.world.now:.3f}:\n{''.join(traceback.format_list(stack[-5:]))}")
+        callers = {frame.f_code.co_name for frame, _ in traceback.walk_stack(sys._getframe(2))}
+        if callers.isdisjoint(("close", "stop")):  # blocking is harmless at shutdown
+            self.machine.waits.append(
+                f"{self.world.now:.3f}:\n{''.join(traceback.format_stack(sys._getframe(2), 5))}"
+            )
 
     def new_descriptor(self) -> int:
         self._descriptors += 1

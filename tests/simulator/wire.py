@@ -8,7 +8,6 @@ arrives, after it, or during the response. As in the native wire, events queue u
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -42,7 +41,7 @@ def joined(body: Body) -> bytes:
     return body if isinstance(body, bytes) else b"".join(body)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Request:
     """`_native.HttpRequest`."""
 
@@ -52,7 +51,7 @@ class Request:
     body: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Response:
     """`_native.HttpResponse`."""
 
@@ -101,7 +100,7 @@ class Server:
         self.streamed_paths = frozenset(streamed_paths)
         self.backlog_bytes = 1 << 20
         self._wake = wake
-        self._events: deque[tuple[Any, ...]] = deque()
+        self._events: list[tuple[Any, ...]] = []
         self._given_up: set[int] = set()  # calls whose clients have gone since events were drained
         self._calls: dict[int, Exchange | GrpcCall] = {}
         self._count = 0
@@ -134,11 +133,13 @@ class Server:
         if self._given_up:
             gone, self._given_up = self._given_up, set()
             kept = [event for event in self._events if event[0] not in BEGINNINGS or event[1] not in gone]
-            self._events = deque(kept)
+            self._events = kept
         events = self._events
-        drained = [events.popleft() for _ in range(min(max_events, len(events)))]
-        if events:
-            self._wake.ring()
+        if len(events) <= max_events:
+            self._events = []
+            return events
+        drained, self._events = events[:max_events], events[max_events:]
+        self._wake.ring()
         return drained
 
     # Serving

@@ -13,12 +13,13 @@ between any two callbacks while the others go on. Rules that hold here:
 from __future__ import annotations
 
 import asyncio
-import heapq
 import random
 from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 from contextvars import Context
+from functools import partial
+from heapq import heappop, heappush
 from typing import Any
 
 TURN_SECONDS = 20e-6
@@ -36,14 +37,23 @@ class World:
 
     def at(self, when: float, run: Callable[..., object], *args: object) -> None:
         self._count += 1
-        heapq.heappush(self._events, (when if when > self.now else self.now, self._count, run, args))
+        heappush(self._events, (when if when > self.now else self.now, self._count, run, args))
 
     def after(self, seconds: float, run: Callable[..., object], *args: object) -> None:
-        self.at(self.now + seconds, run, *args)
+        self._count += 1
+        heappush(self._events, (self.now + seconds, self._count, run, args))
+
+    def skip(self, seconds: float) -> None:
+        """Move the clock forward without running anything. Overdue events then run late, in their order."""
+        self.now += seconds
+        events = sorted(self._events)
+        self._events.clear()
+        for when, _, run, args in events:
+            self.at(when, run, *args)
 
     def advance(self, until: float, stop: Callable[[], bool] | None = None) -> None:
         """Run events up to the time `until`, or until `stop()` is true."""
-        events, pop = self._events, heapq.heappop
+        events, pop = self._events, heappop
         while events and events[0][0] <= until:
             if stop is not None and stop():
                 return
@@ -51,6 +61,33 @@ class World:
             run(*args)
         if stop is None or not stop():
             self.now = max(self.now, until)
+
+
+class Handle:
+    """A callback or a timer. asyncio's own handles cost several times as much to make and to run."""
+
+    __slots__ = ("args", "callback", "context", "due")
+
+    def __init__(
+        self,
+        callback: Callable[..., object],
+        args: tuple[Any, ...],
+        context: Context | None,
+        due: float = 0.0,
+    ) -> None:
+        self.callback: Callable[..., object] | None = callback
+        self.args = args
+        self.context = context
+        self.due = due
+
+    def cancel(self) -> None:
+        self.callback, self.args = None, ()
+
+    def cancelled(self) -> bool:
+        return self.callback is None
+
+    def when(self) -> float:
+        return self.due
 
 
 class Loop(asyncio.AbstractEventLoop):
@@ -73,7 +110,7 @@ class Loop(asyncio.AbstractEventLoop):
         self.turn_seconds = turn_seconds
         self._enter = enter
         self._leave = leave
-        self._ready: deque[asyncio.Handle] = deque()
+        self._ready: deque[Handle] = deque()
         self._turn_asked = False
         self._free_at = 0.0
         self._readers: dict[int, Callable[[], object]] = {}
@@ -89,31 +126,37 @@ class Loop(asyncio.AbstractEventLoop):
 
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> asyncio.TimerHandle:
+    ) -> Handle:
         return self.call_at(self.time() + delay, callback, *args, context=context)
 
     def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> asyncio.TimerHandle:
-        timer = asyncio.TimerHandle(when, callback, args, self, context)
+    ) -> Handle:
+        timer = Handle(callback, args, context, when)
         if not self.dead:
             self._world.at(self._since + (when - self._began) / self._rate, self._due, timer)
         return timer
 
-    def _due(self, timer: asyncio.TimerHandle) -> None:
-        if not timer.cancelled() and not self.dead:
-            self._ready.append(timer)
+    def _due(self, timer: Handle) -> None:
+        if timer.callback is None or self.dead:
+            return
+        self._ready.append(timer)
+        world = self._world
+        if (
+            self._turn_asked
+            or self._free_at > world.now
+            or (world._events and world._events[0][0] <= world.now)
+        ):
             self._ask_turn()
-
-    def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Required by asyncio's timer handles."""
+        else:
+            self._turn()  # it would be the next event, so it need not go through the queue
 
     # Turns
 
     def call_soon(
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> asyncio.Handle:
-        handle = asyncio.Handle(callback, args, self, context)
+    ) -> Handle:
+        handle = Handle(callback, args, context)
         if not self.dead:
             self._ready.append(handle)
             if not self._turn_asked:
@@ -125,7 +168,10 @@ class Loop(asyncio.AbstractEventLoop):
     def _ask_turn(self) -> None:
         if not self._turn_asked and not self.suspended:
             self._turn_asked = True
-            self._world.at(self._free_at, self._turn)
+            world = self._world  # `World.at`, inlined for the most frequent event
+            world._count += 1
+            when = self._free_at if self._free_at > world.now else world.now
+            heappush(world._events, (when, world._count, self._turn, ()))
 
     def _turn(self) -> None:
         self._turn_asked = False
@@ -139,8 +185,20 @@ class Loop(asyncio.AbstractEventLoop):
         try:
             for _ in range(len(ready)):
                 handle = ready.popleft()
-                if not handle._cancelled:
-                    handle._run()
+                callback = handle.callback
+                if callback is None:
+                    continue
+                try:
+                    if handle.context is None:
+                        callback(*handle.args)
+                    else:
+                        handle.context.run(callback, *handle.args)
+                except (SystemExit, KeyboardInterrupt):
+                    raise
+                except BaseException as error:
+                    self.call_exception_handler(
+                        {"message": f"Exception in callback {callback!r}", "exception": error}
+                    )
                 if self.dead:
                     return
         finally:
@@ -177,7 +235,7 @@ class Loop(asyncio.AbstractEventLoop):
     # Descriptors: those of `wire.Wake`
 
     def add_reader(self, fd: int, callback: Callable[..., object], *args: Any) -> None:
-        self._readers[fd] = lambda: callback(*args)
+        self._readers[fd] = partial(callback, *args)
 
     def remove_reader(self, fd: int) -> bool:
         return self._readers.pop(fd, None) is not None
