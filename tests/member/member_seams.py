@@ -41,8 +41,8 @@ Response = TypeVar("Response", bound=Request)
 class InPlace(Executor):
     """Runs work immediately. While `hangs` is set, work waits for `go_on`."""
 
-    def __init__(self) -> None:
-        self.hangs = False
+    def __init__(self, *, hangs: bool = False) -> None:
+        self.hangs = hangs
         self.held: list[tuple[Future[Any], Callable[[], object]]] = []
 
     def submit(self, work: Callable[..., T], /, *args: object, **kwargs: object) -> Future[T]:

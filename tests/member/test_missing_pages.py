@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from cold_pages import ColdFiles, ColdMap, Disk, watch_lookups
 from google.protobuf.message import Message
+from member_seams import InPlace, UnsyncedFiles
+from simulator.pages import ColdMap, watched_lookups
 from watching_clients import Streams
 from whole_members import configured, content, put, serving
 
@@ -43,6 +44,22 @@ KINDS = {
 }
 
 
+class ColdFiles(UnsyncedFiles):
+    """`map` belongs to the database opened last. With `chilled`, it starts with no page in memory."""
+
+    map: ColdMap
+
+    def __init__(self, *, chilled: bool = False) -> None:
+        super().__init__()
+        self._chilled = chilled
+
+    def mmap(self, fd: int, length: int) -> ColdMap:
+        self.map = ColdMap(fd, length)
+        if self._chilled:
+            self.map.chill()
+        return self.map
+
+
 def key(number: int) -> bytes:
     return b"k%04d" % number
 
@@ -52,8 +69,9 @@ def value(number: int) -> bytes:
 
 
 @pytest.fixture(autouse=True)
-def _watched(monkeypatch: pytest.MonkeyPatch) -> None:
-    watch_lookups(monkeypatch)
+def _watched() -> Iterator[None]:
+    with watched_lookups():
+        yield
 
 
 @pytest.fixture(scope="module")
@@ -73,9 +91,9 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @asynccontextmanager
-async def cold(directory: Path) -> AsyncIterator[tuple[Member, Disk, ColdMap]]:
+async def cold(directory: Path) -> AsyncIterator[tuple[Member, InPlace, ColdMap]]:
     """The member on these data, with no page of them in memory."""
-    files, disk = ColdFiles(), Disk()
+    files, disk = ColdFiles(), InPlace(hangs=True)
     async with serving(configured(directory), files) as member:
         paging = Paging(member.backend, asyncio.get_running_loop(), disk)
         member.wait_by(paging)
@@ -89,10 +107,10 @@ async def cold(directory: Path) -> AsyncIterator[tuple[Member, Disk, ColdMap]]:
         assert not map.touched, "a page was touched that was not in memory"
 
 
-async def given(disk: Disk, work: asyncio.Future[T]) -> T:
+async def given(disk: InPlace, work: asyncio.Future[T]) -> T:
     """Let the disk give what is asked for until there is the answer."""
     while not work.done():
-        disk.turn()
+        disk.run_held()
         await asyncio.sleep(0)
     return work.result()
 
@@ -119,7 +137,7 @@ def test_while_a_read_waits_for_the_disk_others_are_answered(filled: Path) -> No
             assert not slow.done()
             await asyncio.sleep(0.1)
             assert not member.jobs._scheduled, "the loop can rest meanwhile"
-            assert len(disk) == 1, "asked once, however often the loop has come round"
+            assert len(disk.held) == 1, "asked once, however often the loop has come round"
             assert value(3) in b"".join((await given(disk, slow)).body)
 
     asyncio.run(run())
@@ -133,7 +151,7 @@ def test_an_entry_waits_for_what_it_reads_and_those_after_it_wait_too(filled: Pa
         async with cold(filled) as (member, disk, _):
             first = asyncio.create_task(write(member, TxnRequest(compare=[condition], success=[then])))
             second = asyncio.create_task(write(member, PutRequest(key=b"a", value=b"second")))
-            while not len(disk):
+            while not len(disk.held):
                 await asyncio.sleep(0)
             assert not first.done()
             assert not second.done()
@@ -334,6 +352,6 @@ def test_while_all_pages_are_there_nobody_asks(filled: Path, monkeypatch: pytest
             while backend.paging is None:
                 map.cold = frozenset((backend.database.free.marks.rindex(0),))  # one that is in use just now
                 await asyncio.sleep(0)
-            assert not len(disk)
+            assert not len(disk.held)
 
     asyncio.run(run())

@@ -18,6 +18,12 @@ class Change:
     old: str
     new: str
 
+    def applied_to(self, text: str) -> str:
+        """Return the file's text with the defect in it. Raise ValueError unless `old` occurs exactly once."""
+        if text.count(self.old) != 1:
+            raise ValueError(f"{self.file} has this {text.count(self.old)} times: {self.old}")
+        return text.replace(self.old, self.new)
+
 
 @dataclass(frozen=True, slots=True)
 class Defect:
@@ -130,6 +136,15 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="start_during_a_compaction",
     ),
     _defect(
+        "a lease with very many keys ends in one step",
+        (
+            "lease/lessor.py",
+            "yield from job\n        self._end(lease)",
+            "yield\n        list(job)\n        self._end(lease)",
+        ),
+        schedule="end_of_a_lease_with_many_keys",
+    ),
+    _defect(
         "what followers forwarded to a cut-off leader is done later",
         (
             "member/proposals.py",
@@ -184,6 +199,11 @@ ONCE_THERE = (  # faults that pyetcd has had
             "elif False:",
         ),
         schedule="leader_whose_disk_hangs",
+    ),
+    _defect(
+        "the loop waits for pages that are not in memory",
+        ("storage/paging.py", "self._backend.paging = self\n", "pass\n"),
+        schedule="database_that_is_not_in_memory",
     ),
 )
 
@@ -312,7 +332,7 @@ IMAGINED = (
         "a compaction removes what is read at its own revision",
         (
             "mvcc/index.py",
-            "return kept == revision",
+            "return kept == number",
             "return False",
         ),
         schedule="read_at_the_compacted_revision",

@@ -19,7 +19,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pyetcd._native import Map
 from pyetcd.storage.files import Data, OsFiles
+from simulator.pages import WarmMap
 
 SECTOR = 512
 
@@ -68,6 +70,7 @@ class Disk:
         self.cut_after = -1  # changes; -1: never
         self.on_cut: Callable[[], object] = lambda: None
         self.locks: dict[str, SimulatedFiles] = {}  # by path; an mmap would hold a real lock too long
+        self.map_type: type[Map] = WarmMap
         self.is_full = False
         self.hangs = False  # no sync ends
         self.is_broken = False  # every write fails
@@ -213,6 +216,9 @@ class SimulatedFiles(OsFiles):
             self.funlock(fd)
             del self._fds[fd]
             super().close(fd)
+
+    def mmap(self, fd: int, length: int) -> Map:
+        return self._disk.map_type(fd, length)
 
     def lock(self, fd: int) -> bool:
         return self._disk.locks.setdefault(self._fds[fd], self) is self

@@ -21,7 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from simulator.client import CallFailed
-from simulator.stage import KV, Schedule, Stage, failure_of
+from simulator.stage import KV, MANY, Schedule, Stage, failure_of
 
 AUTH = "/etcdserverpb.Auth/"
 
@@ -130,6 +130,21 @@ async def watch_behind_a_partition(stage: Stage) -> None:
     await watching.told(last)
     revisions = [revision for revision, _ in watching.events()]
     assert revisions == list(range(revisions[0], last + 1))
+
+
+async def watch_across_a_commit(stage: Stage) -> None:
+    """https://github.com/etcd-io/etcd/issues/17247: a watch received an event twice because of a bug in the
+    caching of transactions. Here watches catch up from both the database and the write buffer."""
+    machine = stage.machines[0]
+    first = await stage.revision(machine) + 1
+    watches = []
+    for count in range(40):
+        await stage.put_many(machine, (count, count + 1))
+        watches.append(stage.watch(machine, MANY, first))
+        await asyncio.sleep(0.03)
+    for watching in watches:
+        await watching.told(first + 39)
+        assert watching.events() == [(first + at // 2, False) for at in range(80)]
 
 
 async def many_watchers_of_one_stream(stage: Stage) -> None:
@@ -256,6 +271,7 @@ SCHEDULES = (
     Schedule(crash_during_a_defragmentation),
     Schedule(progress_behind_events),
     Schedule(watch_behind_a_partition, settings=FEW_ENTRIES),
+    Schedule(watch_across_a_commit),
     Schedule(many_watchers_of_one_stream),
     Schedule(crash_during_a_compaction),
     Schedule(watch_of_a_compacted_deletion),

@@ -16,15 +16,20 @@ from pyetcd.proto.rpc_pb2 import (
     DeleteRangeResponse,
     LeaseGrantRequest,
     LeaseGrantResponse,
+    LeaseRevokeRequest,
+    LeaseRevokeResponse,
     MoveLeaderRequest,
     MoveLeaderResponse,
     PutRequest,
     PutResponse,
+    RangeRequest,
+    RangeResponse,
     RequestOp,
     TxnRequest,
     TxnResponse,
 )
 from simulator.cluster import CLIENTS
+from simulator.pages import ColdMap, watched_lookups
 from simulator.stage import KV, MANY, MANY_END, Schedule, Stage, failure_of
 
 
@@ -369,7 +374,54 @@ async def slow_file_of_the_log(stage: Stage) -> None:
     assert not leader.waits
 
 
+async def end_of_a_lease_with_many_keys(stage: Stage) -> None:
+    """The leader keeps serving while it deletes the keys."""
+    leader = await stage.leader()
+    member, around, path = leader.member, leader.around, "/etcdserverpb.Lease/Lease"
+    assert member is not None
+    assert around is not None
+    await stage.ask(leader, path + "Grant", LeaseGrantRequest(ID=7, TTL=60), LeaseGrantResponse)
+    for first in range(0, 2400, 120):
+        await stage.put_many(leader, range(first, first + 120), 7)
+    around.loop.turn_seconds = 0.01
+    revoke = stage.ask(leader, path + "Revoke", LeaseRevokeRequest(ID=7), LeaseRevokeResponse)
+    revoking, served = asyncio.ensure_future(revoke), 0
+    while not revoking.done():
+        await stage.ask(leader, KV + "Range", RangeRequest(key=b"key", serializable=True), RangeResponse)
+        served += member.state.is_unfinished
+    await revoking
+    assert served >= 10, f"only {served} reads were served during the revocation"
+    assert await stage.get(leader, MANY + b"000000") is None
+    await stage.all_alike()
+
+
+async def database_that_is_not_in_memory(stage: Stage) -> None:
+    """Threads fetch the missing pages, so that the loop never waits for a page fault."""
+    [machine] = stage.machines
+    for first in range(0, 1200, 120):
+        await stage.put_many(machine, range(first, first + 120))
+    await asyncio.sleep(2.0)
+    machine.kill()
+    machine.disk.map_type = ColdMap
+    stage.start_again(machine)
+    await stage.serves()
+    await asyncio.sleep(2.0)
+    assert machine.member is not None
+    map = machine.member.backend.database.pages.map
+    assert isinstance(map, ColdMap)
+    map.chill()
+    await asyncio.sleep(2.0)  # the member looks for missing pages once a second
+    cold = map.cold
+    with watched_lookups():
+        for number in range(0, 1200, 50):
+            assert await stage.get(machine, MANY + b"%06d" % number) is not None
+    assert not map.touched, "the loop has read pages that were not in memory"
+    assert map.cold < cold
+
+
 SCHEDULES = (
+    Schedule(end_of_a_lease_with_many_keys),
+    Schedule(database_that_is_not_in_memory, size=1),
     Schedule(new_member_whose_disk_hangs),
     Schedule(answers_that_get_lost),
     Schedule(quota_of_one_member, quotas=(360_000, 10_000_000, 10_000_000)),

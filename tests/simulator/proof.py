@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from pathlib import Path
 TESTS = Path(__file__).parents[1]
 SOURCE = TESTS.parent / "src" / "pyetcd"
 SECONDS = 300.0
+OUTDATED = re.compile(r"(Attribute|Import|Name|Syntax|Type)Error.*")  # such a failure proves nothing
 
 sys.path[0:1] = [str(TESTS)]
 
@@ -51,10 +53,7 @@ def search(defect: Defect, seconds: float, workers: int) -> str | None:
         shutil.copytree(SOURCE, copy, ignore=others)
         for change in defect.changes:
             place = copy / change.file
-            text = place.read_text()
-            if text.count(change.old) != 1:
-                raise SystemExit(f"{defect.name}: {change.file} does not have this once: {change.old}")
-            place.write_text(text.replace(change.old, change.new))
+            place.write_text(change.applied_to(place.read_text()))
         began = time.monotonic()
         found = _played(defect, directory) or _simulated(defect, directory, seconds, workers)
         return f"{time.monotonic() - began:4.0f} s, {found}" if found else None
@@ -65,7 +64,7 @@ def _played(defect: Defect, directory: str) -> str:
     if not defect.schedule:
         return ""
     run = _run(directory, "simulator/schedules.py", defect.schedule)
-    return f"schedule {defect.schedule}" if run.returncode else ""
+    return f"schedule {defect.schedule}: {run.stderr.splitlines()[-1]}"[:140] if run.returncode else ""
 
 
 def _simulated(defect: Defect, directory: str, seconds: float, workers: int) -> str:
@@ -78,13 +77,16 @@ def _simulated(defect: Defect, directory: str, seconds: float, workers: int) -> 
 
 
 def _run(directory: str, script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
+    run = subprocess.run(
         [sys.executable, str(TESTS / script), *arguments],
         env={**os.environ, "PYTHONPATH": directory},
         capture_output=True,
         text=True,
         check=False,
     )
+    if outdated := OUTDATED.search(run.stdout + run.stderr):
+        raise SystemExit(f"this defect no longer fits the code: {outdated[0]}")
+    return run
 
 
 def _compiled(place: Path) -> bool:

@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
+import ast
 import random
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from pyetcd._native import CANCEL, UNARY
 
 sys.path.append(str(Path(__file__).parents[1]))
 
+from simulator.defects import DEFECTS, Defect
 from simulator.disk import SECTOR, Disk, SimulatedFiles
 from simulator.network import Network
 from simulator.wire import Server, Wake
 from simulator.world import World
 
 HERE = Path(__file__).parent
+SOURCE = HERE.parents[1] / "src" / "pyetcd"
 
 
 def simulate(*arguments: str) -> str:
@@ -32,6 +38,25 @@ def test_the_same_seed_gives_the_same_run() -> None:
     first = simulate("--seed", "7", "--run-seconds", "5")
     assert "digest" in first
     assert first == simulate("--seed", "7", "--run-seconds", "5")
+
+
+def test_compiled_and_interpreted_code_give_the_same_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not any(SOURCE.rglob("*.cpython-*.so")):
+        pytest.skip("nothing is compiled")
+    compiled = simulate("--seed", "7", "--run-seconds", "20")
+    shutil.copytree(SOURCE, tmp_path / "pyetcd", ignore=shutil.ignore_patterns("*.cpython-*"))
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    assert compiled == simulate("--seed", "7", "--run-seconds", "20")
+
+
+@pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
+def test_a_defect_still_fits_the_source(defect: Defect) -> None:
+    for change in defect.changes:
+        ast.parse(change.applied_to((SOURCE / change.file).read_text()))
+    if defect.schedule:
+        assert any(f"async def {defect.schedule}(" in file.read_text() for file in HERE.glob("*.py"))
 
 
 def test_a_call_that_is_given_up_before_it_begins_does_not_begin() -> None:
