@@ -186,3 +186,16 @@ def test_damaged_messages_are_read_as_protobuf_reads_them(
             decode_slowly(bytes(encoded))
         return
     assert read == decode_slowly(bytes(encoded))
+
+
+@pytest.mark.parametrize("id", [2**63 - 1, 2**63, 2**64 - 1])
+def test_every_member_id_takes_the_fast_path(id: int) -> None:
+    data = codec.encode_message(Message(MessageType.MsgHeartbeat, to=id, from_=id, term=3))
+    message = codec._short_message(data)
+    assert message is not None
+    assert (message.to, message.from_, message.term) == (id, id, 3)
+
+
+@pytest.mark.parametrize("last", [b"", b"\x00", b"\x02", b"\x81\x00"])
+def test_a_member_id_with_an_odd_tenth_byte_is_left_to_protobuf(last: bytes) -> None:
+    assert codec._short_message(b"\x08\x08\x10" + b"\xff" * 9 + last) is None

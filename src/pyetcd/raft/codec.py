@@ -41,6 +41,8 @@ _P = TypeVar("_P", bound=ProtobufMessage)
 _NUMBERS: Final = frozenset((1, 2, 3, 4, 5, 6, 8, 10, 11, 13))  # fields of Message that are numbers
 _TYPES: Final = list(MessageType)  # by number
 _ENTRY_TYPES: Final = list(EntryType)
+_TO: Final = 0x10  # fields 2 and 3 of Message, member IDs
+_FROM: Final = 0x18
 _CONTEXT: Final = 0x62  # field 12 of Message, bytes
 _ENTRIES: Final = 0x3A  # field 7 of Message, messages
 _TYPE: Final = 0x08  # fields of Entry
@@ -139,7 +141,10 @@ def _short_message(data: bytes) -> Message | None:
         tag = data[at]
         behind = varint_end(data, at + 1, end)
         if not behind:
-            return None
+            # Half of all member IDs have the top bit set, which takes a tenth byte.
+            behind = at + 11
+            if tag not in (_TO, _FROM) or behind > end or data[behind - 1] != 1:
+                return None
         number = varint_of(data, at + 1, behind)
         at = behind
         if tag in (_CONTEXT, _ENTRIES):
