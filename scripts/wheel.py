@@ -1,13 +1,13 @@
-"""Make the wheels in dist/, and prove them: installed in clean environments without Rust and C, they serve.
+"""Build the wheels in dist/, and test each in a clean environment that has no Rust or C compiler.
 
-Two wheels, because what makes pyetcd quick comes from two compilers with different promises:
+There are two wheels, because the crate works across Python versions and mypyc's output does not:
 
-* `cp311-abi3`: Python sources and the native crate, which uses Python's stable interface. Runs on every
-  CPython from 3.11 on, interpreted.
-* `cp311-cp311`: the same, and the hot rooms compiled by mypyc, whose modules serve the one Python they were
-  made with. pip prefers it there. Other Pythons get theirs by running this script with them.
+* `cp311-abi3` has the Python sources and the native crate, which uses Python's stable ABI. It runs
+  interpreted on every CPython from 3.11 on.
+* `cp311-cp311` adds the hot rooms compiled by mypyc for one Python version, on which pip prefers it. To build
+  it for another version, run this script with that Python.
 
-The tag's glibc is the newest that any shared object asks for, found in the objects themselves.
+The platform tag names the newest glibc version that any of the shared objects requires.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _WHEEL = re.compile(r"(?P<name>[^-]+-[^-]+)-(?P<python>[^-]+)-(?P<abi>[^-]+)-(?P
 
 
 def native_wheel(directory: Path) -> Path:
-    """The interpreted one, as maturin makes it."""
+    """Build the interpreted wheel with maturin."""
     environment = {**os.environ, "VIRTUAL_ENV": sys.prefix}
     environment.pop("CONDA_PREFIX", None)
     maturin = Path(sys.prefix) / "bin" / "maturin"
@@ -51,7 +51,7 @@ def native_wheel(directory: Path) -> Path:
 
 
 def compiled_wheel(native: Path, directory: Path) -> Path:
-    """The same with the compiled modules, under the tag of this Python."""
+    """Copy the interpreted wheel, add the compiled modules, and tag it for this Python."""
     objects = sorted(path for path in SOURCE.rglob("*.so") if not path.name.endswith(NATIVE))
     made_for = sysconfig.get_config_var("EXT_SUFFIX")
     assert all(path.name.endswith(made_for) for path in objects), "compiled for another Python"
@@ -88,7 +88,7 @@ def compiled_wheel(native: Path, directory: Path) -> Path:
 
 
 def glibc(path: Path) -> int:
-    """The newest 2.x that a shared object, or those in a wheel, ask for."""
+    """Return the highest x of glibc 2.x that a shared object, or those in a wheel, require."""
     data = [path.read_bytes()]
     if path.suffix == ".whl":
         with zipfile.ZipFile(path) as wheel:
@@ -103,7 +103,7 @@ def oldest_packages() -> list[str]:
 
 
 def prove(wheel: Path, packages: list[str]) -> None:
-    """Install it where there is no compiler, beside `packages`, and put and get on a server of it."""
+    """Install the wheel and `packages` without a compiler, and run the smoke test."""
     with tempfile.TemporaryDirectory(prefix="pyetcd-wheel-") as made:
         place = Path(made)
         python = place / "venv" / "bin" / "python"

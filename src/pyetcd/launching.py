@@ -1,4 +1,4 @@
-"""What `embed` and `testing` share: free ports, and settings as a command line. Imports little."""
+"""Picks free ports and builds command lines for `embed` and `testing`. It must stay cheap to import."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Final
 
 Setting = str | int | float | bool
 
-PORT_TAKEN: Final = "address already in use"  # how a server says that somebody else has the port
+PORT_TAKEN: Final = "address already in use"  # part of the server's error message
 PORTS_TRIED_MAX: Final = 5
 
 
 def free_port() -> int:
-    """One on 127.0.0.1 that nobody listens on at this moment. Whoever uses it later may find it taken."""
+    """Return a port that is free on 127.0.0.1 now. Another process may take it before the caller does."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]
@@ -21,14 +21,14 @@ def free_port() -> int:
 
 
 class Addressed:
-    """Listens where its flags say, otherwise on free ports of 127.0.0.1."""
+    """The listen URLs of a member: those in its flags, or free ports on 127.0.0.1."""
 
     def __init__(self, flags: Mapping[str, Setting]) -> None:
         self._flags: Final = flags
         self._choose_ports()
 
     def _choose_ports(self) -> None:
-        """Again, when somebody else was faster to take those."""
+        """Pick the ports. Call it again if another process took one first."""
         client, peer = free_port(), free_port()
         self.client_url = str(self._flags.get("listen_client_urls", f"http://127.0.0.1:{client}"))
         self.peer_url = str(self._flags.get("listen_peer_urls", f"http://127.0.0.1:{peer}"))
@@ -40,7 +40,7 @@ class Addressed:
 
 
 def command_line(settings: Mapping[str, Setting]) -> list[str]:
-    """Settings by name, with underscores for dashes, as flags."""
+    """Turn settings, named with underscores for dashes, into flags."""
     return [f"--{name.replace('_', '-')}={_text(value)}" for name, value in settings.items()]
 
 

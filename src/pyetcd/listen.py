@@ -1,12 +1,10 @@
-"""Sockets that listen, from the URLs that ask for them to the wire that serves them.
+"""Binds listening sockets for URLs and hands them to the native server.
 
-Rules that hold here:
-
-* What one address is asked for by several URLs (`http://` and `https://`) is one socket that takes both.
-* A socket that the service manager has bound already is taken rather than bound again.
-* A name with addresses of both families listens on IPv4, an empty host on all of both, as in Go.
-* A socket file that somebody left behind is replaced; any other file is not. Ours is removed at the end,
-  that of the service manager is not.
+* URLs with the same address (`http://` and `https://`) share one socket that accepts both.
+* A socket that the service manager has already bound is reused.
+* As in Go, a name with both kinds of address listens on IPv4, and an empty host on all IPv4 and IPv6 ones.
+* A stale socket file is replaced, but no other kind of file. On shutdown we remove the socket files that we
+  created, and leave those of the service manager.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ PORT_MAX: Final = 65535
 
 @dataclass(slots=True)
 class Entrance:
-    """A bound socket, and what it takes. `tls`: None for plain text alone."""
+    """A bound socket and the protocols that it accepts. `tls` is None if it accepts only plain text."""
 
     url: Url
     socket: socket.socket
@@ -37,15 +35,15 @@ class Entrance:
     plain: bool = True
     grpc: bool = True
     http: bool = True
-    has_file: bool = False  # a socket file that was made for it
+    has_file: bool = False  # whether we created a socket file for it
 
     @property
     def address(self) -> str:
-        """As log lines have it: host and port, or a path."""
+        """The address for log lines: host and port, or a path."""
         return self.url.host + self.url.path
 
     def open(self, server: Server) -> None:
-        """Let the wire accept; the socket is the wire's from now on."""
+        """Start accepting connections. The native server takes ownership of the socket."""
         assert self.tls is not None or self.plain, "a secure URL is never served in plain text"
         serves = (self.tls, self.plain, self.grpc, self.http)
         if self.has_file:
@@ -54,7 +52,7 @@ class Entrance:
             server.listen(self.socket.detach(), *serves)
 
     def close(self) -> None:
-        """Let go of a socket that was not opened."""
+        """Close the socket unless `open` has handed it over."""
         if self.has_file and self.socket.fileno() >= 0:
             with suppress(OSError):
                 os.remove(self.url.socket_path)
@@ -62,7 +60,7 @@ class Entrance:
 
 
 class Sockets:
-    """Binds. `inherited`: sockets that listen already; each is taken by the URL of its address."""
+    """Binds URLs to sockets. A URL reuses the `inherited` listening socket with its address, if any."""
 
     def __init__(self, inherited: Iterable[socket.socket] = (), *, reuse_port: bool = False) -> None:
         self._inherited = list(inherited)
@@ -71,8 +69,10 @@ class Sockets:
     def bind(
         self, urls: Sequence[Url], tls: Tls | None = None, *, grpc: bool = True, http: bool = True
     ) -> list[Entrance]:
-        """One socket for each address, in the order of the URLs. `tls` is needed where one is secure.
-        OSError with Go's words when an address cannot be had."""
+        """Bind one socket per address, in the order of the URLs. Secure URLs require `tls`.
+
+        Raise CannotListen if an address cannot be bound.
+        """
         places: dict[str, list[Url]] = {}
         for url in urls:
             places.setdefault(url.host + url.path, []).append(url)
@@ -96,7 +96,7 @@ class Sockets:
         return [_text(each) for each in self._inherited]
 
     def _bind(self, url: Url) -> tuple[socket.socket, bool]:
-        """A socket that listens, and whether it was made here."""
+        """Return a listening socket, and whether it was created rather than inherited."""
         for each in self._inherited:
             if _is_at(each, url):
                 self._inherited.remove(each)
@@ -139,7 +139,7 @@ def _bind_tcp(host: str, port: int, reuse_port: bool) -> socket.socket:
 def _addresses(host: str, port: int) -> list[tuple[int, tuple[str, int]]]:
     if not host:
         return [(socket.AF_INET6, ("::", port)), (socket.AF_INET, ("0.0.0.0", port))]
-    # In bytes: Python would load a codec for names in other scripts, which URLs do not have.
+    # Pass bytes: for a str, Python would load the IDNA codec, which these URLs do not need.
     found = socket.getaddrinfo(host.encode(), port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     pairs = [(int(family), (str(address[0]), port)) for family, _, _, _, address in found]
     return sorted(pairs, key=lambda pair: pair[0] == socket.AF_INET6)
@@ -159,7 +159,7 @@ def _bind_unix(path: str) -> socket.socket:
 
 
 def _failed(error: OSError, what: str) -> OSError:
-    """An error whose text is Go's, and nothing besides."""
+    """Return an error with Go's message, without Python's `[Errno n]` prefix."""
     reason = os.strerror(error.errno).lower() if error.errno else str(error)
     failure = OSError(f"{what}: bind: {reason}")
     failure.errno = error.errno

@@ -14,11 +14,14 @@ import uvloop
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-CLOCK_SECONDS = 0.001  # what libuv's clock can tell apart
+CLOCK_SECONDS = 0.001  # the resolution of libuv's clock
 
 
 class Loop(uvloop.Loop):
-    """Has an exact time, where uvloop's is when the turn began, in milliseconds, and is never early."""
+    """A uvloop with an exact clock and timers that never fire early.
+
+    uvloop's own clock has millisecond resolution and stands still during an iteration.
+    """
 
     time = staticmethod(time.monotonic)
 
@@ -35,6 +38,6 @@ class Loop(uvloop.Loop):
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
-    """`asyncio.run` on such a loop."""
+    """Like `asyncio.run`, but on a `Loop`."""
     with asyncio.Runner(loop_factory=Loop) as runner:
         return runner.run(main)

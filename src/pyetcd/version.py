@@ -1,6 +1,6 @@
-"""The versions this server speaks for, those of the etcd it stands in for; and what it runs on.
+"""The etcd versions that this server reports, and the platform that it runs on.
 
-`platform` would tell the latter too, and adds a fiftieth to the time of a start.
+The `platform` module is not used, because importing it adds 2% to the start time.
 """
 
 import os

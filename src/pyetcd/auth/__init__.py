@@ -1,18 +1,19 @@
-"""Who may do what: users, roles and their permissions, tokens, passwords.
+"""Authentication and authorization: users, roles, permissions, tokens and passwords.
 
-The state lives in etcd's three buckets, in etcd's bytes, and changes only through entries of the log, so it
-is the same on every member; each change raises the auth revision, and a request carries the revision at which
-its caller was made out. One that is older when it is applied is refused ("revision of auth store is old"),
-because what was allowed then may not be allowed now.
+The state lives in etcd's three auth buckets, in etcd's encoding. Only log entries change it, so it is the
+same on every member. Each change raises the auth revision. A request carries the auth revision at which its
+caller was identified. If that revision is outdated when the request is applied, the request fails with
+"revision of auth store is old", because the permissions may have changed.
 
-| module | what it decides |
+| module | responsibility |
 | --- | --- |
-| `caller` | who asks: a name and the auth revision at which that was found out |
+| `caller` | the identity behind a request: a user name and an auth revision |
 | `accounts` | users and roles in the database |
-| `intervals`, `access` | which keys a user may read and write |
-| `store` | what is permitted, the entries that change users and roles, on and off |
-| `requests` | which permissions a request needs, transactions at any depth included |
-| `passwords` | bcrypt, in threads of its own, a bounded number at a time |
-| `tokens`, `simple_tokens`, `signed_tokens` | what stands for a name on a request |
-| `token_form`, `signing` | how a signed token looks, and the algorithms and keys it is signed with |
+| `intervals`, `access` | the keys that a user may read and write |
+| `store` | permission checks, changes to users and roles, enabling and disabling |
+| `entries` | dispatching auth entries of the log to the store |
+| `requests` | the permissions that a request needs, including nested transactions |
+| `passwords`, `remembered` | bcrypt in a bounded thread pool, and the password cache |
+| `provider`, `tokens`, `simple_tokens`, `signed_tokens` | the tokens that identify a user on a request |
+| `token_form`, `signing` | the encoding of signed tokens, and their algorithms and keys |
 """

@@ -1,4 +1,4 @@
-"""What one user may do, put together from the roles."""
+"""Merges a user's roles into that user's effective permissions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ ROOT: Final = "root"  # the name of the user that must exist, and of the role th
 
 
 class Access:
-    """The keys a user may read and write; a root may everything."""
+    """The keys that a user may read and write. A user with the root role may access all keys."""
 
     __slots__ = ("is_root", "reads", "writes")
 

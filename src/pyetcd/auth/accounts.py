@@ -9,11 +9,11 @@ from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.errors import INVALID_ARGUMENT, EtcdError
 from pyetcd.storage.schema import AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, uint64
 
-NAME_BYTES_MAX: Final = 32 << 10  # of a key in the database; a longer one ends real etcd
+NAME_BYTES_MAX: Final = 32 << 10  # the longest database key; a longer name crashes etcd
 
 
 class Backend(Protocol):
-    """What is asked of the database."""
+    """The database operations that this room needs."""
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None: ...
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None: ...
@@ -24,7 +24,7 @@ class Backend(Protocol):
 
 
 class Accounts:
-    """Reads and writes single users and roles; rules are the store's."""
+    """Reads and writes users and roles. `AuthStore` enforces the rules."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -50,7 +50,7 @@ class Accounts:
         return None if data is None else User.FromString(data)
 
     def users(self) -> Sequence[User]:
-        """By name."""
+        """Return all users, sorted by name."""
         return [User.FromString(data) for _, data in self._backend.scan(AUTH_USERS, b"")]
 
     def put_user(self, user: User) -> None:
@@ -64,7 +64,7 @@ class Accounts:
         return None if data is None else Role.FromString(data)
 
     def roles(self) -> Sequence[Role]:
-        """By name."""
+        """Return all roles, sorted by name."""
         return [Role.FromString(data) for _, data in self._backend.scan(AUTH_ROLES, b"")]
 
     def put_role(self, role: Role) -> None:
@@ -75,7 +75,7 @@ class Accounts:
 
 
 def check_name(name: str) -> bytes:
-    """The name of a new user or role, as the database's key."""
+    """Return the database key for a new user or role. Raise EtcdError if the name is too long."""
     encoded = name.encode()
     if len(encoded) > NAME_BYTES_MAX:
         raise EtcdError(INVALID_ARGUMENT, "etcdserver: name is too long")

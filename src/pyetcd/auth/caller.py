@@ -1,7 +1,7 @@
-"""Who asks: what a request's token or certificate says, and what travels with it in the log.
+"""The identity behind a request, taken from its token or certificate and stored with it in the log.
 
 An entry's header carries the name and the auth revision (fields 2 and 3 of RequestHeader), so that every
-member judges the same caller.
+member checks permissions for the same caller.
 """
 
 from __future__ import annotations
@@ -12,8 +12,7 @@ from pyetcd.proto.splice import field_bytes, field_varint
 
 
 class Caller:
-    """A user's name, and the auth revision at which it was found out. `encoded`: both, as in an entry's
-    header."""
+    """A user name and the auth revision at which it was identified. `encoded` has both as header fields."""
 
     __slots__ = ("encoded", "name", "revision")
 

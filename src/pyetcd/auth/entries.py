@@ -1,7 +1,7 @@
-"""Entries of the log that concern users and roles, and whose entries they are.
+"""Applies the log entries about users and roles, and reads the caller from an entry's header.
 
-Which are for a root alone is said here, in one table (etcd's needAdminPermission); what else an entry needs
-is asked by what it does.
+`ADMIN` lists the entries that require the root role, like etcd's needAdminPermission. The store's method for
+an entry makes any other permission check.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _NOTHING: Final = b""
 
 
 class AuthEntries:
-    """Applies them; what the answer says besides its header is returned encoded."""
+    """Dispatches auth entries to the store."""
 
     def __init__(self, store: AuthStore) -> None:
         self._store = store
@@ -72,7 +72,10 @@ class AuthEntries:
         )
 
     def apply(self, kind: int, request: Message, caller: Caller, index: int, told: bool) -> bytes:
-        """`told`: somebody here waits for the answer. Raises the EtcdError that refuses it."""
+        """Apply an entry and return the encoded response without its header, or raise EtcdError.
+
+        `told` is true if a client of this member is waiting for the response.
+        """
         if kind in ADMIN:
             self._store.check_admin(caller)
         change = self._changes.get(kind)
@@ -85,13 +88,13 @@ class AuthEntries:
 
 
 class EntryCallers:
-    """Who made the entries that come from elsewhere: their headers say so."""
+    """Reads callers from the headers of entries that were proposed elsewhere, and caches them."""
 
     def __init__(self) -> None:
-        self._known: dict[bytes, Caller] = {}  # by what a header says beside its ID
+        self._known: dict[bytes, Caller] = {}  # keyed by the header without its request ID
 
     def of(self, data: bytes) -> Caller:
-        """`data`: an entry's. It has been parsed before, so it is a message."""
+        """Return the caller of an entry. `data` must already be known to parse."""
         header = _header(data)
         if not header:
             return NOBODY
@@ -109,7 +112,7 @@ class EntryCallers:
 
 
 def _header(data: bytes) -> bytes:
-    """Ours comes first in an entry, Go's last."""
+    """Return the entry's header. pyetcd encodes it first, and etcd last."""
     if data[:2] == _HEADER and len(data) > 2 and data[2] < 0x80:
         return data[3 : 3 + data[2]]
     for number, wire_type, at, behind in fields(data):

@@ -1,7 +1,7 @@
 """Sets of keys, as permissions describe them: single keys, ranges, and ranges without an end.
 
-Permissions that touch or overlap are one range here, so a question is one search (etcd keeps a tree of them
-and walks it, to the same answers).
+Adjacent and overlapping permissions are merged, so a check is one binary search. etcd walks an interval tree
+and gets the same answers.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ OPEN_END = b"\x00"  # as a range end: everything from the key on
 
 
 class Intervals:
-    """Disjoint ranges [begin, end) in ascending order; an end of None is none."""
+    """Disjoint ranges [begin, end) in ascending order. An end of None means unbounded."""
 
     __slots__ = ("_begins", "_ends")
 
@@ -39,7 +39,7 @@ class Intervals:
         return end is None or key < end
 
     def end_of(self, key: bytes) -> bytes | None:
-        """Up to where all keys from `key` on are in the set; `key` if it is not itself, None for no end."""
+        """Return the end of the range that contains `key` (None if unbounded), or `key` if no range does."""
         at = bisect_right(self._begins, key) - 1
         if at < 0:
             return key

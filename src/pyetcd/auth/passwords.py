@@ -1,9 +1,8 @@
-"""Passwords and bcrypt.
+"""Hashes and checks passwords with bcrypt.
 
-A hash takes tens of milliseconds on purpose, so it is made and compared in threads of its own, a bounded
-number at a time: who logs in waits for others who log in, nobody else does. Whether there is a user of a name
-is not to be told by the time an answer takes: where there is nothing to compare with, something is compared
-that costs as much as root's.
+A hash deliberately takes tens of milliseconds, so hashing runs in a bounded thread pool. Logins wait for each
+other, but do not delay other requests. The response time must not reveal whether a user exists. For an
+unknown user, the password is therefore compared with a decoy hash that costs as much as root's.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from pyetcd.proto.errors import UNKNOWN, EtcdError
 COST_MIN: Final = 4
 COST_MAX: Final = 31
 COST_DEFAULT: Final = 10
-DECOY_COST_MAX: Final = 14  # unless new passwords cost more: everybody waits for a decoy
+DECOY_COST_MAX: Final = 14  # caps the wait for a decoy, unless the configured cost is higher
 BYTES_MAX: Final = 72  # of a password; bcrypt looks no further
 WAITING_MAX: Final = 1000
 SALT_BYTES: Final = 16
@@ -40,7 +39,7 @@ _log = logs.get("auth")
 
 
 def effective_cost(given: int) -> int:
-    """The cost in force; one that bcrypt does not know is replaced, as by etcd."""
+    """Return the given cost, or, like etcd, the default if bcrypt does not support it."""
     if COST_MIN <= given <= COST_MAX:
         return given
     _log.warn(
@@ -51,20 +50,22 @@ def effective_cost(given: int) -> int:
 
 
 def check_length(password: bytes) -> None:
-    """EtcdError when it is too long for bcrypt."""
+    """Raise EtcdError if the password is too long for bcrypt."""
     if len(password) > BYTES_MAX:
         raise EtcdError(UNKNOWN, TOO_LONG)
 
 
 def hashed(password: bytes, cost: int) -> bytes:
-    """In the form Go writes. EtcdError."""
+    """Return the hash in Go's `$2a$` format. Raise EtcdError if the password is too long."""
     check_length(password)
     return bcrypt.hashpw(password, bcrypt.gensalt(cost, b"2a"))
 
 
 def hashed_alike(password: bytes, occasion: bytes) -> bytes:
-    """The same hash on every member. `occasion` makes the salt: it never comes twice, and gives nothing away
-    of the password. EtcdError."""
+    """Return a hash that is the same on every member. Raise EtcdError if the password is too long.
+
+    The salt is derived from `occasion`, which must be unique and reveal nothing about the password.
+    """
     check_length(password)
     salt = b64encode(blake2b(occasion, digest_size=SALT_BYTES).digest()).rstrip(b"=")
     return bcrypt.hashpw(password, b"$2a$%d$" % COST_DEFAULT + salt.translate(_TO_BCRYPTS))
@@ -73,12 +74,12 @@ def hashed_alike(password: bytes, occasion: bytes) -> bytes:
 def matches(password: bytes, stored: bytes) -> bool:
     try:
         return bcrypt.checkpw(password[:BYTES_MAX], stored)
-    except ValueError:  # what is stored is no hash
+    except ValueError:  # the stored value is not a bcrypt hash
         return False
 
 
 def cost_of(stored: bytes) -> int | None:
-    """Of a hash, as it says itself; None: it is none."""
+    """Return the cost recorded in a hash, or None if it is not a bcrypt hash."""
     parts = stored.split(b"$")
     if len(parts) != 4 or not parts[2].isdigit() or not COST_MIN <= int(parts[2]) <= COST_MAX:
         return None
@@ -99,15 +100,17 @@ class Passwords:
         return await self._run(hashed, password.encode(), self._cost)
 
     async def check(self, password: str, stored: bytes | None, example: bytes | None) -> bool:
-        """Whether this is the password. `stored` None: there is none, which takes as long to tell as of the
-        cost of `example`, the hash of somebody's."""
+        """Return whether the password matches the hash `stored`.
+
+        If `stored` is None, fail after as long as a comparison with `example`, another user's hash, takes.
+        """
         cost = self._cost if example is None else cost_of(example) or self._cost
         decoy = await self._decoy(min(cost, max(self._cost, DECOY_COST_MAX)))
         right = await self._run(matches, password.encode(), decoy if stored is None else stored)
         return right and stored is not None
 
     async def _decoy(self, cost: int) -> bytes:
-        """A hash of this cost. Whoever comes first waits for it, be there such a user or not."""
+        """Return a cached hash of this cost. The first login waits for it, whether or not its user exists."""
         decoy = self._decoys.get(cost)
         if decoy is None:
             decoy = self._decoys[cost] = await self._run(hashed, b"", cost)

@@ -1,4 +1,4 @@
-"""`--auth-token`: which tokens there are. The text is a kind and its options, separated by commas."""
+"""Creates the token provider that `--auth-token` names: a kind and its options, separated by commas."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ def make_tokens(
     chance: random.Random,
     read: Callable[[str], bytes],
 ) -> Tokens:
-    """BadTokenOptions. `ttl_seconds`: of simple tokens; `chance`: one that cannot be guessed."""
+    """Return the token provider, or raise BadTokenOptions.
+
+    `ttl_seconds` applies to simple tokens. `chance` must be cryptographically secure.
+    """
     kind, *pairs = text.split(",")
     options: dict[str, str] = {}
     for pair in pairs:
@@ -33,7 +36,7 @@ def make_tokens(
         _log.warn("simple token is not cryptographically signed")
         return SimpleTokens(clock, chance, ttl_seconds)
     if kind == "jwt":
-        from pyetcd.auth.signed_tokens import signed_tokens  # takes a tenth of a start
+        from pyetcd.auth.signed_tokens import signed_tokens  # this import adds a tenth to the start time
 
         return signed_tokens(options, read, unix)
     if kind == "":

@@ -1,9 +1,9 @@
-"""`--password-cache-ttl`: passwords that were right lately, for clients that log in on every connection.
+"""`--password-cache-ttl`: caches verified passwords for clients that log in on every connection.
 
-Comparing a password with its bcrypt hash takes tens of milliseconds on purpose. What is remembered saves the
-second comparison, and gives away as little as that can: a keyed hash with a salt of its own, in memory alone,
-for a short time, a bounded number. It holds for one auth revision: whatever changes about users or roles
-makes all of it worthless. Only passwords that were right are remembered, so a guess takes as long as ever.
+A bcrypt comparison deliberately takes tens of milliseconds, and the cache saves repeating it. To expose as
+little as possible, it holds a bounded number of keyed, individually salted hashes, briefly and only in
+memory. Any change of the auth revision clears it. Only correct passwords are cached, so a wrong guess still
+costs a full comparison.
 """
 
 from __future__ import annotations
@@ -20,7 +20,11 @@ KEY_BYTES: Final = 32
 
 
 class Remembered:
-    """`chance`: one that cannot be guessed. `clock`: monotonic seconds; `later` calls after so many."""
+    """The password cache.
+
+    `chance` must be cryptographically secure. `clock` returns monotonic seconds. `later` schedules a callback
+    after a delay in seconds.
+    """
 
     def __init__(
         self,
@@ -39,7 +43,7 @@ class Remembered:
         self._is_swept = False
 
     def has(self, revision: int, name: str, password: str) -> bool:
-        """Whether this was the user's password, lately and at this auth revision."""
+        """Return whether this password was verified within the TTL and at this auth revision."""
         self._forget_unless(revision)
         known = self._known.get(name)
         if known is None or known[2] <= self._clock():
@@ -47,7 +51,7 @@ class Remembered:
         return hmac.compare_digest(known[1], self._hash(known[0], name, password))
 
     def note(self, revision: int, name: str, password: str) -> None:
-        """It is the user's password, at this auth revision."""
+        """Cache a password that was verified at this auth revision."""
         self._forget_unless(revision)
         self._known.pop(name, None)
         if len(self._known) >= ENTRIES_MAX:

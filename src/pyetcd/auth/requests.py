@@ -1,7 +1,7 @@
-"""Which permissions a request needs: a table for each kind, transactions at any depth included.
+"""Checks the permissions that each kind of request needs, including nested transactions.
 
-Asked when a read is served and when a write is applied, with the same answers on every member. A put that
-names a lease needs to be allowed to write all the keys the lease has: with the lease they all go.
+The checks run when a read is served and when a write is applied, with the same result on every member. A put
+with a lease needs write permission for all keys of that lease, because they are all deleted with it.
 """
 
 from __future__ import annotations
@@ -15,29 +15,28 @@ from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RequestOp, TxnR
 
 
 class Rules(Protocol):
-    """What the store permits. Each raises the EtcdError that refuses."""
+    """The auth store's permission checks. Each `check_` method raises EtcdError to deny."""
 
     def check_read(self, caller: Caller, key: bytes, range_end: bytes) -> None: ...
     def check_write(self, caller: Caller, key: bytes, range_end: bytes) -> None: ...
     def is_admin(self, caller: Caller) -> bool: ...
 
-    # The same for one key; they return up to where all behind it are permitted too, None for no end.
+    # These check one key and return the end of the permitted range around it, or None if it is unbounded.
     def check_read_from(self, caller: Caller, key: bytes) -> bytes | None: ...
     def check_write_from(self, caller: Caller, key: bytes) -> bytes | None: ...
 
 
 class Keys(Protocol):
     def first_from(self, start: bytes) -> bytes | None:
-        """The first that is not before `start`."""
+        """Return the first key at or after `start`."""
 
 
 KeysOfLease = Callable[[int], Keys]
-"""The keys attached to a lease, none where there is no such lease."""
+"""Returns the keys attached to a lease. An unknown lease has no keys."""
 
 
 class RequestChecks:
-    """Raises the EtcdError that refuses a request to its caller. To be asked only while authentication is
-    on."""
+    """Each method raises EtcdError if the caller lacks a permission. Use only while auth is enabled."""
 
     def __init__(self, rules: Rules, keys_of_lease: KeysOfLease) -> None:
         self._rules = rules
@@ -56,7 +55,7 @@ class RequestChecks:
             self._rules.check_read(caller, request.key, request.range_end)
 
     def txn(self, caller: Caller, request: TxnRequest) -> None:
-        """Both branches, whichever will be taken."""
+        """Check the comparisons and both branches, regardless of which one will run."""
         for compare in request.compare:
             self._rules.check_read(caller, compare.key, compare.range_end)
         self._operations(caller, request.success)
@@ -76,26 +75,26 @@ class RequestChecks:
                 self.txn(caller, operation.request_txn)
 
     def _delete_in_txn(self, caller: Caller, request: DeleteRangeRequest) -> None:
-        """The same as outside; the order, and so which of two reasons is told, is etcd's."""
+        """Like `delete_range`, but in etcd's order for transactions, which decides the reported error."""
         if request.prev_kv:
             self._rules.check_read(caller, request.key, request.range_end)
         self._rules.check_write(caller, request.key, request.range_end)
 
     def write_lease(self, caller: Caller, lease: int) -> None:
-        """To revoke or renew a lease, or to attach a key: its keys may be written."""
+        """Require write access to the lease's keys, as needed to revoke it, renew it or attach a key."""
         if self._rules.is_admin(caller):
             return
         _check_all(self._keys_of_lease(lease), lambda key: self._rules.check_write_from(caller, key))
 
     def read_lease(self, caller: Caller, lease: int) -> None:
-        """To be told a lease's keys: they may be read."""
+        """Require read access to the lease's keys, as needed to list them."""
         if self._rules.is_admin(caller):
             return
         _check_all(self._keys_of_lease(lease), lambda key: self._rules.check_read_from(caller, key))
 
 
 def _check_all(keys: Keys, check_from: Callable[[bytes], bytes | None]) -> None:
-    """From one permitted range to the next: a lease may have millions of keys."""
+    """Check one key per permitted range, because a lease may have millions of keys."""
     key = keys.first_from(b"")
     while key is not None:
         end = check_from(key)

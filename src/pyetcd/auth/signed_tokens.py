@@ -1,10 +1,10 @@
 """Signed tokens (JSON web tokens): user, auth revision and expiry, under one key for the whole cluster.
 
 `--auth-token=jwt,sign-method=RS256,pub-key=...,priv-key=...,ttl=5m`: with a public key alone, tokens are only
-verified. A token names the auth revision of its making, so any change of users or roles outdates it, and
-clients ask for a new one. `token_form` says how one looks, `signing` how it is signed.
+verified. A token records the auth revision at which it was issued, so any change of users or roles outdates
+it, and clients ask for a new one. `token_form` encodes tokens, and `signing` signs them.
 
-A verified signature is remembered until the token expires: a client sends the same one with every request.
+A verified token is cached until it expires, because a client sends the same one with every request.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ VERIFY_ONLY: Final = "auth: token signing attempted with verify-only key"
 DEFAULT_TTL_SECONDS: Final = 300.0
 KNOWN_OPTIONS: Final = ("sign-method", "pub-key", "priv-key", "ttl")
 VERIFIED_MAX: Final = 10_000
-TOKEN_CHARACTERS_MAX: Final = 8 << 10  # a longer one is not remembered
+TOKEN_CHARACTERS_MAX: Final = 8 << 10  # longer tokens are not cached
 MAX_UINT64: Final = (1 << 64) - 1
 
 _log = logs.get("auth")
 
 
 class SignedTokens:
-    """`unix`: seconds since 1970."""
+    """The provider of signed tokens. `unix` returns seconds since 1970."""
 
     def __init__(self, method: str, signer: Signer, ttl_seconds: float, unix: Callable[[], float]) -> None:
         self._method = method
@@ -94,14 +94,14 @@ class SignedTokens:
 
 
 def _go_text(text: str) -> str:
-    """Half a surrogate pair, which JSON can name, stands for no character."""
+    """Replace lone surrogates, which JSON can express, with U+FFFD as Go does."""
     return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
 
 def signed_tokens(
     options: Mapping[str, str], read: Callable[[str], bytes], unix: Callable[[], float]
 ) -> SignedTokens:
-    """BadTokenOptions where they cannot be used; `read` gives the bytes of a file."""
+    """Create the provider from its options, or raise BadTokenOptions. `read` returns a file's bytes."""
     try:
         ttl = parse_duration_ns(options["ttl"]) / 1e9 if options.get("ttl") else DEFAULT_TTL_SECONDS
         public = read(options["pub-key"]) if options.get("pub-key") else b""

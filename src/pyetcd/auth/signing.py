@@ -1,7 +1,7 @@
-"""How tokens are signed, and with which keys: the algorithms of RFC 7518 that etcd knows, with keys in PEM.
+"""Signs and verifies tokens with the RFC 7518 algorithms that etcd supports, using PEM keys.
 
-What is taken is what etcd takes: a signature over a salt of any length (PS), a key of another curve until
-something is to be signed with it (ES), any bytes as a shared secret (HS).
+It is as lenient as etcd. PS accepts a salt of any length. ES accepts a key on the wrong curve until it has to
+sign. HS accepts any bytes as the shared secret.
 """
 
 from __future__ import annotations
@@ -47,18 +47,18 @@ _KINDS: Final[Mapping[str, tuple[str, type[PrivateKey], type[PublicKey]]]] = {
 
 
 class CannotSign(Exception):
-    """This key does not sign by this method; the text is that of etcd's library."""
+    """The key cannot sign with this method. The message is that of etcd's JWT library."""
 
 
 class Signer(Protocol):
     """One method with its keys."""
 
     mismatch: str
-    """What etcd's library says of a signature that is not right."""
+    """The message of etcd's JWT library for a wrong signature."""
     verifies_only: bool
 
     def sign(self, data: bytes) -> bytes:
-        """CannotSign; never asked of one that verifies only."""
+        """Return the signature, or raise CannotSign. Must not be called if `verifies_only` is set."""
 
     def verify(self, data: bytes, signature: bytes) -> bool: ...
 
@@ -114,7 +114,7 @@ class Rsa:
 
 
 class Ecdsa:
-    """ES: two numbers of the curve's size, one behind the other."""
+    """ES: the signature is two concatenated numbers of the curve's size."""
 
     mismatch = "crypto/ecdsa: verification error"
 
@@ -171,8 +171,10 @@ class Ed25519:
 
 
 def signer(method: str, private: bytes, public: bytes) -> Signer:
-    """`method`: one of METHODS; keys in PEM, a public one also as a certificate; or the secret in `private`.
-    BadTokenOptions."""
+    """Return the signer for one of METHODS, or raise BadTokenOptions.
+
+    Keys are in PEM, and `public` may be a certificate. For HS, `private` is the shared secret.
+    """
     kind, size = method[:2], method[2:]
     if kind == "HS":
         if not private:

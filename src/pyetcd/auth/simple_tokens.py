@@ -1,10 +1,9 @@
 """Simple tokens: sixteen random letters, and an index of the log.
 
-The index is that of the entry before the one that made it, as in etcd: the same token on every member.
+As in etcd, the index is that of the entry before the Authenticate entry, so every member derives the same
+token. A lagging member uses the index to wait for the entry before it rejects the token.
 
-Every member keeps them in memory, so a restart forgets them, and each one forgets a token that it has not
-seen for the time to live. The index lets a member that is behind wait for the entry before it calls a token
-wrong.
+Tokens live in memory, so a restart loses them. Each member drops a token that it has not seen within the TTL.
 """
 
 from __future__ import annotations
@@ -18,12 +17,12 @@ from pyetcd.auth.caller import Caller
 LETTERS: Final = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 LENGTH: Final = 16
 DEFAULT_TTL_SECONDS: Final = 300
-TOKENS_MAX: Final = 500_000  # beyond, the one not used for longest is forgotten
+TOKENS_MAX: Final = 500_000  # above this, the least recently used token is evicted
 MAX_UINT64: Final = (1 << 64) - 1
 
 
 class SimpleTokens:
-    """`chance` must be one that cannot be guessed. Tokens lie in the order of their last use."""
+    """Keeps tokens in order of last use. `chance` must be cryptographically secure."""
 
     def __init__(self, clock: Callable[[], float], chance: random.Random, ttl_seconds: float) -> None:
         self._clock = clock
@@ -32,7 +31,7 @@ class SimpleTokens:
         self._enabled = False
         self._names: dict[str, str] = {}
         self._ends: dict[str, float] = {}
-        self._callers: dict[str, Caller] = {}  # by name, of `_revision`
+        self._callers: dict[str, Caller] = {}  # by user name; valid at `_revision`
         self._revision = 0
 
     def enable(self) -> None:

@@ -1,13 +1,13 @@
-"""The auth store: what is permitted now, and the entries that change users and roles.
+"""The auth store: checks permissions and applies changes to users and roles.
 
-Rules that hold here:
+* Every change of a user or role raises the auth revision by one, both in memory and in the database.
+* A user's effective permissions are computed on first use and cached until the revision changes.
+* While authentication is enabled, neither the user `root` nor the role `root` can be deleted, and that user
+  cannot lose that role.
+* Entries carry hashed passwords. Entries from etcd before 3.5 carry plain ones, which every member hashes
+  with the same salt.
 
-* Every change that is made raises the revision by one, in memory and in the database alike.
-* What one user may do is put together when it is first asked for, and thrown away with the revision.
-* While authentication is on, the user `root` and the role `root` stay, and the one keeps the other.
-* Passwords come hashed; one in an entry of an etcd before 3.5 is plain, and hashed alike on every member.
-
-Answers and errors are etcd's (server/auth/store.go).
+Responses and errors match etcd's (server/auth/store.go).
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 
 NO_PASSWORD_USER: Final = "auth: authentication failed, password was given for no password user"
-CACHED_MAX: Final = 10_000  # users whose access is known
+CACHED_MAX: Final = 10_000  # users whose permissions are cached
 
 _BASE64: Final = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 
@@ -57,7 +57,7 @@ _log = logs.get("auth")
 
 
 class AuthStore:
-    """`enabled` and `revision` are plain attributes: the hot paths look at them."""
+    """The auth state. `enabled` and `revision` are plain attributes, because hot paths read them."""
 
     def __init__(self, backend: Backend, tokens: Tokens) -> None:
         self.enabled = False
@@ -68,7 +68,7 @@ class AuthStore:
         self.load()
 
     def load(self) -> None:
-        """Read the database, at the start or when another has taken its place."""
+        """Read the state from the database, at start-up or after a snapshot has replaced it."""
         self.revision = self._accounts.revision
         self.enabled = self._accounts.enabled
         self._access.clear()
@@ -78,13 +78,13 @@ class AuthStore:
             self.tokens.disable()
 
     def root(self) -> Caller | None:
-        """The caller of what the member does on its own."""
+        """Return the caller for the member's own requests, or None while authentication is disabled."""
         return Caller(ROOT, self.revision) if self.enabled else None
 
     def user(self, name: str) -> User | None:
         return self._accounts.user(name)
 
-    # What is permitted
+    # Permission checks
 
     def check_read(self, caller: Caller, key: bytes, range_end: bytes) -> None:
         access = self._checked(caller)
@@ -97,17 +97,17 @@ class AuthStore:
             raise errors.PERMISSION_DENIED
 
     def check_read_from(self, caller: Caller, key: bytes) -> bytes | None:
-        """`check_read` of one key; returns up to where all behind it are permitted too, None for no end."""
+        """Check that `key` is readable. Return the end of its permitted range, or None if unbounded."""
         access = self._checked(caller)
         return None if access is None or access.is_root else _end_of(access.reads, key)
 
     def check_write_from(self, caller: Caller, key: bytes) -> bytes | None:
-        """The same for `check_write`."""
+        """Check that `key` is writable. Return the end of its permitted range, or None if unbounded."""
         access = self._checked(caller)
         return None if access is None or access.is_root else _end_of(access.writes, key)
 
     def _checked(self, caller: Caller) -> Access | None:
-        """What the caller may do; None while authentication is off."""
+        """Validate the caller and return its permissions, or None while authentication is disabled."""
         if not self.enabled:
             return None
         if not caller.revision:
@@ -129,7 +129,7 @@ class AuthStore:
         return access
 
     def check_admin(self, caller: Caller) -> None:
-        """Permission for what only a root may do."""
+        """Raise EtcdError if authentication is enabled and the caller lacks the root role."""
         if not self.enabled:
             return
         if not caller.name:
@@ -141,7 +141,7 @@ class AuthStore:
             raise errors.PERMISSION_DENIED
 
     def is_admin(self, caller: Caller) -> bool:
-        """The same, as a question."""
+        """Return whether `check_admin` would pass."""
         if not self.enabled:
             return True
         access = self._access_of(caller.name) if caller.name else None
@@ -165,7 +165,7 @@ class AuthStore:
         self._accounts.revision = self.revision
         self._access.clear()
 
-    # On, off, and who is who
+    # Enabling, disabling and logging in
 
     def enable(self) -> None:
         if self.enabled:
@@ -195,7 +195,7 @@ class AuthStore:
     def authenticate(
         self, request: InternalAuthenticateRequest, index: int, told: bool
     ) -> AuthenticateResponse:
-        """The password has been compared before. `index`: of the entry."""
+        """Assign a token for the entry at `index`. The proposer has already verified the password."""
         if not self.enabled:
             raise errors.AUTH_NOT_ENABLED
         user = self._accounts.user(request.name)
@@ -374,7 +374,7 @@ class AuthStore:
             },
         )
 
-    # Within
+    # Helpers
 
     def _user(self, name: str) -> User:
         user = self._accounts.user(name)
@@ -389,7 +389,7 @@ class AuthStore:
         return role
 
     def _take_role(self, user: User, name: str) -> bool:
-        """Whether the user had it."""
+        """Remove the role from the user. Return whether the user had it."""
         kept = [role for role in user.roles if role != name]
         if len(kept) == len(user.roles):
             return False
@@ -415,7 +415,7 @@ def _end_of(permitted: Intervals, key: bytes) -> bytes | None:
 
 
 def _has_root_role(user: User) -> bool:
-    """By halving, as etcd looks: the roles of a user are sorted."""
+    """Use a binary search, like etcd. A user's roles are sorted."""
     at = bisect_left(user.roles, ROOT.encode(), key=str.encode)
     return at < len(user.roles) and user.roles[at] == ROOT
 

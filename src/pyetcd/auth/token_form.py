@@ -1,10 +1,9 @@
-"""The form of a signed token (RFC 7515, RFC 7519): header, claims and signature, each in base64url, joined by
-dots.
+"""Encodes and decodes signed tokens (RFC 7515, RFC 7519): base64url header, claims and signature.
 
-Which tokens are good has to be the same on every member of a cluster, real etcd among them, so they are read
-as Go's library (golang-jwt 5) reads them, where Python's reads more or less: no padding, no characters beside
-the alphabet, whatever stands in the header beside `alg`, a time of 0 that is none, times that are numbers.
-The texts of WrongToken are that library's.
+All members of a cluster, including real etcd, must accept the same tokens. Decoding therefore follows Go's
+library, golang-jwt 5, where Python's libraries differ from it. Padding and characters outside the alphabet
+are rejected. Header fields other than `alg` are ignored. Times must be numbers, and 0 means unset. WrongToken
+has that library's messages.
 """
 
 from __future__ import annotations
@@ -21,31 +20,31 @@ from pyetcd.auth.signing import METHODS, Signer
 
 MALFORMED: Final = "token is malformed"
 UNVERIFIABLE: Final = "token is unverifiable"
-NO_METHOD: Final = "none"  # one that the library knows, and etcd never takes
+NO_METHOD: Final = "none"  # golang-jwt knows this method, but etcd never accepts it
 _BASE64URL: Final = re.compile(r"[A-Za-z0-9_-]*")
 
 
 class WrongToken(Exception):
-    """Why this is no token of ours."""
+    """The token is malformed, wrongly signed, or not valid at this time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """What a good token says; `expires`: seconds since 1970, None: never."""
+    """The claims of a valid token. `expires` is in seconds since 1970, or None if it never expires."""
 
     fields: Mapping[str, object]
     expires: float | None
 
 
 def encoded(method: str, claims: Mapping[str, object], signer: Signer) -> str:
-    """CannotSign."""
+    """Return a signed token, or raise CannotSign."""
     parts = [_pack(_text(part)) for part in ({"alg": method, "typ": "JWT"}, claims)]
     signature = signer.sign(".".join(parts).encode())
     return ".".join([*parts, _pack(signature)])
 
 
 def decoded(token: str, method: str, signer: Signer, now: float) -> Claims:
-    """`now`: seconds since 1970. WrongToken."""
+    """Verify a token and return its claims, or raise WrongToken. `now` is in seconds since 1970."""
     parts = token.split(".")
     if len(parts) != 3:
         raise WrongToken(f"{MALFORMED}: token contains an invalid number of segments")
@@ -71,7 +70,7 @@ def _check_method(named: object, method: str) -> None:
 
 
 def _checked_times(fields: Mapping[str, object], now: float) -> float | None:
-    """The end; times count in whole seconds."""
+    """Check `exp` and `nbf`, rounded down to whole seconds, and return the expiry."""
     wrong = []
     expires = starts = None
     try:

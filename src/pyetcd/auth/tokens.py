@@ -1,7 +1,7 @@
-"""What stands for a user's name on a request. Which kind there is, `--auth-token` says.
+"""The interface of token providers. A token identifies the user of a request; `--auth-token` picks the kind.
 
-A token is assigned where an entry of Authenticate is applied. Simple tokens are known to every member
-because every member applies it; signed ones say themselves whom they stand for.
+A token is assigned when an Authenticate entry is applied. Every member knows a simple token, because every
+member applies that entry. A signed token carries the user's name itself.
 """
 
 from __future__ import annotations
@@ -23,37 +23,40 @@ class Tokens(Protocol):
     """One kind of token."""
 
     def enable(self) -> None:
-        """Authentication is on."""
+        """Handle authentication being enabled."""
 
     def disable(self) -> None:
-        """It is off: no token is good any more."""
+        """Handle authentication being disabled: revoke all stored tokens."""
 
     def invalidate(self, name: str) -> None:
-        """This user's tokens are not good any more."""
+        """Revoke this user's stored tokens."""
 
     def prefix(self) -> str:
-        """What makes the next token one that nobody guesses; it goes through the log."""
+        """Return the random part of the next token, which is replicated in the log entry."""
 
     def assign(self, name: str, revision: int, prefix: str, index: int, told: bool) -> str:
-        """A token for this user, by the entry at `index`. `told`: somebody here waits for it. EtcdError."""
+        """Return a token for the Authenticate entry at `index`, or raise EtcdError.
+
+        `told` is true if a client of this member is waiting for the token.
+        """
 
     def caller(self, token: str, revision: int) -> Caller | None:
-        """Whom a token stands for, None: nobody. `revision`: that of the store now."""
+        """Return the token's user, or None if it is invalid. `revision` is the current auth revision."""
 
     def index_of(self, token: str) -> int:
-        """The entry that must be applied before one can say; 0: none."""
+        """Return the log index that must be applied before the token can be checked, or 0."""
 
     def sweep(self) -> None:
-        """Forget what has expired."""
+        """Remove expired tokens."""
 
 
 def fingerprint(token: str) -> str:
-    """A token in a log line, as etcd's."""
+    """Return the digest that stands for a token in log lines, as in etcd."""
     return hashlib.sha256(token.encode()).hexdigest()[:12]
 
 
 class NoTokens:
-    """`--auth-token=` without a kind: there are none, and all that are sent are wrong."""
+    """The provider for an empty `--auth-token`. It issues no tokens and rejects all."""
 
     def enable(self) -> None: ...
     def disable(self) -> None: ...

@@ -1,15 +1,16 @@
-"""Where `etcd`, `etcdctl` and `etcdutl` begin. Before anything else is imported, they become what a program
-of etcd's is to those around it, who cannot know that it is Python's:
+"""The entry points of `etcd`, `etcdctl` and `etcdutl`.
 
-* Modules come from where this package is, not from `PYTHONPATH`, which belongs to other programs.
-* Arguments, files' names and output are UTF-8, whatever the locale says.
-* Signals that a Go program does not notice do not end it: log rotation and watchdogs send them.
-* SIGTERM and SIGINT end it at once, until it has something to stop in good order. No signal ends the first
-  process of a container by default.
-* Standard streams that the caller has closed are open, or the next file would take their place.
-* `pidof etcd`, `pgrep -f ^etcd` and `ps -C etcd` find it, with its own arguments.
+Before importing anything else, they make the process behave like the Go program that callers expect:
 
-`etcdctl` is called in loops: what is imported here has to be loaded already, or cost next to nothing.
+* `PYTHONPATH` is ignored, because it is meant for other programs.
+* Arguments, file names and output are UTF-8 in any locale.
+* Signals that a Go program ignores are ignored. Log rotation and watchdogs send them.
+* SIGTERM and SIGINT end the process at once until it has something to shut down. Process 1 of a container
+  needs a handler for this, because default signal actions do not apply to it.
+* Closed standard streams are reopened on /dev/null. Otherwise the next file would get their descriptor.
+* `pidof etcd`, `pgrep -f ^etcd` and `ps -C etcd` find the process and show its arguments.
+
+Scripts call `etcdctl` in loops, so import only modules that are already loaded or very cheap.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ UNNOTICED = (
     signal.SIGPWR,
     *range(signal.SIGRTMIN, signal.SIGRTMAX + 1),
 )
-"""What ends a process by default, and not one of Go's."""
+"""Signals that end a process by default, but not a Go program."""
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
@@ -37,7 +38,7 @@ def etcd() -> int:
     prepare("etcd")
     import gc
 
-    gc.set_threshold(100_000)  # a tenth of a start; `host` sets it anew once the member is there
+    gc.set_threshold(100_000)  # saves a tenth of the start time; `host` resets it once the member is loaded
     from pyetcd.cli.etcd import main
 
     return main()
@@ -75,7 +76,7 @@ def prepare(name: str) -> None:
 
 
 def begin_again_in_utf8() -> None:
-    """The interpreter has read the arguments in another encoding, and decides at its start alone."""
+    """Restart the interpreter in UTF-8 mode. It chooses the encoding of arguments only at start-up."""
     try:
         with open("/proc/self/cmdline", "rb") as given:
             interpreter, *arguments = given.read().split(b"\0")[:-1]
@@ -96,8 +97,10 @@ def open_streams() -> None:
 
 
 def rename(name: str) -> None:
-    """Have the kernel show `name` and the arguments, without the interpreter and the script's path. The
-    arguments lie in this process' memory, where they may be overwritten by what is not longer."""
+    """Make the kernel show `name` and the arguments, without the interpreter and the script's path.
+
+    This overwrites the command line in the process's memory, so the new one must not be longer.
+    """
     with open("/proc/self/stat", "rb") as stat:
         fields = stat.read().rpartition(b")")[2].split()
     begin, end = int(fields[45]), int(fields[46])

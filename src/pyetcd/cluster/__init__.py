@@ -1,5 +1,5 @@
-"""Who is in the cluster, which versions it has agreed on, and how a new one begins.
+"""Cluster membership, version agreement, bootstrapping, URLs and the layout of the data directory.
 
-Everything here is pure or writes only to the backend's buckets; time and randomness are handed in. Nothing
-waits but `dns`, which asks name servers for who calls it.
+Most modules are pure or write only to the backend's buckets, and callers pass in time and randomness. The
+exceptions are `datadir`, which works on files, and `dns`, which blocks on name servers.
 """

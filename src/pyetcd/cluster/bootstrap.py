@@ -1,8 +1,7 @@
-"""How a cluster begins: from `--initial-cluster` to its IDs, its first log entries, and what its members
-say first.
+"""Derives a new cluster's IDs and first log entries from `--initial-cluster`, and builds its first requests.
 
-Every member of a new cluster writes the same first entries by itself, one per member in order of their IDs,
-all of term 1 and committed from the start; so no member needs another one for that.
+Every member of a new cluster writes the same first entries independently: one per member, in order of ID, at
+term 1 and already committed. Members therefore do not need to reach each other to bootstrap.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ class BadCluster(ValueError):
 
 
 class NewCluster(NamedTuple):
-    """A cluster that is about to begin: members by ID, and its own ID."""
+    """A cluster that is about to bootstrap: its ID, and its members sorted by ID."""
 
     id: int
     members: Sequence[Member]
@@ -61,12 +60,12 @@ def new_cluster(initial: Mapping[str, Iterable[str]], token: str) -> NewCluster:
 
 
 class Beginning(NamedTuple):
-    """How a member without a log begins: in which cluster, as which of its members.
+    """The cluster and identity with which a member without a log starts.
 
-    With `is_new` every member begins by itself with the same entries. Otherwise it begins with nothing, and
-    the leader of the running cluster brings everything; `remotes` are that cluster's members as one of them
-    told, there to be dialled until the log says who they are. `is_unanswered`: none of the others could be
-    asked whether this member has served before.
+    If `is_new` is set, each member writes the same first entries itself. Otherwise the member starts empty
+    and gets everything from the running cluster's leader. `remotes` is then the member list that a peer
+    reported; it is used for dialling until the log supplies the membership. `is_unanswered` is set if no peer
+    could be asked whether this member has served before.
     """
 
     cluster: NewCluster
@@ -77,12 +76,12 @@ class Beginning(NamedTuple):
 
 
 def metadata(member_id: int, cluster_id: int) -> bytes:
-    """What the log says in every segment: whose it is."""
+    """Encode the record in every log segment that identifies its member and cluster."""
     return Metadata(NodeID=member_id, ClusterID=cluster_id).SerializeToString()
 
 
 def read_metadata(data: bytes) -> tuple[int, int]:
-    """Member and cluster ID. ValueError if the bytes are no such thing."""
+    """Return the member ID and cluster ID. Raise ValueError if the metadata is malformed."""
     try:
         found = Metadata.FromString(data)
     except Exception as error:  # upb's DecodeError is a plain Exception in some builds
@@ -91,18 +90,18 @@ def read_metadata(data: bytes) -> tuple[int, int]:
 
 
 def publish(member_id: int, name: str, client_urls: Iterable[str]) -> ClusterMemberAttrSetRequest:
-    """What a member proposes once it has started."""
+    """Build the request with which a started member publishes its name and client URLs."""
     attributes = Attributes(name=name, client_urls=list(client_urls))
     return ClusterMemberAttrSetRequest(member_ID=member_id, member_attributes=attributes)
 
 
 def set_version(version: Version) -> ClusterVersionSetRequest:
-    """What a leader proposes once it knows all members' versions."""
+    """Build the request that a leader proposes once it knows all members' versions."""
     return ClusterVersionSetRequest(ver=str(version))
 
 
 def set_downgrade(target: Version | None) -> DowngradeInfoSetRequest:
-    """Enable a downgrade to `target`, or with None end it."""
+    """Build the request that enables a downgrade to `target`, or ends the downgrade if it is None."""
     if target is None:
         return DowngradeInfoSetRequest()
     return DowngradeInfoSetRequest(enabled=True, ver=str(target))

@@ -1,11 +1,10 @@
-"""Configuration changes: their entries, and whether one may be applied to the members there are.
+"""Encodes configuration changes and validates them against the current membership.
 
-A change is proposed with the member as JSON in its context and checked when it is applied, against what is
-stored then, alike on every member. One that fails the check is applied as nothing. The proposer recognizes
-its own by `id`.
+A change carries the member as JSON in its context. Every member validates the change when it applies it, and
+reaches the same result. An invalid change is a no-op. The proposer recognizes its own change by `id`.
 
-How many learners there may be is a setting, which may differ from member to member. So that of the proposer
-travels with the change; only for a change of a Go member, which does not say it, one's own counts, as there.
+The learner limit is a setting that may differ between members, so a change carries the proposer's limit. A
+change from a Go member has none. In that case the local limit applies, as in etcd.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ def remove(request_id: int, member_id: int) -> bytes:
 
 
 def bootstrap(member: Member) -> bytes:
-    """The entry data by which a new cluster's first log names one of its members: there is no proposer."""
+    """Encode the entry that adds an initial member of a new cluster. It has no proposer."""
     return _encode(None, ADD, member.id, to_json(member))
 
 
@@ -77,8 +76,9 @@ def _encode(request_id: int | None, kind: ConfChangeType, member_id: int, contex
 
 
 def member_of(change: ConfChange) -> tuple[Member, bool]:
-    """The member in the context of a change that adds or updates, and whether it is a promotion. BadMember
-    if it is not there, or another one than the change is about.
+    """Return the member in an add or update change, and whether the change is a promotion.
+
+    Raise BadMember if the context is malformed or describes a different member.
     """
     member, is_promotion = from_json(change.context)
     if member.id != change.node_id:
@@ -87,7 +87,7 @@ def member_of(change: ConfChange) -> tuple[Member, bool]:
 
 
 def check_well_formed(change: ConfChange) -> None:
-    """Whether it is one that a member proposes, whoever the members are. BadMember or UrlError."""
+    """Raise BadMember or UrlError if the change is malformed, regardless of the current membership."""
     if change.type == REMOVE:
         return
     member, is_promotion = member_of(change)
@@ -98,8 +98,7 @@ def check_well_formed(change: ConfChange) -> None:
 def validate(
     change: ConfChange, members: Mapping[int, Member], removed: Collection[int], max_learners: int
 ) -> None:
-    """Whether the change can be applied now, or the error its proposer gets. `max_learners`: where the change
-    does not say it."""
+    """Raise EtcdError if the change cannot be applied now. `max_learners` applies if it carries no limit."""
     id = change.node_id
     if id in removed:
         raise errors.MEMBER_NOT_FOUND
@@ -132,7 +131,7 @@ def validate(
 
 
 def check_learners(members: Collection[Member], max_learners: int, *, one_more: bool = False) -> None:
-    """TOO_MANY_LEARNERS where there are, or with one more would be, more than allowed."""
+    """Raise TOO_MANY_LEARNERS if the learners, plus one if `one_more` is set, exceed the limit."""
     learners = sum(member.is_learner for member in members)
     if learners + one_more > max_learners:
         raise errors.TOO_MANY_LEARNERS
@@ -145,21 +144,19 @@ def _check_peer_urls(member: Member, others: Iterable[Member]) -> None:
 
 
 def can_add_voter(voters: Collection[Member]) -> bool:
-    """Whether a quorum of started members stays if a voter is added that has not started. A cluster of one
-    may always grow.
-    """
+    """Whether started voters still form a quorum after adding an unstarted one. A lone member may grow."""
     started = sum(member.is_started for member in voters)
     size = len(voters) + 1
     return (started == 1 and size == 2) or started >= size // 2 + 1
 
 
 def can_remove_voter(voters: Collection[Member], id: int) -> bool:
-    """Whether the voters left over have a quorum that has started."""
+    """Whether the started voters still form a quorum without this one."""
     left = [member for member in voters if member.id != id]
     return sum(member.is_started for member in left) >= len(left) // 2 + 1
 
 
 def can_promote(voters: Collection[Member]) -> bool:
-    """Whether a quorum has started once the learner, which has, votes too."""
+    """Whether the started voters form a quorum once a started learner becomes a voter."""
     started = sum(member.is_started for member in voters) + 1
     return started >= (len(voters) + 1) // 2 + 1

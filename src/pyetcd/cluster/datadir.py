@@ -1,15 +1,15 @@
-"""A member's data directory: where things are in it, and whether they can belong together.
+"""Defines the layout of a member's data directory and checks that its files belong together.
 
     <data-dir>/member/snap/db              the database
     <data-dir>/member/snap/*.snap, .snap.db  raft snapshots, databases received with them
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
-    <data-dir>/member/unanswered           there until another member has said that this one is new
-    <data-dir>/member/forgotten            why this member must not take part any more, if so
+    <data-dir>/member/unanswered           exists until a peer confirms that this member is new
+    <data-dir>/member/forgotten            if present, the reason why this member must not rejoin
 
-What belongs together: the log says whose it is and up to where it is needed (its newest snapshot marker); the
-database says up to where it is applied. A log without a database can be replayed only if it reaches back to
-its beginning; a database without its log has lost its identity and whatever was committed last, and is
-refused. etcd would begin a new cluster with the old data then. Nothing is ever removed here.
+The log records the member's identity and the newest snapshot marker. The database records the last applied
+index. A log without a database can be replayed only if it reaches back to the first entry. A database without
+its log has lost its identity and the latest commits, so it is refused; etcd would start a new cluster on the
+old data. A refused directory keeps all its data.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Forgotten(DataDirError):
 
 
 class DataDir(NamedTuple):
-    """The places of one member. `wal_dir` is set where the log lives elsewhere."""
+    """The paths of one member's files. `wal_dir` is set if the log lives elsewhere."""
 
     path: str
     wal_dir: str = ""
@@ -70,17 +70,16 @@ class DataDir(NamedTuple):
 
 
 class Found(NamedTuple):
-    """What is there already. An empty file is no database: its creation was cut short, or it lost all."""
+    """Which files already exist. An empty database file, left by a crash or data loss, counts as missing."""
 
     has_log: bool
     has_database: bool
 
 
 def prepare(files: Files, place: DataDir) -> Found:
-    """Make the directories (0700) where they are missing, check that they can be written, and look what is
-    there.
+    """Create missing directories (0700), check that they are writable, and report which files exist.
 
-    DataDirError where they cannot be used, or a database has lost its log.
+    Raise DataDirError if a directory is unusable or the database has no log.
     """
     _touch(files, place.path, "data directory")
     _touch(files, place.member, "member directory")
@@ -103,7 +102,7 @@ def prepare(files: Files, place: DataDir) -> Found:
 
 
 def check_memory(files: Files, place: DataDir) -> None:
-    """Forgotten where that was noted."""
+    """Raise Forgotten if an earlier run recorded that this member lost acknowledged entries."""
     if files.exists(place.forgotten):
         raise Forgotten(
             f"{place.forgotten}: {files.read(place.forgotten).decode('utf-8', 'replace').strip()}"
@@ -111,7 +110,7 @@ def check_memory(files: Files, place: DataDir) -> None:
 
 
 def note(files: Files, place: DataDir, path: str, text: str) -> None:
-    """Write one of the member's notes; durable when this returns."""
+    """Durably write a marker file, `unanswered` or `forgotten`."""
     fd = files.open(path, create=True, truncate=True)
     try:
         files.pwrite(fd, f"{text}\n".encode(), 0)
@@ -124,12 +123,11 @@ def note(files: Files, place: DataDir, path: str, text: str) -> None:
 def check_database(
     files: Files, place: DataDir, found: Found, marker_index: int, consistent_index: int
 ) -> str | None:
-    """Whether database and log belong together, and what to do about it if they do not.
+    """Check that the database is at least as new as the log's newest snapshot marker, `marker_index`.
 
-    `marker_index` is that of the log's newest snapshot marker, `consistent_index` what the database has
-    applied (0 if it is new). Returns None where all is well, or the path of a received database that has to
-    take the place of the present one (rename it to `place.database` and open it again). DataDirError where
-    nothing helps.
+    `consistent_index` is the database's applied index, or 0 for a new one. Return None if the database fits.
+    Otherwise return the path of a received database, which the caller must rename to `place.database` and
+    open. Raise DataDirError if there is none.
     """
     fields = {"consistent-index": consistent_index, "snapshot-index": marker_index}
     if marker_index <= consistent_index:
@@ -154,16 +152,16 @@ def check_database(
 
 
 def received_databases(files: Files, place: DataDir) -> list[int]:
-    """The indexes of the snapshots whose databases were received and are still beside the one in use."""
+    """Return the snapshot indexes of the received databases that are still in the directory."""
     return [int(match[1], 16) for name in files.listdir(place.snap) if (match := _RECEIVED.fullmatch(name))]
 
 
 def place_received(files: Files, place: DataDir, received: str) -> None:
-    """Let a received database take the place of the present one, for good when this returns."""
+    """Durably replace the current database with a received one."""
     files.rename(received, place.database)
     for sums in (received + ".sum", place.database + ".sum"):
         if files.exists(sums):
-            files.unlink(sums)  # they are gathered anew
+            files.unlink(sums)  # the checksums will be recomputed
     files.fsync_dir(place.snap)
 
 
@@ -184,8 +182,9 @@ def _touch(files: Files, path: str, what: str) -> None:
 
 
 def make_directory(files: Files, path: str) -> None:
-    """Make a directory and those above it that are missing, all names durable: what is synced in a directory
-    is lost with its name.
+    """Create a directory and its missing parents, and sync their entries.
+
+    Without the sync, a power loss could drop the directory along with the synced files in it.
     """
     parent = path.rpartition("/")[0] or ("/" if path.startswith("/") else ".")
     if not files.exists(parent):

@@ -1,8 +1,9 @@
-"""The questions that are put to name servers: SRV records (RFC 2782) and addresses.
+"""Looks up SRV records (RFC 2782) and addresses.
 
-Python's library asks for addresses only, so the question for SRV records is put here: one datagram to each
-name server of /etc/resolv.conf in turn, over TCP where the answer did not fit. This is the one place with
-sockets of its own beside the wire, which speaks no DNS. Everything blocks: a server asks through an executor.
+Python's standard library resolves only addresses, so this module sends SRV queries itself. It sends one
+datagram to each name server of /etc/resolv.conf in turn, and retries over TCP if the response is truncated.
+It uses its own sockets, because the native crate does not speak DNS. All calls block, so a server must run
+them in an executor.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ _TRUNCATED = 0x0200
 
 
 class LookupFailed(Exception):
-    """The text is Go's resolver's."""
+    """A lookup failed. The message is that of Go's resolver."""
 
 
 class Record:
@@ -48,14 +49,16 @@ class Record:
 
 
 def name_servers() -> list[tuple[str, int]]:
-    """Those of the system; this machine when it names none."""
+    """Return the system's name servers, or localhost if it lists none."""
     found = [(words[1], PORT) for words in _settings() if words[0] == "nameserver"]
     return found or [("127.0.0.1", PORT)]
 
 
 def full_names(name: str) -> list[str]:
-    """What is asked for in turn, as the system's `search` and `ndots` say: in a Kubernetes pod the name of a
-    service is short of its end."""
+    """Return the names to query, in order, according to the resolver's `search` and `ndots`.
+
+    In a Kubernetes pod, short service names rely on this.
+    """
     if name.endswith("."):
         return [name]
     suffixes: list[str] = []
@@ -71,7 +74,7 @@ def full_names(name: str) -> list[str]:
 
 
 def _settings() -> list[list[str]]:
-    """The lines of resolv.conf that say something, in words."""
+    """Return the lines of resolv.conf, without comments, split into words."""
     try:
         with open(RESOLV_CONF, encoding="utf-8", errors="replace") as lines:
             split = [line.split() for line in lines]
@@ -81,7 +84,7 @@ def _settings() -> list[list[str]]:
 
 
 def lookup(name: str, servers: list[tuple[str, int]]) -> list[Record]:
-    """The SRV records of a name: by priority, among equals at random by weight."""
+    """Return a name's SRV records sorted by priority. Ties are shuffled by weight."""
     failure = LookupFailed(f"lookup {name}: no such host")
     for full in full_names(name):
         try:
@@ -94,7 +97,7 @@ def lookup(name: str, servers: list[tuple[str, int]]) -> list[Record]:
 
 
 def _lookup(full: str, name: str, servers: list[tuple[str, int]]) -> list[Record]:
-    """`name`: what a failure calls it."""
+    """Query `full`. Error messages show `name`."""
     failure = LookupFailed(f"lookup {name}: no such host")
     for server in servers * ATTEMPTS:
         where = f"lookup {name} on {server[0]}:{server[1]}"
@@ -143,7 +146,7 @@ def _ask_by_tcp(question: bytes, server: tuple[str, int]) -> bytes:
 
 
 def _records(answer: bytes) -> list[Record]:
-    """ValueError, IndexError or struct.error when the bytes are no answer."""
+    """Parse a response. Raise ValueError, IndexError or struct.error if it is malformed."""
     _, flags, questions, answers, _, _ = _header.unpack_from(answer)
     if flags & 0xF not in (0, NO_SUCH_NAME):
         raise OSError(None, "server misbehaving")
@@ -163,7 +166,7 @@ def _records(answer: bytes) -> list[Record]:
 
 
 def _name(message: bytes, at: int) -> tuple[str, int]:
-    """The domain name at `at`, with a dot at its end, and where it ends. Pointers lead backwards only."""
+    """Return the name at `at`, with a trailing dot, and the offset after it. Pointers must point back."""
     labels: list[str] = []
     end = 0
     limit = at
@@ -182,7 +185,7 @@ def _name(message: bytes, at: int) -> tuple[str, int]:
 
 
 def address(host: str, port: int) -> str:
-    """The first address of a host, or the host where it is one. OSError, with Go's text."""
+    """Return the first address of a host name or IP literal. Raise OSError with Go's message."""
     try:
         return str(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][4][0])
     except (socket.gaierror, UnicodeError) as error:

@@ -1,7 +1,7 @@
-"""A client's endpoints as etcd writes them: `host:port`, `http(s)://…`, `unix(s):path`, `unix(s)://path`.
+"""Parses client endpoints: `host:port`, `http(s)://…`, `unix(s):path`, `unix(s)://path`.
 
-What is no address is no reason to stop: a client tries to dial it like any other, fails, and says so when its
-time is over. `problem` is what Go's dialler would say.
+A malformed endpoint does not raise. A client dials it like any other and reports the failure when it times
+out. `Target.problem` holds the message that Go's dialler would give.
 """
 
 from __future__ import annotations
@@ -16,8 +16,10 @@ TLS_AS_CONFIGURED: Final = "as configured"
 
 
 class Target:
-    """Where an endpoint is. `address` is what a Channel dials, `authority` the name it goes by, `name` the
-    endpoint without its scheme."""
+    """A parsed endpoint.
+
+    A Channel dials `address` and sends `authority` as the host. `name` is the endpoint without its scheme.
+    """
 
     __slots__ = ("address", "authority", "endpoint", "name", "problem", "tls")
 
@@ -40,12 +42,12 @@ class Target:
         else:
             host = endpoint
         self.problem = _problem(host)
-        # An empty host is this machine, to Go.
+        # Go treats an empty host as localhost.
         self.address = f"localhost{host}" if host.startswith(":") else host
         self.authority = self.address if host.startswith(":") else host
 
     def speaks_tls(self, configured: bool) -> bool:
-        """Whether TLS is spoken there, by one for whom it is `configured` or not."""
+        """Whether to use TLS for this endpoint. `configured` says whether the client has TLS settings."""
         return self.tls == TLS_ALWAYS or (configured and self.tls != TLS_NEVER)
 
     @property
@@ -57,7 +59,7 @@ class Target:
 
 
 def _problem(host: str) -> str:
-    """Why `host` is no `host:port`, as Go's net.Dial says it; empty when it is one."""
+    """Return the error of Go's net.Dial if `host` is not a valid `host:port`, otherwise an empty string."""
     if not host:
         return "dial tcp: missing address"
     name, colon, port = host.rpartition(":")

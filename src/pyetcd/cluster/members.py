@@ -1,8 +1,8 @@
 """A member of the cluster, its identity, and its JSON in etcd's exact bytes.
 
-Identities are computed, so that members that start apart agree on them: a member's is the first 8 bytes of
-the SHA-1 over its sorted peer URLs and the cluster token (and, for one added later, the Unix time), the
-cluster's is that over the sorted member IDs. IDs print as plain hexadecimal without leading zeros.
+IDs are deterministic, so members that start independently agree on them. A member ID is the first 8 bytes of
+the SHA-1 of the sorted peer URLs, the cluster token and, for a member added later, the Unix time. The cluster
+ID is the same hash of the sorted member IDs. IDs print as hexadecimal without leading zeros.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyetcd.cluster import gojson
 
 T = TypeVar("T")
 
-_LEARNERS_MAX = "maxLearners"  # a name that Go's members skip
+_LEARNERS_MAX = "maxLearners"  # Go members ignore this field
 
 
 class Member(NamedTuple):
@@ -44,13 +44,11 @@ class Member(NamedTuple):
 
 
 class BadMember(ValueError):
-    """Bytes that should be a member's JSON and are not."""
+    """A member's JSON is malformed."""
 
 
 def member_id(peer_urls: Iterable[str], token: str, unix_seconds: int | None = None) -> int:
-    """The ID of a member. `unix_seconds` is given for one added to a running cluster, whose token is then
-    empty.
-    """
+    """Compute a member ID. A member added to a running cluster has `unix_seconds` and an empty token."""
     text = "".join(sorted(peer_urls)) + token
     if unix_seconds is not None:
         text += str(unix_seconds)
@@ -66,7 +64,7 @@ def cluster_id(member_ids: Iterable[int]) -> int:
 def new_member(
     name: str, peer_urls: Iterable[str], token: str, unix_seconds: int | None = None, is_learner: bool = False
 ) -> Member:
-    """A member with the ID that follows from what it is."""
+    """Create a member and compute its ID."""
     urls = tuple(sorted(peer_urls))
     return Member(member_id(urls, token, unix_seconds), urls, is_learner, name)
 
@@ -80,18 +78,18 @@ def attributes_json(member: Member) -> str:
 
 
 def to_json(member: Member) -> bytes:
-    """As in the bucket `members` and in the context of configuration changes."""
+    """Encode a member for the `members` bucket or the context of a configuration change."""
     return gojson.fields([("id", str(member.id)), *_raft_attributes(member), *_attributes(member)]).encode()
 
 
 def to_learner_json(member: Member, learners_max: int) -> bytes:
-    """The context of the change that adds a learner, with how many there may be by the proposer's setting."""
+    """Encode the context of the change that adds a learner, including the proposer's learner limit."""
     pairs = [("id", str(member.id)), *_raft_attributes(member), *_attributes(member)]
     return gojson.fields([*pairs, (_LEARNERS_MAX, str(learners_max))]).encode()
 
 
 def learners_max_of(context: bytes) -> int | None:
-    """That number. None where the proposer did not say it, as Go's members do not."""
+    """Return the proposer's learner limit, or None if the context has none, as from a Go member."""
     found = json.loads(context.decode("utf-8", "replace")).get(_LEARNERS_MAX)
     return found if type(found) is int else None
 
@@ -103,9 +101,9 @@ def to_promotion_json(member_id: int) -> bytes:
 
 
 def from_json(data: bytes) -> tuple[Member, bool]:
-    """A member and whether it is a promotion. BadMember if the bytes are no such thing.
+    """Return the member and whether the JSON describes a promotion. Raise BadMember if it is malformed.
 
-    As Go reads it: names of fields in any case, unknown ones skipped, null for nothing.
+    As in Go, field names are case-insensitive, unknown fields are skipped, and null means unset.
     """
     try:
         found = json.loads(data.decode("utf-8", "replace"))
@@ -115,7 +113,7 @@ def from_json(data: bytes) -> tuple[Member, bool]:
 
 
 def from_fields(found: object) -> tuple[Member, bool]:
-    """The same from parsed JSON."""
+    """Like `from_json`, for JSON that is already parsed."""
     if not isinstance(found, dict):
         raise BadMember("not a JSON object")
     known = {str(name).lower(): value for name, value in found.items() if value is not None}
@@ -150,7 +148,7 @@ def _attributes(member: Member) -> list[tuple[str, str]]:
 
 def _take(known: dict[str, object], name: str, kind: type[T], default: T) -> T:
     value = known.get(name, default)
-    if type(value) is not kind:  # a bool is no int here
+    if type(value) is not kind:  # isinstance would accept a bool as an int
         raise BadMember(f"{name} is a {type(value).__name__}")
     return value
 

@@ -1,8 +1,8 @@
-"""The members as they are stored: in memory for reading, in the backend's buckets for good.
+"""Keeps the cluster's membership in memory and persists it in the backend.
 
-Buckets and bytes are etcd's, since `Hash` covers them: `members` and `members_removed` by hexadecimal ID,
-`cluster` with `clusterVersion` and `downgrade`. All changes come from applied entries, so they are the same
-on every member; what is written here is committed together with the consistent index of those entries.
+The buckets and encodings are etcd's, because `Hash` covers them. `members` and `members_removed` are keyed by
+hexadecimal ID, and `cluster` holds `clusterVersion` and `downgrade`. All changes come from applied entries,
+so they are the same on every member. They are committed together with the consistent index of those entries.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ class Buckets(Protocol):
 
 
 class BadMembership(Exception):
-    """What the database says of the members cannot be read."""
+    """The membership stored in the database is malformed."""
 
 
 class Applied(NamedTuple):
-    """What an applied change did. `member` is as it is now, or as it was if it has been removed."""
+    """The effect of an applied change. `member` is its new state, or its last state if it was removed."""
 
     kind: str  # "add", "promote", "update", "remove"
     id: int
@@ -65,7 +65,7 @@ class Membership:
     # Reading
 
     def load(self) -> None:
-        """`read`, and say in the log what was found. NewerCluster if the version agreed on is too new."""
+        """Read the membership and log it. Raise NewerCluster if the cluster version is too new."""
         self.read()
         if self.downgrade.enabled:
             fields = {
@@ -88,7 +88,7 @@ class Membership:
             _log.info("set cluster version from store", {"cluster-version": self.version.short})
 
     def read(self) -> None:
-        """Read everything from the backend. BadMembership if it makes no sense."""
+        """Read the membership from the backend. Raise BadMembership if it is malformed."""
         self.members = {}
         for key, value in self._buckets.scan(MEMBERS, b""):
             id = _id_of(MEMBERS, key)
@@ -118,28 +118,28 @@ class Membership:
     def by_name(self, name: str) -> Member | None:
         return next((member for member in self.list() if member.name == name), None)
 
-    # What may be asked for now
+    # Quorum checks before a proposal
 
     def can_add_voter(self) -> bool:
-        """Whether a quorum of started members stays if a voter is added that has not started."""
+        """Whether the started voters still form a quorum after adding an unstarted one."""
         voters = self.voters()
         fits = changes.can_add_voter(voters)
         return fits or self._too_few("add", voters, len(voters) + 1)
 
     def can_remove_voter(self, id: int) -> bool:
-        """Whether the voters left over have a quorum that has started."""
+        """Whether the started voters still form a quorum without this one."""
         voters = self.voters()
         left = [member for member in voters if member.id != id]
         return changes.can_remove_voter(voters, id) or self._too_few("remove", left, len(left))
 
     def can_promote(self) -> bool:
-        """Whether a quorum has started once a learner votes too, which has."""
+        """Whether the started voters form a quorum once a started learner becomes a voter."""
         voters = self.voters()
         fits = changes.can_promote(voters)
         return fits or self._too_few("promote", voters, len(voters) + 1, one_more=1)
 
     def _too_few(self, change: str, members: Sequence[Member], size: int, *, one_more: int = 0) -> bool:
-        """Says why not. False."""
+        """Log why the change is rejected, and return False."""
         started = sum(member.is_started for member in members) + one_more
         counts = {"number-of-started-member": started, "quorum": size // 2 + 1}
         why = f"rejecting member {change}; started member will be less than quorum"
@@ -149,7 +149,7 @@ class Membership:
     # Applying
 
     def validate(self, change: ConfChange) -> None:
-        """The error the change's proposer gets, if it does not fit now; it is then applied as nothing."""
+        """Raise the EtcdError for the proposer if the change is invalid now. It is then a no-op."""
         changes.validate(change, self.members, self.removed, self.max_learners)
 
     def apply(self, change: ConfChange) -> Applied:
@@ -179,7 +179,7 @@ class Membership:
         return Applied("add", member.id, member)
 
     def set_attributes(self, id: int, name: str, client_urls: Sequence[str]) -> None:
-        """A member has published itself. For one that was removed, or is unknown, this is nothing."""
+        """Store the name and client URLs that a member published. Skip a removed or unknown member."""
         member = self.members.get(id)
         if member is None:
             ids = {**self._ids(), "updated-peer-id": f"{id:x}"}
@@ -188,10 +188,9 @@ class Membership:
         self._save(member.with_attributes(name, client_urls))
 
     def set_version(self, version: Version) -> bool:
-        """The cluster has agreed on a version. Returns whether it went down, which asks for a snapshot at
-        once.
+        """Store the cluster version. Return whether it decreased, which requires an immediate snapshot.
 
-        NewerCluster where this server is too old for it.
+        Raise NewerCluster if this server is too old for it.
         """
         old, self.version = self.version, version
         if old is not None:
@@ -213,7 +212,7 @@ class Membership:
         text = gojson.fields([("target-version", target), ("enabled", enabled)])
         self._buckets.put(CLUSTER, _DOWNGRADE, text.encode())
 
-    # Inside
+    # Helpers
 
     def _save(self, member: Member) -> None:
         self.members[member.id] = member

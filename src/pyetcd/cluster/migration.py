@@ -1,8 +1,8 @@
-"""The steps between versions of the storage, and what is in their way.
+"""Migrates the storage between versions.
 
-They are etcd's (server/storage/schema): 3.6 began to write the version down, so going up to it sets the key
-and going down from it removes the key; nothing else has changed up to 3.7. Going down is refused while the
-log behind the last snapshot has entries that the older version does not know.
+The steps are etcd's (server/storage/schema). 3.6 introduced the storage version key, so an upgrade to 3.6
+sets it and a downgrade from 3.6 removes it. Nothing else has changed up to 3.7. A downgrade is refused while
+the log after the last snapshot has entries that the older version does not understand.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.version_pb2 import etcd_version_field, etcd_version_msg
 from pyetcd.storage.schema import META, STORAGE_VERSION
 
-# Entry types of raft beside requests, and the version that began with them.
+# Raft's entry types for configuration changes, and the version that introduced each.
 CONF_CHANGES: Final = {1: Version(3, 0), 2: Version(3, 4)}
 
 _log = logs.get("cluster")
 
-_known: dict[str, Version | None] = {}  # by full names, of which there are some hundreds
+_known: dict[str, Version | None] = {}  # keyed by full name; there are only a few hundred
 
 
 class CannotMigrate(Exception):
-    """The text is etcd's."""
+    """The migration is not possible. The message is etcd's."""
 
 
 class Target(Protocol):
@@ -51,7 +51,7 @@ class LogEntry(Protocol):
 
 
 def change_version(backend: Target, current: Version, target: Version, entries: Iterable[LogEntry]) -> None:
-    """Go from version to version. CannotMigrate, with nothing changed, when there is no way."""
+    """Migrate from `current` to `target`. If that is impossible, change nothing and raise CannotMigrate."""
     steps = plan(current, target)
     if target < current:
         check_log(target, needed_version(entries))
@@ -59,7 +59,7 @@ def change_version(backend: Target, current: Version, target: Version, entries: 
 
 
 def check_log(target: Version, needed: Version | None) -> None:
-    """Whether `target` knows what the log needs. CannotMigrate if not."""
+    """Raise CannotMigrate if the log needs a newer version than `target`."""
     if needed is not None and target < needed:
         raise CannotMigrate(
             "cannot downgrade storage, WAL contains newer entries, as the target version"
@@ -74,7 +74,7 @@ def take(backend: Target, steps: Iterable[Version]) -> None:
 
 
 def plan(current: Version, target: Version) -> list[Version]:
-    """Every version on the way, the target last. CannotMigrate when there is no way."""
+    """Return the versions to step through, ending with the target. Raise CannotMigrate if unsupported."""
     if current.major != target.major:
         fields = {"storage-version": str(current), "target-storage-version": str(target)}
         _log.error("Changing major storage version is not supported", fields)
@@ -82,7 +82,7 @@ def plan(current: Version, target: Version) -> list[Version]:
     way = 1 if current.minor < target.minor else -1
     steps = []
     for minor in range(current.minor, target.minor, way):
-        # What has changed is written down at the higher of the two versions.
+        # The higher of the two versions defines the step.
         higher = Version(current.major, max(minor, minor + way))
         if not STORAGE_FIRST <= higher <= STORAGE_LAST:
             raise CannotMigrate(f'cannot create migration plan: version "{higher}" is not supported')
@@ -91,7 +91,7 @@ def plan(current: Version, target: Version) -> list[Version]:
 
 
 def set_version(backend: Target, version: Version) -> None:
-    """Write it down, which versions before 3.6 do not."""
+    """Store the version, or delete the key for versions before 3.6."""
     if version < STORAGE_FIRST:
         backend.delete(META, STORAGE_VERSION)
     else:
@@ -99,7 +99,7 @@ def set_version(backend: Target, version: Version) -> None:
 
 
 def needed_version(entries: Iterable[LogEntry]) -> Version | None:
-    """The oldest etcd that knows all there is in these entries, by the versions our `.proto` files give."""
+    """Return the oldest etcd version that understands these entries, according to the `.proto` files."""
     newest: Version | None = None
     for entry in entries:
         for version in _versions_in_entry(entry):
@@ -125,7 +125,7 @@ def _versions_in_entry(entry: LogEntry) -> Iterable[Version]:
 
 
 def _versions_in(message: Message) -> list[Version]:
-    """The versions that a message, its fields and what is in them name."""
+    """Return the versions that introduced a message, its set fields and its nested messages."""
     named = [_begun(message.DESCRIPTOR, etcd_version_msg)]
     found: list[Version] = []
     for field, value in message.ListFields():
@@ -137,8 +137,10 @@ def _versions_in(message: Message) -> list[Version]:
 
 
 def _begun(what: Described, extension: FieldDescriptor) -> Version | None:
-    """The version with which a message or field began, where the `.proto` files give one. Kept, since to ask
-    protobuf takes 20 times as long."""
+    """Return the version that introduced a message or field, if the `.proto` files give one.
+
+    The result is cached, because asking protobuf takes 20 times as long.
+    """
     name = what.full_name
     if name not in _known:
         text = option(what, extension)

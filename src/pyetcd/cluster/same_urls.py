@@ -1,9 +1,9 @@
-"""Whether two lists of peer URLs name the same places, if need be after host names have become addresses.
+"""Compares two lists of peer URLs, after resolving host names if necessary.
 
-A member is known to its cluster by its peer URLs. An operator may write a name in one flag and an address in
-another, so lists that differ as text are compared once more with every name resolved. Nothing here asks a
-name server: whoever compares resolves the hosts of `to_resolve`, then looks at `resolved_difference`. Rules
-and texts are those of etcd's pkg/netutil and of its server/config.
+A cluster identifies a member by its peer URLs. An operator may write a name in one flag and an address in
+another, so lists that differ as text are compared again with every name resolved. This module makes no DNS
+queries: the caller resolves the hosts from `to_resolve` and then calls `resolved_difference`. The rules and
+messages are those of etcd's pkg/netutil and server/config.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyetcd.logs.gotext import quote
 
 
 def same(ours: Sequence[Url], theirs: Sequence[Url]) -> bool:
-    """Whether they are the same as they stand; two spellings of one address count as one."""
+    """Whether the lists are equal without resolving names. Two spellings of one address are equal."""
     if len(ours) != len(theirs):
         return False
     pairs = zip(_sorted(ours), _sorted(theirs), strict=True)
@@ -24,21 +24,21 @@ def same(ours: Sequence[Url], theirs: Sequence[Url]) -> bool:
 
 
 def lengths_differ(ours: Sequence[Url], theirs: Sequence[Url]) -> str | None:
-    """Why no resolving can make them the same; None where it might."""
+    """Return the error message if the lists differ in length, otherwise None."""
     if len(ours) == len(theirs):
         return None
     return f"len({quoted_all(ours)}) != len({quoted_all(theirs)})"
 
 
 def to_resolve(urls: Iterable[Url]) -> list[Url]:
-    """Those with a host that may be a name. `localhost` stays as it is, and so do paths of sockets."""
+    """Return the URLs whose host needs resolving: all but `localhost` and Unix sockets."""
     return [url for url in urls if not url.is_unix and url.hostname != "localhost"]
 
 
 def resolved_difference(
     ours: Sequence[Url], theirs: Sequence[Url], addresses: Mapping[str, str]
 ) -> str | None:
-    """How they differ once `url.host` is `addresses[url.host]`, a text `address:port`; None: not at all."""
+    """Describe the first difference, or return None. `addresses` maps `url.host` to `address:port`."""
     both = [sorted((_with(url, addresses) for url in urls), key=_text) for urls in (ours, theirs)]
     for mine, other in zip(*both, strict=True):
         if _place(mine) != _place(other):
@@ -47,7 +47,7 @@ def resolved_difference(
 
 
 def unresolved(url: Url, why: object) -> str:
-    """The text for a host that is none."""
+    """Return the error message for a host that does not resolve."""
     return f"failed to resolve {quote(url.text)} ({why})"
 
 
@@ -57,8 +57,7 @@ def address_text(address: str, port: str) -> str:
 
 
 def advertising_problem(name: str, own: Sequence[Url], initial: Sequence[Url], why: str) -> str:
-    """What to tell an operator whose `--initial-advertise-peer-urls` are not those of `--initial-cluster`,
-    `why` being how they differ."""
+    """Explain why `--initial-advertise-peer-urls` and `--initial-cluster` disagree. `why` is the detail."""
     advertised = join_urls(_sorted(own))
     known = cluster_text({name: own})
     own_texts = {url.text for url in own}
@@ -76,13 +75,13 @@ def advertising_problem(name: str, own: Sequence[Url], initial: Sequence[Url], w
 
 
 def duplicate(cluster: Mapping[str, Sequence[Url]]) -> bool:
-    """Whether a URL is there twice."""
+    """Whether any URL occurs twice."""
     texts = [url.text for urls in cluster.values() for url in urls]
     return len(set(texts)) < len(texts)
 
 
 def quoted_all(urls: Iterable[Url]) -> str:
-    """As Go prints a list of texts with %q."""
+    """Format the URLs as Go's %q formats a slice of strings."""
     return "[" + " ".join(quote(url.text) for url in urls) + "]"
 
 
@@ -99,7 +98,7 @@ def _place(url: Url) -> tuple[str, str, str]:
 
 
 def _normal_host(host: str) -> str:
-    """One spelling for each address: `[::1]:80` for `[0:0::1]:80`, `10.0.0.1:80` for that as IPv6."""
+    """Normalise an address: `[0:0::1]:80` becomes `[::1]:80`, and an IPv4-mapped address becomes IPv4."""
     try:
         name, port = split_host_port(host)
     except UrlError:

@@ -1,9 +1,9 @@
-"""URLs as etcd takes them: `http://host:port`, `https://host:port`, `unix://path`, `unixs://path`.
+"""Parses etcd's URLs: `http://host:port`, `https://host:port`, `unix://path`, `unixs://path`.
 
-A URL given to etcd is a scheme and a place to listen at or to dial, nothing more. The accepted forms, the
-canonical text and the wording of the refusals are etcd's (client/pkg/types/urls.go over Go's net/url), since
-scripts and people meet them in error lines. For Unix sockets host and path together name the socket file,
-relative to the working directory where there is no leading slash.
+Such a URL is only a scheme and an address to listen on or dial. The accepted forms, the canonical text and
+the error messages are etcd's (client/pkg/types/urls.go over Go's net/url), because scripts may match them.
+For a Unix socket, host and path together name the file. Without a leading slash, it is relative to the
+working directory.
 """
 
 from __future__ import annotations
@@ -21,9 +21,7 @@ class UrlError(ValueError):
 
 
 class Url(NamedTuple):
-    """One URL. `text` is canonical; `host` is the part with the port; `path` is not empty for Unix sockets
-    only.
-    """
+    """One URL. `text` is canonical, and `host` includes the port. Only Unix sockets have a `path`."""
 
     text: str
     scheme: str
@@ -59,7 +57,7 @@ class Url(NamedTuple):
 
 
 def parse_urls(texts: Iterable[str]) -> tuple[Url, ...]:
-    """Parse and check; sorted by text as etcd sorts them. UrlError with etcd's wording."""
+    """Parse URLs and sort them by text, like etcd. Raise UrlError if one is invalid."""
     urls = [parse_url(text) for text in texts]
     if not urls:
         raise UrlError("no valid URLs given")
@@ -67,7 +65,7 @@ def parse_urls(texts: Iterable[str]) -> tuple[Url, ...]:
 
 
 def parse_url(text: str) -> Url:
-    """Parse and check one URL. UrlError with etcd's wording."""
+    """Parse one URL. Raise UrlError if it is invalid."""
     text = text.strip()
     url = _split(text)
     if url.scheme in ("http", "https"):
@@ -88,9 +86,7 @@ def join_urls(urls: Iterable[Url]) -> str:
 
 
 def parse_cluster(text: str) -> Mapping[str, tuple[Url, ...]]:
-    """`name=url,name=url2,other=url3` as `--initial-cluster` gives it: the URLs of each name, in order of
-    names seen.
-    """
+    """Parse `--initial-cluster` (`name=url,name=url2,other=url3`) into URLs by name, in the given order."""
     found: dict[str, list[str]] = {}
     for pair in text.split(","):
         if pair:
@@ -105,14 +101,12 @@ def cluster_text(cluster: Mapping[str, Iterable[Url]]) -> str:
 
 
 def join_host_port(host: str, port: int | str) -> str:
-    """The form that `split_host_port` takes apart."""
+    """Join host and port; the inverse of `split_host_port`."""
     return f"[{host}]:{port}" if ":" in host or "%" in host else f"{host}:{port}"
 
 
 def split_host_port(host: str) -> tuple[str, str]:
-    """Host and port of `host:port` or `[v6]:port`, either may be empty. UrlError as Go's net.SplitHostPort
-    says it.
-    """
+    """Split `host:port` or `[v6]:port` like Go's net.SplitHostPort, or raise UrlError. Parts may be empty."""
     colon = host.rfind(":")
     if colon < 0:
         raise UrlError(f"address {host}: missing port in address")
@@ -133,9 +127,7 @@ def split_host_port(host: str) -> tuple[str, str]:
 
 
 def check_bindable(urls: Iterable[Url]) -> None:
-    """Listening needs an address, not a name that some resolver may turn into anything; `localhost` is
-    allowed.
-    """
+    """Raise UrlError unless each host is an IP address or `localhost`. A name could resolve to anything."""
     for url in urls:
         if url.is_unix:
             continue
@@ -145,7 +137,7 @@ def check_bindable(urls: Iterable[Url]) -> None:
 
 
 def check_has_host(urls: Iterable[Url]) -> None:
-    """Advertised URLs are for others to dial, so they name a host."""
+    """Raise UrlError if an advertised URL has no host for others to dial."""
     for url in urls:
         if not url.is_unix and split_host_port(url.host)[0] == "":
             raise UrlError(f"unexpected empty host ({url.text})")
@@ -169,7 +161,7 @@ _PORT = re.compile(r":[0-9]*")
 
 
 def _split(text: str) -> Url:
-    """What Go's url.Parse does with the forms that matter here, and its refusals."""
+    """Split a URL like Go's url.Parse, with the same errors, for the forms that matter here."""
     refuse = f"parse {quote(text)}: "
     if _CONTROL.search(text):
         raise UrlError(refuse + "net/url: invalid control character in URL")

@@ -1,9 +1,8 @@
-"""The members in the form of etcd's former v2 store, which raft snapshots still carry.
+"""Encodes the membership in the format of etcd's former v2 store, which raft snapshots still carry.
 
-etcd 3.7 writes this into every `.snap` file and every snapshot message and reads it back nowhere; older
-members and tools do. So it is written in full: a tree of nodes, the events by which it came to be (in a
-ring of 1,000), and the counts of operations. Members come in order of their IDs, where Go takes them as
-they happen to lie in a map.
+etcd 3.7 writes this into every `.snap` file and snapshot message, but never reads it. Older members and tools
+do, so it is written in full: the tree of nodes, the events that built it (in a ring of 1,000), and the
+operation counts. Members are sorted by ID, whereas Go writes them in map order.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ _NEVER = '"0001-01-01T00:00:00Z"'
 
 
 class _Node:
-    """A directory, or with a `value` a file."""
+    """A directory, or a file if it has a `value`."""
 
     def __init__(self, path: str, index: int, value: str | None = None) -> None:
         self.path = path

@@ -1,8 +1,8 @@
-"""Versions: of servers, of the cluster, of the storage, and the rules by which they change.
+"""Server, cluster and storage versions, and the rules by which they change.
 
-The cluster's version is the lowest major.minor among its members: the leader looks at all of them and
-proposes it. The storage's follows the cluster's on each member by itself. A downgrade goes one minor
-version at a time, after it has been enabled. Rules after etcd's server/etcdserver/version.
+The cluster version is the lowest major.minor among the members; the leader collects their versions and
+proposes it. Each member then moves its own storage version to match. A downgrade must be enabled first, and
+goes one minor version at a time. The rules follow etcd's server/etcdserver/version.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _FORM = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:-([0-9A-Za-z.-]*))?(?:\+[
 @total_ordering
 @dataclass(frozen=True, slots=True)
 class Version:
-    """A semantic version; what follows a `+` is dropped."""
+    """A semantic version without its build metadata (the part after `+`)."""
 
     major: int
     minor: int
@@ -34,7 +34,7 @@ class Version:
 
     @classmethod
     def parse(cls, text: str) -> Version:
-        """ValueError unless `text` is three numbers, dotted."""
+        """Parse `major.minor.patch`, or raise ValueError."""
         match = _FORM.fullmatch(text)
         if match is None:
             raise ValueError(f"{text} is not in dotted-tri format")
@@ -42,7 +42,7 @@ class Version:
 
     @property
     def of_cluster(self) -> Version:
-        """Without patch level."""
+        """This version without its patch level."""
         return Version(self.major, self.minor)
 
     @property
@@ -69,12 +69,12 @@ def _pre_release_key(text: str) -> tuple[int, list[tuple[int, int, str]]]:
 
 SERVER = Version.parse(SERVER_VERSION)
 LOWEST = Version(3, 0)
-STORAGE_FIRST = Version(3, 6)  # the first whose storage carries its version
+STORAGE_FIRST = Version(3, 6)  # the first version that records a storage version
 STORAGE_LAST = SERVER.of_cluster
 
 
 class Downgrade(NamedTuple):
-    """Whether the cluster may go down a version, and to which."""
+    """Whether a downgrade is enabled, and its target version."""
 
     enabled: bool = False
     target: str = ""
@@ -94,13 +94,13 @@ class NewerCluster(Exception):
 
 
 def check_not_newer(cluster: Version | None) -> None:
-    """NewerCluster where this server is older than what the cluster has agreed on."""
+    """Raise NewerCluster if this server is older than the cluster version."""
     if cluster is not None and SERVER.of_cluster < cluster:
         raise NewerCluster(cluster)
 
 
 def parse_target(text: str) -> Version:
-    """What a client wants to go down to: `3.6.0` or `3.6`. WRONG_DOWNGRADE_VERSION_FORMAT otherwise."""
+    """Parse a downgrade target, `3.6.0` or `3.6`. Raise WRONG_DOWNGRADE_VERSION_FORMAT otherwise."""
     for form in (text, text + ".0"):
         try:
             return Version.parse(form).of_cluster
@@ -110,7 +110,7 @@ def parse_target(text: str) -> Version:
 
 
 def check_downgrade(cluster: Version, target: Version, current: Downgrade) -> None:
-    """Whether a downgrade to `target` may be enabled now, or the error a client gets."""
+    """Raise EtcdError unless a downgrade to `target` may be enabled now."""
     if not _is_one_below(cluster, target):
         raise errors.INVALID_DOWNGRADE_TARGET_VERSION
     if current.enabled:
@@ -152,10 +152,10 @@ def lowest_server_version(members: Mapping[int, str | None]) -> Version | None:
 def decide_cluster_version(
     cluster: Version | None, members: Mapping[int, str | None], downgrade: Downgrade
 ) -> Version | None:
-    """The version a leader should propose now, or None to leave it as it is. InvalidTarget, logged, where a
-    downgrade says otherwise.
+    """Return the cluster version that the leader should propose, or None to keep the current one.
 
-    `members` has the server version of every member, None where it did not answer.
+    `members` has each member's server version, or None if it did not answer. Log and raise InvalidTarget if
+    an enabled downgrade is impossible.
     """
     lowest = lowest_server_version(members)
     if cluster is None:
@@ -214,8 +214,9 @@ def _tell_odd_version(id: int, text: str, error: ValueError) -> None:
 
 
 def decide_storage_version(cluster: Version | None, storage: Version | None) -> Version | None:
-    """The version the storage should have now, or None to leave it as it is. It follows the cluster's once
-    that is more than the first guess.
+    """Return the new storage version, or None to keep the current one.
+
+    It follows the cluster version, unless that is still the initial guess, `LOWEST`.
     """
     if (
         cluster is None
@@ -231,7 +232,7 @@ class UnknownStorage(Exception):
 
 
 def check_storage_version(storage: Version) -> None:
-    """Whether this server can use a storage of this version. UnknownStorage if not."""
+    """Raise UnknownStorage if this server cannot use storage of this version."""
     if storage.major != STORAGE_LAST.major:
         raise UnknownStorage("changing major storage version is not supported")
     if storage.of_cluster > STORAGE_LAST or storage.of_cluster < Version(3, 5):

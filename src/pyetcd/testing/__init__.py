@@ -1,14 +1,13 @@
-"""Members for other people's tests: a real `etcd` in a process of its own, on free ports, gone afterwards.
+"""Runs members for other projects' tests, each in its own process and on free ports.
 
     with testing.Server(tmp_path / "data") as etcd:
         client = connect(etcd.endpoint)
 
-`pyetcd.testing.pytest_plugin` has fixtures made of it; pytest finds them where pyetcd is installed. What runs
-inside the test's own process instead is `pyetcd.embed`.
+`pyetcd.testing.pytest_plugin` wraps this in fixtures, which pytest finds once pyetcd is installed. To run a
+member inside the test's own process, use `pyetcd.embed`.
 
-Rules that hold here: nothing waits without a deadline; what the server prints is read all the time, the last
-lines are kept for the message of a failure; only the standard library is imported, since every run of pytest
-imports this.
+Every wait has a deadline. The server's output is read continuously, and its last lines appear in failure
+messages. This module depends only on the standard library, because every pytest run imports it.
 """
 
 from __future__ import annotations
@@ -36,12 +35,15 @@ _PROGRAM: Final = "import sys; from pyetcd.cli.etcd import main; sys.exit(main([
 
 
 class NotReady(Exception):
-    """The server ended, or took too long, before it served. The message has what it printed last."""
+    """The server exited or timed out before it was ready. The message includes its last output."""
 
 
 class Server(Addressed):
-    """One member as a process. Flags are etcd's, with underscores for dashes, and may replace any that are
-    set here; `unsafe_no_fsync` is set, since a test's data need not survive a power cut."""
+    """One member in a subprocess.
+
+    Flags are etcd's, with underscores for dashes, and override the defaults set here. `unsafe_no_fsync` is on
+    by default, since test data need not survive a power cut.
+    """
 
     def __init__(self, data_dir: str | os.PathLike[str], **flags: Setting) -> None:
         super().__init__(flags)
@@ -60,11 +62,11 @@ class Server(Addressed):
         return self._process.pid
 
     def log(self) -> str:
-        """The last lines that it printed."""
+        """Return the last lines of the server's output."""
         return self._printed.text()
 
     def start(self, timeout_seconds: float = START_SECONDS) -> Self:
-        """Serve, again if need be: on the same data, at the same URLs. NotReady."""
+        """Start the member and wait until it serves, or raise NotReady. A restart keeps its data and URLs."""
         for tries_left in reversed(range(PORTS_TRIED_MAX)):
             self.launch()
             try:
@@ -74,7 +76,7 @@ class Server(Addressed):
                 taken = PORT_TAKEN in self.log()
                 if not taken or self._has_served or "initial_cluster" in self._flags or not tries_left:
                     raise
-                self._choose_ports()  # somebody else was faster
+                self._choose_ports()  # another process took a port first
         raise AssertionError("the last try returns or raises")
 
     def launch(self) -> None:
@@ -93,7 +95,7 @@ class Server(Addressed):
         self._printed = _Printed(self._process.stdout)
 
     def wait_ready(self, timeout_seconds: float = START_SECONDS) -> None:
-        """NotReady."""
+        """Wait until the member serves. If it exits or times out, kill it and raise NotReady."""
         self._printed.decided.wait(timeout_seconds)
         if not self._printed.is_ready:
             self.kill()
@@ -101,11 +103,11 @@ class Server(Addressed):
         self._has_served = True
 
     def stop(self, timeout_seconds: float = STOP_SECONDS) -> None:
-        """End in good order (SIGTERM)."""
+        """Shut down gracefully (SIGTERM)."""
         self._end(signal.SIGTERM, timeout_seconds)
 
     def kill(self) -> None:
-        """End at once (SIGKILL), as in a crash of the process."""
+        """Kill the process (SIGKILL) to simulate a crash."""
         self._end(signal.SIGKILL, STOP_SECONDS)
 
     def restart(self) -> None:
@@ -152,7 +154,7 @@ class Server(Addressed):
 
 
 class _Printed:
-    """What one run of a process prints, read by a thread: `decided` once it is ready or has ended."""
+    """Collects a process's output in a thread. `decided` is set once the process is ready or has exited."""
 
     def __init__(self, stream: IO[bytes] | None = None) -> None:
         self.decided: Final = threading.Event()
@@ -182,7 +184,7 @@ class _Printed:
 
 @contextmanager
 def cluster(directory: str | os.PathLike[str], size: int = 3, **flags: Setting) -> Iterator[list[Server]]:
-    """That many members of one cluster, all serving; each has its data in a directory of its own."""
+    """Run a cluster of `size` members, each with its own data directory. Yield them once all serve."""
     urls = {f"m{number}": f"http://127.0.0.1:{free_port()}" for number in range(size)}
     initial = ",".join(f"{name}={url}" for name, url in urls.items())
     with ExitStack() as running:

@@ -2,10 +2,10 @@
 
 * `etcd`: a running member (`pyetcd.testing.Server`). A fresh one for each test; with `etcd_scope = session`
   (or `module`, `class`) in pytest's configuration one is shared, and the tests see each other's keys.
-* `etcd_factory`: a function that starts members with flags of choice, `etcd_factory(max_txn_ops=4)`.
+* `etcd_factory`: a function that starts members with custom flags, as in `etcd_factory(max_txn_ops=4)`.
 * `etcd_cluster`: three members of one cluster, of the same scope as `etcd`.
 
-Whatever was started is stopped when the scope ends.
+All members are stopped when their fixture's scope ends.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def scope_of(fixture_name: str, config: pytest.Config) -> Scope:
 
 @pytest.fixture(scope=scope_of)
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A member that serves."""
+    """A running member."""
     with Server(tmp_path_factory.mktemp("etcd") / "data") as server:
         yield server
 
@@ -50,7 +50,7 @@ def etcd_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Serv
 
 @pytest.fixture
 def etcd_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., Server]]:
-    """Starts members with these flags; each has its own data directory unless told otherwise (`data_dir`)."""
+    """A function that starts a member with the given flags, in a new directory unless `data_dir` is one."""
     with ExitStack() as running:
 
         def start(**flags: Setting) -> Server:

@@ -1,8 +1,8 @@
-"""The `etcd` executable: from the command line to a running member.
+"""The `etcd` executable: parses the command line and runs a member.
 
-Exit codes are etcd's: 2 for a mistake in the flags, 1 for settings that make no sense or a start that fails.
-The order of what is logged is etcd's as well: what the settings themselves give rise to, then `Running: `,
-then the start. Heavy imports (YAML, the server) happen only on the paths that need them.
+Exit codes are etcd's: 2 for a mistake in the flags, 1 for invalid settings or a failed start. Log lines come
+in etcd's order: messages about the settings, then `Running: `, then the start. Heavy imports (YAML, the
+server) happen only on the paths that need them.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def _print_version() -> int:
 
 
 def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str, str]) -> ServerConfig | int:
-    """The checked configuration, logs set up; or the exit code if there is none."""
+    """Set up logging and return the validated configuration, or the exit code if it is invalid."""
     config: ServerConfig | None = None
     failure: Exception | None = None
     path = ""
@@ -164,10 +164,10 @@ def _run(config: ServerConfig) -> int:
     import signal
 
     if os.getpid() != 1:
-        # Until the member is there to be stopped, SIGINT just ends the process, as SIGTERM does: without this
-        # it would be met by Python's traceback.
+        # Until there is a member to stop, SIGINT just ends the process, as SIGTERM does. Python's own handler
+        # would print a traceback.
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-    faulthandler.enable()  # a page of the mapped database that the disk does not give: SIGBUS
+    faulthandler.enable()  # reports the SIGBUS when the disk cannot read a page of the mapped database
     faulthandler.register(signal.SIGQUIT, chain=True)
 
     from pyetcd.cli.etcd.data_dir import DataDirError, look_at_data_dir
@@ -197,8 +197,10 @@ def _run(config: ServerConfig) -> int:
 
 
 def _die_of(number: int) -> int:
-    """Everything is closed: end by the signal that asked for it, as etcd does, so that a parent sees which.
-    The first process of a container cannot be ended by its own signal; it exits with 0."""
+    """After a clean shutdown, die of the signal that requested it, as etcd does, so that the parent sees it.
+
+    Process 1 of a container cannot be killed by its own signal; it exits with 0.
+    """
     import signal
 
     if os.getpid() != 1:

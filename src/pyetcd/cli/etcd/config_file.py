@@ -1,9 +1,9 @@
 """`--config-file`: YAML (or JSON) with the flags' names as keys, read as etcd reads it.
 
-With a file, flags and variables count for nothing. Values are typed as in JSON: a number is no text, a
-duration is a whole number of nanoseconds, lists of URLs are one comma-separated text. Keys are matched
-without regard to case, null means not given, and a key nobody knows is passed over; since that hides typing
-mistakes, it is logged here. Refusals are worded as the JSON decoder's of etcd, by key and Go type.
+With a file, flags and environment variables are ignored. Values are typed as in JSON: a number is not a
+string, a duration is a whole number of nanoseconds, and a list of URLs is one comma-separated string. Keys
+are case-insensitive, and null means unset. Unknown keys are skipped; those at the top level are logged,
+because they may be typos. Errors have the wording of etcd's JSON decoder, which names the key and Go type.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _GO_TYPES: Final = {
     Kind.CHOICE: "string",
     Kind.CHOICES: "string",
 }
-# Where a flag's own type and etcd's struct field differ.
+# Flags whose type differs from that of etcd's struct field.
 _GO_TYPE_OF: Final = {
     "snapshot-count": "uint64",
     "snapshot-catchup-entries": "uint64",
@@ -92,7 +92,7 @@ _DECODING: Final = "error unmarshaling JSON: while decoding JSON: json: cannot u
 
 
 class _Table:
-    """A mapping of the file, keys folded, that remembers which of them were asked for."""
+    """A mapping from the file with case-insensitive keys. It records which keys were read."""
 
     def __init__(self, value: object, where: str, go_type: str) -> None:
         if not isinstance(value, dict):
@@ -117,7 +117,7 @@ class _Table:
 
 
 def nested_keys() -> dict[str, str]:
-    """Where settings stand whose key is not their flag's name: by field, the path of keys. For the docs."""
+    """Map each field with a nested key to its key path. The reference docs use this."""
     tables = (
         ("client-transport-security", "client_tls.", _SECURITY),
         ("peer-transport-security", "peer_tls.", _SECURITY),
@@ -131,7 +131,7 @@ def nested_keys() -> dict[str, str]:
 
 
 def parse_file(data: bytes) -> ServerConfig:
-    """The configuration a file holds, not checked yet. ConfigError or UrlKeyError with etcd's wording."""
+    """Return the file's configuration, not yet validated. Raise ConfigError or UrlKeyError."""
     try:
         document: object = load(data)
     except NotYaml as error:
@@ -198,7 +198,7 @@ def _read_list(name: str, kind: Kind, text: str) -> object:
             return parse_urls(text.split(","))
         return (text,) if text == "*" else tuple(url.text for url in parse_unique_urls(text))
     except UrlError as error:
-        # One of the keys goes by another name in this message of etcd's.
+        # etcd's message names the wrong key here, and ours matches it.
         shown = "advertise-peer-urls" if name == "advertise-client-urls" else name
         raise UrlKeyError(f"unexpected error setting up {shown}: {error}") from None
 
@@ -253,7 +253,7 @@ def _read(
 
 
 def _typed(value: object, go_type: str, where: str) -> object:
-    """`value` as Go's decoder would store it in a field of this type, or its refusal."""
+    """Return `value` as Go's decoder would store it in a field of this type, or raise ConfigError."""
     refusal = f"{_DECODING}{_json_kind(value)} into Go struct field {where} of type {go_type}"
     if go_type == "string" and isinstance(value, str):
         return value

@@ -1,4 +1,4 @@
-"""A first look at the data directory: whose is it, and is anything in it that does not belong there?"""
+"""Checks the top level of the data directory for a member, an old v2 proxy and stray files."""
 
 from __future__ import annotations
 
@@ -20,9 +20,7 @@ class DataDirError(Exception):
 
 
 def look_at_data_dir(files: Files, path: str) -> bool:
-    """Log what is there; returns whether a member has been there before. DataDirError when it is no place for
-    one.
-    """
+    """Log the contents and return whether a member's data is there. Raise DataDirError if it is unusable."""
     try:
         names = sorted(files.listdir(path))
     except FileNotFoundError:

@@ -1,9 +1,8 @@
-"""Parsing of flags as Go's `flag` package does it, and of the `ETCD_*` variables beside them.
+"""Parses flags as Go's `flag` package does, and the `ETCD_*` variables, into `Settings`.
 
-`-a`, `--a`, `--a=b`, `--a b`; a bare boolean is true and takes no separate value; the last of several wins;
-the first argument that is no flag ends the flags, and so does `--`. A value is read as soon as it is met, so
-that the first mistake on the line is the one reported. What was set by flag or variable ends up in a
-`Settings`.
+The forms are `-a`, `--a`, `--a=b` and `--a b`. A bare boolean is true and takes no separate value. The last
+occurrence of a flag wins. Parsing stops at `--` or at the first argument that is not a flag. Each value is
+parsed immediately, so the first mistake on the line is the one reported.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _log = logs.get("flags")
 
 
 class FlagError(Exception):
-    """A mistake on the command line: print it with the usage and leave with 2. The text is Go's."""
+    """A mistake on the command line: print it with the usage and exit with 2. The message is Go's."""
 
 
 class HelpWanted(Exception):
@@ -42,12 +41,11 @@ class HelpWanted(Exception):
 
 
 class VariableError(Exception):
-    """A mistake in an environment variable: log it and leave with 1."""
+    """A mistake in an environment variable: log it and exit with 1."""
 
 
 class UrlKeyError(Exception):
-    """A list of URLs in the configuration file that cannot be read: etcd prints this to stderr and leaves
-    with 1."""
+    """An invalid list of URLs in the configuration file: print it to stderr and exit with 1, like etcd."""
 
 
 class VariableShadowed(Exception):
@@ -63,9 +61,9 @@ class VariableShadowed(Exception):
 
 @dataclass(slots=True)
 class Settings:
-    """What was given: values by flag name, as read; the names themselves; and what stood after the flags.
+    """The parsed values by flag name, the names of the given flags, and the arguments after the flags.
 
-    A flag can be given without a value to show for it: an empty list of URLs leaves the default.
+    A given flag may have no entry in `values`: an empty list of URLs keeps the default.
     """
 
     values: dict[str, Value] = field(default_factory=dict)
@@ -73,7 +71,7 @@ class Settings:
     rest: list[str] = field(default_factory=list)
 
     def set(self, flag: Flag, text: str) -> None:
-        """Read a value. GoValueError, UrlError or FeatureError when it is none."""
+        """Parse and store a value. Raise GoValueError, UrlError or FeatureError if it is invalid."""
         value = read_value(flag, text, self.values.get(flag.name))
         self.given.add(flag.name)
         if value is not None:
@@ -81,7 +79,7 @@ class Settings:
 
 
 def parse_arguments(arguments: Sequence[str]) -> Settings:
-    """Flags of a command line, without the program's name. FlagError or HelpWanted."""
+    """Parse a command line without the program's name. Raise FlagError or HelpWanted."""
     settings = Settings()
     pending = list(arguments)
     while pending:
@@ -121,7 +119,7 @@ def _take(argument: str, pending: list[str], settings: Settings) -> None:
 
 
 def read_value(flag: Flag, text: str, before: Value | None) -> Value | None:
-    """The value a flag's text stands for; None where etcd keeps what was there. `before`: set earlier on."""
+    """Parse a flag's text. `before` is its earlier value. Return None if etcd would keep that value."""
     kind = flag.kind
     if kind is Kind.STRING:
         return text
@@ -130,7 +128,7 @@ def read_value(flag: Flag, text: str, before: Value | None) -> Value | None:
     if kind is Kind.UINT32:
         return parse_uint(text, 32)
     if kind is Kind.URLS:
-        # An empty list is accepted and changes nothing: so does etcd, whatever was meant.
+        # As in etcd, an empty list is accepted and changes nothing.
         return parse_unique_urls(text) if text else None
     if kind is Kind.ORIGINS:
         return (text,) if text == "*" else tuple(url.text for url in parse_unique_urls(text))
@@ -145,12 +143,12 @@ def read_value(flag: Flag, text: str, before: Value | None) -> Value | None:
 
 
 def parse_unique_urls(text: str) -> tuple[Url, ...]:
-    """Comma-separated URLs, sorted, each once. UrlError."""
+    """Parse comma-separated URLs, sort them and drop duplicates. Raise UrlError."""
     return tuple({url.text: url for url in parse_urls(text.split(","))}.values())
 
 
 def _read_number(kind: Kind, text: str) -> bool | int | float:
-    # The flag package hides the parsers' own texts behind these two.
+    # Go's flag package replaces the parsers' messages with these two.
     try:
         if kind is Kind.BOOL:
             return parse_bool(text)
@@ -181,7 +179,7 @@ def _read_choice(flag: Flag, text: str, before: Value | None) -> Value | None:
 
 
 def add_environment(settings: Settings, environment: Mapping[str, str]) -> None:
-    """Take what the environment sets; log unknown ETCD_ variables. VariableError or VariableShadowed."""
+    """Add the ETCD_ variables to `settings` and log unknown ones. Raise VariableError or VariableShadowed."""
     given = {BY_NAME[name].variable for name in settings.given}
     used: set[str] = set()
     failure: VariableError | None = None

@@ -1,9 +1,10 @@
-"""YAML as etcd's library reads it (go-yaml 2), where others read it in another way: `y` is true, `10:20` and
-a date are text, `0o17`, `017` and `1e5` are numbers, a tab may follow a colon, and of several documents the
-first one counts.
+"""Reads YAML by the rules of etcd's library, go-yaml 2.
 
-Its parser is a translation of libyaml, which PyYAML uses too where it was built with it. Without libyaml it
-refuses tabs in more places.
+Unlike in PyYAML, `y` is true, `10:20` and dates are strings, and `0o17` and `1e5` are numbers, like `017`. A
+tab may follow a colon. Only the first of several documents counts.
+
+go-yaml's parser is a translation of libyaml, which PyYAML also uses if it was built with it. Without libyaml,
+PyYAML rejects tabs in more places.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _INTEGERS: Final = range(-(1 << 63), 1 << 64)
 
 
 class NotYaml(Exception):
-    """The text is etcd's."""
+    """The file is not valid YAML. The message is etcd's."""
 
 
 def _plain(text: str) -> tuple[str, object]:
@@ -76,7 +77,7 @@ for _tag in (_INT, _FLOAT, _BOOL, _NULL):
 
 
 def load(data: bytes) -> Any:
-    """The first document; None where there is none. NotYaml."""
+    """Return the first document, or None if there is none. Raise NotYaml."""
     try:
         loader = _Loader(data)
         try:
@@ -92,7 +93,7 @@ def load(data: bytes) -> Any:
 
 
 def _line(error: yaml.MarkedYAMLError) -> str:
-    """As go-yaml counts it."""
+    """Return the line prefix of the error message, numbered as go-yaml does."""
     problem, context = error.problem_mark, error.context_mark
     if problem is not None and problem.line:
         return f"line {problem.line + isinstance(error, yaml.scanner.ScannerError)}: "

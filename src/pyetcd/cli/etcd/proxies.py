@@ -1,7 +1,7 @@
-"""`etcd gateway` and `etcd grpc-proxy`: their flags, and how they end.
+"""Defines the flags and exit codes of `etcd gateway` and `etcd grpc-proxy`.
 
-Flags are read as etcdctl's are. Mistakes are told as etcd tells them: with the usage, and once more after it.
-What they do is imported only when they are called.
+Flags are parsed like etcdctl's. As in etcd, a flag error is printed both before and after the usage. Each
+proxy's implementation is imported only when it runs.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 def root() -> Command:
-    """The whole tree, fresh: flags keep what they are set to."""
+    """Build a new command tree. A tree cannot be reused, because its flags store their values."""
     return Command("etcd", "etcd server", commands=[_gateway(), _grpc_proxy()])
 
 

@@ -1,8 +1,8 @@
-"""Starts that come to nothing: what the fatal line is called, and what it says that helps.
+"""Chooses the message and fields of the fatal log line for a failed start.
 
-etcd has lines of its own for a log or a database that cannot be used, and calls nearly everything else
-"discovery failed". That is kept for settings, certificates and ports, whose lines scripts may know; what is
-wrong with the member's own data is called by its name.
+etcd has specific messages for an unusable log or database, and reports nearly everything else as "discovery
+failed". We keep that message for settings, certificates and ports, because scripts may match it. All other
+failures get a message that describes them.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from pyetcd.storage.wal import WalCorrupt, WalError
 
 UNFORESEEN: Final = "failed to start"
 
-_HEADINGS: Final[dict[type[Exception], str]] = {  # the first that fits
+_HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
     WalCorrupt: "failed to read WAL, cannot be repaired",
     WalError: "failed to open WAL",
     DatabaseError: "failed to open database",
@@ -45,12 +45,12 @@ REFUSALS: Final = tuple(_HEADINGS)
 
 
 def heading(error: Exception) -> str:
-    """What etcd's or our own line about one of the `REFUSALS` is called."""
+    """Return the log message for one of the `REFUSALS`."""
     return next(text for kind, text in _HEADINGS.items() if isinstance(error, kind))
 
 
 def told(error: BaseException) -> dict[str, object]:
-    """The fields of a line about it, for damaged data with what to do."""
+    """Return the log fields for an error, with a remedy if data is damaged."""
     fields: dict[str, object] = {"error": str(error)}
     if isinstance(error, WalCorrupt | DatabaseCorrupt | Inconsistent):
         fields["remedy"] = REPLACE

@@ -1,8 +1,8 @@
-"""`check`: whether a stopped member's data directory is sound, told with advice. It only ever reads.
+"""`check`: checks a stopped member's data directory and gives advice. It never writes.
 
-The database is held under a shared lock meanwhile, as `snapshot status` holds it: a member that runs has the
-exclusive one, and is left alone. Nothing else is locked, and no file is opened for writing, not even one of
-those that a start would repair. The exit code is 1 where anything is damaged, or cannot be looked at.
+Like `snapshot status`, it takes a shared lock on the database. A running member holds the exclusive lock, so
+the command refuses to check it. Nothing else is locked, and nothing is repaired, even if a start would repair
+it. The exit code is 1 if anything is damaged or unreadable.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def check(call: Invocation) -> None:
 
 
 def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
-    """Everything in turn. DatabaseLocked where a member runs; OSError."""
+    """Run all checks. Raise DatabaseLocked if a member is running, or OSError."""
     report = Report()
     contents: Contents | None = None
     has_database = files.exists(place.database) and files.file_size(place.database) > 0
@@ -88,7 +88,7 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
 
 
 def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> Contents | None:
-    """None where its pages are damaged, so that its contents say nothing."""
+    """Check the database and return its contents, or None if its pages are damaged."""
     path = place.database
     try:
         inspected = patiently(lambda: open_pages(report, files, path), timeout_ns)
@@ -118,7 +118,7 @@ def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> 
 
 
 def _leftovers(report: Report, files: Files, place: DataDir) -> None:
-    """What crashes and repairs leave: harmless, and good to know."""
+    """Note the harmless files that crashes and repairs leave behind."""
     for directory in (place.snap, place.wal):
         if not files.exists(directory):
             continue
@@ -131,7 +131,7 @@ def _leftovers(report: Report, files: Files, place: DataDir) -> None:
 
 
 def as_text(report: Report) -> str:
-    """Facts first, then what was found, the worst last: there the eye rests."""
+    """Format the facts, then the findings. The worst come last, where they stay on the screen."""
     lines: list[str] = []
     for part, facts in report.facts.items():
         lines.append(f"{part}:")

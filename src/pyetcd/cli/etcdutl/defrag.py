@@ -1,8 +1,7 @@
-"""`defrag`: a stopped member's database without its free pages (`storage.defrag`). It stays locked until the
-end.
+"""`defrag`: rewrites a stopped member's database without its free pages, using `storage.defrag`.
 
-The file beside it with the pages' checksums (`db.sum`) belongs to the old pages and no longer counts: the new
-file's meta page has no seal that would tie it to them. The next server gathers new ones.
+The database stays locked throughout. The checksum file `db.sum` describes the old pages and becomes invalid,
+because the new meta page has no seal that refers to it. The next server start computes new checksums.
 """
 
 from __future__ import annotations

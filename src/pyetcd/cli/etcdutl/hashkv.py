@@ -1,7 +1,7 @@
-"""`hashkv`: HashKV of the key history in a database file, equal to what servers compare.
+"""`hashkv`: computes the HashKV of a database file, the hash that servers compare.
 
-Unlike etcd's own etcdutl, which opens the file for writing and so changes it, this only reads. A compaction
-that was accepted and is not finished counts as finished, as on a server: the hash leaves out what it removes.
+etcd's etcdutl opens the file for writing and so changes it; this command only reads. As on a server, an
+unfinished compaction counts as finished: the hash omits the revisions that it will remove.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def hash_kv(call: Invocation) -> None:
 
 
 def hash_of(pin: Pin, revision: int) -> KeyValueHash:
-    """HashKV up to `revision`, 0: the latest. EtcdError when it is compacted or in the future."""
+    """Return HashKV up to `revision` (0: the latest). Raise EtcdError for a compacted or future revision."""
     backend = _ReadOnly(pin)
     store = Store(backend, NoLeases(), _run_now, finish(restore(backend)))
     return finish(store.hash_kv(revision))
@@ -71,7 +71,7 @@ def _run_now(job: Generator[None, None, None]) -> None:
 
 
 class _ReadOnly:
-    """A pinned state as the store's backend. Whatever would write is a mistake here."""
+    """Adapts a pinned state to the store's backend interface. Any write is a bug."""
 
     full = False
     paging = None

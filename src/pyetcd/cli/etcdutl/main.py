@@ -1,4 +1,4 @@
-"""etcdutl as a program."""
+"""The main function of etcdutl."""
 
 from __future__ import annotations
 
@@ -15,4 +15,4 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return program.main(root(), arguments, usage_text, twice=True)
     finally:
-        logs.flush()  # whoever reads the log lines may be slow
+        logs.flush()  # the reader of the log may be slow

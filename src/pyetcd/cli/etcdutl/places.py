@@ -1,4 +1,4 @@
-"""Paths as Go joins them, errors of the system as Go says them, and databases that others may have locked."""
+"""Joins paths and words system errors as Go does, and opens databases that may be locked."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _log = logs.get("etcdutl")
 
 
 def join(*parts: str) -> str:
-    """`filepath.Join`: without empty parts, without what takes no part in the path."""
+    """Join like Go's `filepath.Join`: skip empty parts and normalise the result."""
     joined = normpath("/".join(part for part in parts if part))
     return joined[1:] if joined.startswith("//") else joined
 
@@ -32,12 +32,12 @@ def database_in(data_dir: str) -> str:
 
 
 def said(action: str, path: str, error: OSError) -> str:
-    """`open x: no such file or directory`."""
+    """Format an error as Go does: `open x: no such file or directory`."""
     return f"{action} {path}: {(error.strerror or str(error)).lower()}"
 
 
 def check_is_there(files: Files, path: str) -> str | None:
-    """Why the file cannot be looked at, or None."""
+    """Return the error message if `stat` fails on the file, otherwise None."""
     try:
         files.file_size(path)
     except OSError as error:
@@ -46,7 +46,7 @@ def check_is_there(files: Files, path: str) -> str | None:
 
 
 def open_to_read(files: Files, path: str, call: Invocation) -> Database:
-    """The database at `path`, which stays as it is. Exit when it is none, or locked for too long."""
+    """Open the database read-only. Raise Exit if it is invalid or stays locked too long."""
     try:
         return patiently(lambda: Database.open(files, path, read_only=True), call.number("timeout"))
     except (DatabaseError, OSError) as error:
@@ -54,7 +54,7 @@ def open_to_read(files: Files, path: str, call: Invocation) -> Database:
 
 
 def open_to_write(files: Files, path: str, call: Invocation) -> Backend:
-    """The database at `path`, locked. Exit, after a log line, when it is none, or locked for too long."""
+    """Open and lock the database. Log and raise Exit if it is invalid or stays locked too long."""
     try:
         return patiently(lambda: Backend.open(files, path, None), call.number("timeout"))
     except (DatabaseError, OSError) as error:
@@ -63,7 +63,7 @@ def open_to_write(files: Files, path: str, call: Invocation) -> Backend:
 
 
 def reason(error: DatabaseError | OSError) -> str:
-    """What is wrong, in bbolt's words where it has any."""
+    """Return the error's message, in bbolt's wording if it has one."""
     if isinstance(error, DatabaseLocked):
         return "timeout"
     if isinstance(error, NotADatabase):
@@ -74,7 +74,7 @@ def reason(error: DatabaseError | OSError) -> str:
 
 
 def patiently(open_it: Callable[[], T], timeout_ns: int) -> T:
-    """DatabaseLocked only when `--timeout` is over; 0 is for ever."""
+    """Retry while the database is locked. Raise DatabaseLocked after `timeout_ns`; 0 waits forever."""
     end = time.monotonic_ns() + timeout_ns
     while True:
         try:

@@ -1,13 +1,13 @@
-"""`snapshot restore`: from a database file to the data directory of a member of a new cluster.
+"""`snapshot restore`: turns a database file into the data directory of a member of a new cluster.
 
-What is made is what etcd's own restore makes, IDs included: the database with the new cluster's members in
-place of the old ones and applied up to the first entries; a log with these entries, one a member; a `.snap`
-file; the log's marker. Keys, leases, users and alarms stay as they were.
+The result matches etcd's restore, IDs included. The log has one entry per member and a snapshot marker, and
+there is a `.snap` file. The database lists the new members instead of the old ones and counts those entries
+as applied. Keys, leases, users and alarms do not change.
 
-Order, so that a server does not take a half-made directory for a whole one: first the database is copied
-and changed, in one commit, then comes the `.snap` file, the log last. pyetcd refuses a database without a
-log, and one that has applied more than its log holds. A snapshot that turns out to be damaged leaves nothing
-behind: its hash and its pages are proved before the log is begun.
+The order of steps keeps a server from starting on a half-restored directory. First the database is copied and
+changed in one commit, then the `.snap` file is written, and the log comes last. pyetcd refuses a database
+that has no log or has applied more than its log holds. A damaged snapshot leaves nothing behind, because its
+hash and pages are verified before the log is created.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, LogEntry, Wal, WalError
 
 HASH_BYTES: Final = 32
-SECTOR_BYTES: Final = 512  # databases are whole sectors; a hash behind one shows in the size
+SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
 
 _log = logs.get("etcdutl")
@@ -62,7 +62,7 @@ class Wanted:
         return join(self.data_dir, "member", "snap")
 
     def fields(self) -> dict[str, object]:
-        """For log lines."""
+        """Return the fields for log lines."""
         return {
             "path": self.snapshot,
             "wal-dir": self.wal_dir,
@@ -103,7 +103,7 @@ def restore(call: Invocation) -> None:
 
 
 class Refused(Exception):
-    """The snapshot or the place for it cannot be used. The text is etcd's."""
+    """The snapshot or the target directory cannot be used. The message is etcd's."""
 
 
 class Restoration:
@@ -116,7 +116,7 @@ class Restoration:
         self._made: list[str] = []  # directories, in the order they were made
 
     def run(self) -> None:
-        """Refused, WalError, OSError; what was made by then is gone again, unless the log had been begun."""
+        """Raise Refused, WalError or OSError. A failure before the log is written removes all new files."""
         files, wanted = self._files, self._wanted
         if files.exists(wanted.data_dir) and not self._is_empty(wanted.data_dir):
             raise Refused(f'data-dir "{wanted.data_dir}" not empty or could not be read')
@@ -142,7 +142,7 @@ class Restoration:
             return False
 
     def _make_directory(self, path: str) -> None:
-        """With those above it, all names durable."""
+        """Create the directory and its missing parents, and sync their entries."""
         if not path or self._files.exists(path):
             return
         above = path.rpartition("/")[0] or ("/" if path.startswith("/") else "")
@@ -161,7 +161,7 @@ class Restoration:
     # The database
 
     def _copy(self, target: str) -> None:
-        """The snapshot without its hash, which is proved."""
+        """Copy the snapshot without its trailing hash, and verify that hash."""
         files, wanted = self._files, self._wanted
         source = files.open(wanted.snapshot)
         try:
@@ -181,7 +181,7 @@ class Restoration:
             raise Refused(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}")
 
     def _copy_bytes(self, source: int, target: str, length: int) -> bytes:
-        """Returns the SHA-256 of what was copied."""
+        """Copy `length` bytes and return their SHA-256."""
         files, digest = self._files, hashlib.sha256()
         progress = Progress("copying the snapshot", length)
         copy = files.open(target, create=True, truncate=True)
@@ -198,7 +198,7 @@ class Restoration:
         return digest.digest()
 
     def _change(self, path: str) -> None:
-        """Make the database that of the new cluster, in one commit."""
+        """Write the new cluster's membership into the database, in one commit."""
         backend = Backend.open(self._files, path, None)
         try:
             _log.info("Trimming membership information from the backend...")
@@ -231,7 +231,7 @@ class Restoration:
         last = len(entries)
         conf_state = ConfState(voters=ids).SerializeToString()
         snapshot = Snapshot(last, BOOTSTRAP_TERM, conf_state, membership_json(cluster.members, (), None))
-        Snapshots(files, wanted.snap_dir).save(snapshot)  # which makes the names beside it durable as well
+        Snapshots(files, wanted.snap_dir).save(snapshot)  # this also syncs the database's directory entry
         self._make_directory(wanted.log_dir.rpartition("/")[0])
         wal = Wal.create(files, wanted.log_dir, metadata(self._new.member.id, cluster.id), Immediate(files))
         try:
@@ -242,8 +242,10 @@ class Restoration:
 
 
 def bump_revision(backend: Backend, amount: int) -> None:
-    """Let the store go on `amount` revisions later, and call all before compacted: watchers of the old
-    cluster then learn that they have missed something. etcd does it by a record without content."""
+    """Advance the revision by `amount` and mark all earlier revisions as compacted.
+
+    Watchers of the old cluster then learn that they missed events. Like etcd, this writes an empty record.
+    """
     latest = 0
     at = b""
     while True:

@@ -1,7 +1,7 @@
-"""`snapshot status`: what is in a database file. The file is opened for reading and stays as it is.
+"""`snapshot status`: summarises a database file without changing it.
 
-Every page in use is proved at opening. The hash is CRC-32C over the names of all buckets and all they hold,
-as etcdutl computes it; it is neither HashKV nor the Maintenance service's Hash.
+Opening the file verifies every page in use. As in etcd's etcdutl, the hash is the CRC-32C of the names and
+contents of all buckets. It is neither HashKV nor the Maintenance service's Hash.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from pyetcd.storage.files import OsFiles
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """`revision` is the last one stored, `keys` how many exist after it; `version` is empty before 3.6."""
+    """`revision` is the last one stored, and `keys` counts the live keys. `version` is empty before 3.6."""
 
     hash: int
     revision: int
@@ -65,7 +65,7 @@ def status(call: Invocation) -> None:
 
 
 def status_of(pin: Pin) -> Status:
-    """Read everything. ValueError when a record or its key is none."""
+    """Read the whole database. Raise ValueError if a record or its key is malformed."""
     crc = 0
     revision = 0
     alive: set[bytes] = set()
@@ -102,7 +102,7 @@ def _key_of(stored: bytes, record: bytes) -> bytes:
 
 
 def _version_of(pin: Pin) -> str:
-    """The stored version, if it is one."""
+    """Return the storage version, or an empty string if it is missing or malformed."""
     stored = (pin.get(schema.META, schema.STORAGE_VERSION) or b"").decode("utf-8", "replace")
     try:
         return str(Version.parse(stored))

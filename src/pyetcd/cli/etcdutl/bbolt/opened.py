@@ -1,4 +1,4 @@
-"""Database files opened for reading, whole or page by page, with bbolt's words where they cannot be."""
+"""Opens database files for reading, whole or page by page, with bbolt's error messages."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyetcd.storage.raw_pages import RawPages, Unreadable
 
 
 def size_of_source(path: str) -> int:
-    """In bytes. ArgumentError where there is no such file."""
+    """Return the file's size in bytes. Raise ArgumentError if it does not exist."""
     try:
         return OsFiles().file_size(path)
     except FileNotFoundError:
@@ -28,7 +28,7 @@ def size_of_source(path: str) -> int:
 
 @contextmanager
 def whole(call: Invocation) -> Iterator[Inspection]:
-    """The file that is the first argument, locked against writers. ArgumentError where it cannot be read."""
+    """Open the first argument and lock it against writers. Raise ArgumentError if it is unreadable."""
     path, files = call.args[0], OsFiles()
     size_of_source(path)
     log_setup.to_nowhere()
@@ -50,7 +50,7 @@ def whole(call: Invocation) -> Iterator[Inspection]:
 
 @contextmanager
 def by_pages(path: str) -> Iterator[RawPages]:
-    """A file page by page, whoever has it open."""
+    """Open a file for reading single pages, without taking its lock."""
     size_of_source(path)
     try:
         pages = RawPages(OsFiles(), path)
