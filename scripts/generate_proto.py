@@ -1,4 +1,4 @@
-"""Generate what the `.proto` files say: protobuf's codec, its stubs, the lite tables. Run by `make proto`.
+"""Generate protobuf's codec, its stubs and the lite tables from the `.proto` files. Run by `make proto`.
 
 The stubs protoc writes do not pass mypy --strict (bare Mapping, untyped `**kwargs`, misplaced ClassVar),
 so they are finished here. Everything generated is committed; a test compares it with a fresh run.
@@ -19,7 +19,7 @@ SOURCE = Path(__file__).parents[1] / "src"
 PROTO = Path("pyetcd/proto")
 LITE_TABLES = PROTO / "lite_tables.py"
 LITE_PACKAGES = ("mvccpb", "authpb", "etcdserverpb", "v3lockpb", "v3electionpb")
-NOT_FOR_CLIENTS = str(PROTO / "raft_internal.proto")  # and names messages of packages not listed above
+NOT_FOR_CLIENTS = str(PROTO / "raft_internal.proto")  # it also refers to packages not listed above
 
 
 def generate(out: Path) -> list[Path]:
@@ -40,8 +40,7 @@ def generate(out: Path) -> list[Path]:
 
 
 def into_own_pool(module: Path) -> None:
-    """Have the messages live in the pool of the package (`pyetcd.proto.pool`). Drop the check of protobuf's
-    version, which refuses every older one."""
+    """Register the messages in `pyetcd.proto.pool`, and drop the check that rejects an older protobuf."""
     text = module.read_text()
     for pattern, instead in (
         (r"from google\.protobuf import (runtime_version|symbol_database) as \w+\n", ""),
@@ -91,7 +90,7 @@ def enum_line(enum: descriptor_pb2.EnumDescriptorProto) -> str:
 
 
 def message_line(message: descriptor_pb2.DescriptorProto) -> str:
-    """Fields as `number name type`, in the order Go prints them, the file's. `*` repeated, `?` oneof."""
+    """List fields as `number name type` in file order, as Go prints them. `*` is repeated, `?` oneof."""
     kinds = descriptor_pb2.FieldDescriptorProto
     parts = []
     for field in message.field:

@@ -1,5 +1,6 @@
-"""Write the man pages of etcd, etcdctl and etcdutl into a directory, from the tables that their flags and
-commands are read by: they say what this very version takes, and cannot go stale.
+"""Write the man pages of etcd, etcdctl and etcdutl into a directory.
+
+The pages come from the same tables as the flag parsers, so they cannot go stale.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ SEE_ALSO = ("etcd", "etcdctl", "etcdutl")
 
 
 def escaped(text: str) -> str:
-    """Text as roff has to have it: nothing in it is a request or an escape."""
+    """Escape text so that roff reads none of it as a request or an escape sequence."""
     text = text.replace("\\", "\\e").replace("-", "\\-").replace("'", "\\(aq").replace("`", "\\(ga")
     return "\n".join(f"\\&{line}" if line.startswith(".") else line for line in text.split("\n"))
 
@@ -86,7 +87,7 @@ def flag_lines(flag: Flag) -> Iterator[str]:
 
 
 def command_lines(command: Command) -> Iterator[str]:
-    """A command that does something, and those below it."""
+    """Yield the section for a command, if it is runnable, and those for its subcommands."""
     if command.run is not None and command.parent is not None:
         above = command.parent.path.split(" ", 1)[1:]
         yield f".SS {escaped(' '.join([*above, command.use]))}"

@@ -1,7 +1,6 @@
-"""What mkdocs is told beside mkdocs.yml: pages made from the code, and pages that no menu names yet.
+"""MkDocs hooks that add the generated reference pages and complete the menu.
 
-A page of `docs/` that the menu does not name is shown under "More", so that nobody has to touch two files to
-have a page.
+A page in `docs/` that mkdocs.yml does not list appears under "More", so adding a page needs only one file.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Whether an installed pyetcd works: its executables, a server, a put, a get, a check and a restore.
+"""Smoke-test an installed pyetcd: its executables, a server, a put, a get, a check and a restore.
 
-Run with the Python it is installed in, from a directory that may be written. The argument says whether the
-hot rooms are to be `compiled` or `interpreted`. Nothing but the standard library and pyetcd is needed.
+Run it in a writable directory, with the Python that has pyetcd installed. The argument says whether the hot
+rooms should be `compiled` or `interpreted`. It needs only the standard library and pyetcd.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def free_port() -> int:
 
 @contextmanager
 def serving(data_dir: str) -> Iterator[str]:
-    """A member on free ports; its client URL."""
+    """Run a member on free ports and yield its client URL."""
     client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     command = [str(BIN / "etcd"), f"--data-dir={data_dir}", f"--listen-client-urls={client}"]
     command += [f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"]

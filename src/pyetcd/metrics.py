@@ -1,10 +1,9 @@
-"""Metric cells and the text Prometheus reads.
+"""Metric cells and their exposition in Prometheus' text format.
 
-A cell is a plain object: `puts.value += 1` is all a count costs (0.05 us), an observation is a bisection (0.4
-us), or where that is too much an append to `later` (0.04 us), which somebody folds in now and then. What a
-room counts anyway in a plain attribute is not counted twice: a cell can be given a callable instead, read
-when somebody scrapes. Cells live in a `Registry` that is handed around, since several servers may share a
-process.
+A cell is a plain object. Counting is `puts.value += 1` (0.05 us), and an observation is a bisection (0.4 us).
+Hotter paths append to `later` (0.04 us) and fold it in periodically. If a room already counts something in a
+plain attribute, its cell takes a callable that is read on each scrape. Cells live in a `Registry` that is
+passed explicitly, since several servers may share a process.
 
 The exposition is written here rather than by prometheus_client: etcd has counters whose names do not end in
 `_total`, which that library cannot write, and 2,400 lines took it 40 ms of the loop where this takes 4. The
@@ -21,7 +20,7 @@ from typing import Final
 from pyetcd import logs
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"
-SERIES_MAX: Final = 10_000  # of one family; beyond it new label values are folded into one cell nobody sees
+SERIES_MAX: Final = 10_000  # per family; further label values get a cell that is not exposed
 _LINES_A_PART: Final = 300
 
 Number = int | float
@@ -31,7 +30,7 @@ _log = logs.get("metrics")
 
 
 class Counter:
-    """A number that only grows. With `read` set, what it returns counts instead of `value`."""
+    """A number that only grows. If `read` is set, its result replaces `value`."""
 
     __slots__ = ("read", "value")
 
@@ -50,10 +49,10 @@ class Gauge(Counter):
 
 
 class Histogram:
-    """Observations by size. `bounds` ascend; the bucket without a bound is implied.
+    """Counts observations in buckets. `bounds` ascend, and the +Inf bucket is implied.
 
-    `later`: observations that are not counted yet. Whoever appends to it calls `fold` before it has grown
-    by much; what is written to a scraper has them all.
+    `later` buffers observations that are not counted yet. A caller that appends to it must call `fold`
+    regularly. A scrape always folds first.
     """
 
     __slots__ = ("bounds", "counts", "later", "total")
@@ -65,12 +64,12 @@ class Histogram:
         self.total = 0.0
 
     def observe(self, value: float, count: int = 1) -> None:
-        """`count` observations of the same value."""
+        """Record the same value `count` times."""
         self.counts[bisect_left(self.bounds, value)] += count
         self.total += value * count
 
     def observe_many(self, values: Iterable[float]) -> None:
-        """0.1 us each when there are many."""
+        """Record a batch of values. A large batch costs 0.1 us per value."""
         ordered = sorted(values)
         self.total += sum(ordered)
         below = 0
@@ -83,7 +82,7 @@ class Histogram:
         self.counts[-1] += len(ordered) - below
 
     def observe_since(self, now: float, since: Sequence[float]) -> None:
-        """What has passed since each of these moments: 2 us for all of them when they are close together."""
+        """Record the time elapsed since each moment. The batch costs 2 us if they are close together."""
         bounds, counts = self.bounds, self.counts
         ordered = sorted(since)
         left = len(ordered)
@@ -96,7 +95,7 @@ class Histogram:
         counts[most] += left
 
     def fold(self) -> None:
-        """Count what is in `later`."""
+        """Move the buffered observations from `later` into the buckets."""
         later = self.later
         if later:
             self.observe_many(later)
@@ -104,7 +103,7 @@ class Histogram:
 
 
 class Family:
-    """What is common to cells of one name. `write` appends the lines of all of them."""
+    """The base class for all series that share a metric name. `write` appends their lines."""
 
     kind = ""
 
@@ -133,7 +132,7 @@ class _Single(Family):
 
 
 class Rows(Family):
-    """A family whose series are made when somebody scrapes: `rows` yields `(label values, number)`."""
+    """A family whose series are computed on each scrape: `rows` yields `(label values, number)`."""
 
     def __init__(self, name: str, kind: str, text: str, labels: Sequence[str]) -> None:
         assert list(labels) == sorted(labels), f"{name}: Go's client writes labels by name"
@@ -150,9 +149,9 @@ class Rows(Family):
 class Table(Family):
     """A family whose series are known beforehand and whose numbers are read together at the scrape.
 
-    `keys`: the label values of each series; `read` returns their numbers in the same order, None for one that
-    is not to be shown yet. The text of the labels is made once, which for the 800 series of gRPC calls saves
-    2 ms a scrape, and not before the first one, which saves a start as much.
+    `keys` has the label values of each series. `read` returns their numbers in the same order, with None for
+    a series that is still hidden. The label text is built once, on the first scrape. For the 800 series of
+    gRPC calls, this saves 2 ms on each later scrape and at start-up.
     """
 
     def __init__(
@@ -190,7 +189,7 @@ class Table(Family):
 
 
 class CounterVec(Rows):
-    """Counters told apart by labels. Ask for a cell once, keep it."""
+    """Counters with labels. Callers should look up a cell once and keep it."""
 
     def __init__(self, name: str, text: str, labels: Sequence[str]) -> None:
         super().__init__(name, "counter", text, labels)
@@ -211,8 +210,9 @@ class CounterVec(Rows):
 
 
 class HistogramVec(Family):
-    """Histograms told apart by labels; without labels, one histogram, `only`. With `hide_empty`, those that
-    have observed nothing are not shown, so that one may ask for a cell before it is needed.
+    """Histograms with labels. Without labels there is one histogram, `only`.
+
+    `hide_empty` hides histograms without observations, so callers can create cells ahead of use.
     """
 
     kind = "histogram"
@@ -245,7 +245,7 @@ class HistogramVec(Family):
         return found
 
     def fold(self) -> None:
-        """Count what is in `later` of all cells."""
+        """Fold the buffered observations of all cells."""
         for cell in self._cells.values():
             cell.fold()
 
@@ -310,11 +310,11 @@ class Registry:
         return family
 
     def on_scrape(self, gather: Callable[[], None]) -> None:
-        """Call `gather` before anything is read: it fills cells from where their numbers are."""
+        """Call `gather` at the start of each scrape, so that it can update cells."""
         self._gatherers.append(gather)
 
     def bind(self, reads: Mapping[str, Callable[[], Number]]) -> None:
-        """Take the value of single counters and gauges from callables. KeyError for a name that is none."""
+        """Read unlabelled counters and gauges from callables. Raise KeyError for any other name."""
         for name, read in reads.items():
             family = self._families[name]
             if not isinstance(family, _Single):
@@ -322,14 +322,14 @@ class Registry:
             family.cell.read = read
 
     def family(self, name: str) -> Family:
-        """KeyError when there is none."""
+        """Return the family with this name, or raise KeyError."""
         return self._families[name]
 
     def __contains__(self, name: str) -> bool:
         return name in self._families
 
     def expose(self) -> bytes:
-        """All in Prometheus' text format, families by name. A family that fails to read is left out."""
+        """Return all families in Prometheus' text format, sorted by name. Omit any that fails to read."""
         return b"".join(self.parts())
 
     def parts(self) -> Iterator[bytes]:
@@ -353,7 +353,7 @@ class Registry:
         yield "".join(out).encode()
 
     def _complain(self, name: str, error: Exception) -> None:
-        """Once for each: scrapers come every few seconds."""
+        """Log each metric's failure only once, because scrapes repeat every few seconds."""
         if name not in self._failed:
             self._failed.add(name)
             _log.warn("failed to read a metric", {"metric": name}, exc=error)

@@ -1,4 +1,4 @@
-"""Files of a process that is killed, or whose disk fails, at some step."""
+"""A file layer that simulates a kill or a disk failure at a chosen step."""
 
 from __future__ import annotations
 
@@ -8,12 +8,14 @@ from pyetcd.storage.files import Data, OsFiles
 
 
 class Killed(BaseException):
-    """The process is gone: what stands in its `except` and `finally` does not happen any more."""
+    """The process was killed: its `except` and `finally` blocks can no longer change the disk."""
 
 
 class StepFiles(OsFiles):
-    """Notes each step that changes what is on disk. At step `last` (None: never) `failure` is raised; with
-    Killed no later step happens either, as nothing does in a process that is gone."""
+    """Records each step that changes the disk, and raises `failure` at step `last` (None: never).
+
+    After Killed, every later step fails too.
+    """
 
     def __init__(self, last: int | None = None, failure: BaseException | None = None) -> None:
         self.steps: list[tuple[str, str]] = []
@@ -86,7 +88,7 @@ class StepFiles(OsFiles):
 
 
 def steps_of(work: Callable[[StepFiles], object]) -> list[tuple[str, str]]:
-    """What `work` does when nothing goes wrong."""
+    """Return the steps that `work` takes when nothing fails."""
     files = StepFiles()
     work(files)
     return files.steps

@@ -1,10 +1,10 @@
-"""What of a help text has to be equal: everything but the descriptions, which are our own words."""
+"""Reduces a help text to the part that must match etcd's: everything but the descriptions."""
 
 from __future__ import annotations
 
 import re
 
-OURS = {"bbolt", "check"}  # commands that etcdutl 3.7.4 has not
+OURS = {"bbolt", "check"}  # commands that etcdutl 3.7.4 lacks
 _FLAG = re.compile(r"^  (?:-(?P<letter>\w), |    )--(?P<name>[\w-]+)(?: (?P<kind>\w+))?   +(?P<text>.*)$")
 _DEFAULT = re.compile(r" \(default ([^()]*)\)$")
 _SUBCOMMAND = re.compile(r"^  (?P<name>\w+) +\S")

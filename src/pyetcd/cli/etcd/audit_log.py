@@ -1,4 +1,4 @@
-"""`--audit-log-path` and its rotation, from the settings to the open file."""
+"""Opens the audit log at `--audit-log-path`, with its rotation settings."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from pyetcd.member.config import AuditConfig
 
 
 class CannotAudit(Exception):
-    """The file cannot be had; the text says why."""
+    """The audit log cannot be opened."""
 
 
 def open_audit(
     config: AuditConfig, executor: Executor, loop: asyncio.AbstractEventLoop
 ) -> AuditWriter | None:
-    """None where none is wanted. CannotAudit."""
+    """Return the writer, or None if auditing is off. Raise CannotAudit."""
     if not config.path:
         return None
     try:

@@ -1,6 +1,6 @@
-"""This machine's own address: the one its default route would send from.
+"""Finds this machine's address: the source address of its default route.
 
-etcd advertises it where the URLs to advertise were left at their defaults while it listens on 0.0.0.0.
+etcd advertises this address if it listens on 0.0.0.0 and the advertised URLs have their defaults.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""How many connections there may be, so that the log and the database always find a descriptor free.
+"""Limits connections, so that the log and the database always find a free file descriptor.
 
-Like Go's runtime the process raises its limit as far as it may; like etcd (server/embed/etcd.go) it keeps
-some descriptors for itself, and does not start where the limit leaves none for clients. Peers are counted
-too: some of those that are kept are theirs, and a sixteenth of the rest, for large clusters.
+Like Go's runtime, the process raises its descriptor limit as far as it may. Like etcd (server/embed/etcd.go),
+it reserves some descriptors and refuses to start if none remain for clients. Peer connections get part of the
+reserve, plus a sixteenth of the remainder for large clusters.
 """
 
 from __future__ import annotations
@@ -11,20 +11,20 @@ import resource
 from typing import Final, NamedTuple
 
 RESERVED: Final = 150  # files, sockets to other members, the port for metrics
-PEERS: Final = 64  # of those
+PEERS: Final = 64  # the peers' share of RESERVED
 
 TOO_LOW: Final = "file descriptor limit of etcd process is too low; please set higher"
 
 
 class Connections(NamedTuple):
-    """At once, from others."""
+    """The maximum numbers of concurrent inbound connections; 0 means unlimited."""
 
     clients: int
     peers: int
 
 
 class TooFewDescriptors(Exception):
-    """`limit`: how many there may be."""
+    """The process's descriptor limit, `limit`, leaves none for clients."""
 
     def __init__(self, limit: int) -> None:
         super().__init__(TOO_LOW)
@@ -32,18 +32,18 @@ class TooFewDescriptors(Exception):
 
 
 def raise_limit() -> int:
-    """As far as it goes without asking anybody; returns the limit."""
+    """Raise the soft limit to the hard limit if possible, and return the limit in force."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != hard:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-        except (OSError, ValueError):  # of an unlimited hard limit some kernels grant less
+        except (OSError, ValueError):  # some kernels refuse an unlimited soft limit
             return soft
     return hard
 
 
 def connections(limit: int) -> Connections:
-    """TooFewDescriptors where the limit leaves none."""
+    """Divide the descriptors between clients and peers, or raise TooFewDescriptors."""
     if limit == resource.RLIM_INFINITY:
         return Connections(0, 0)
     free = limit - RESERVED

@@ -1,9 +1,8 @@
-"""Every flag of `etcd` 3.7.4 as data: name, kind, where its value goes, where the help shows it, and how.
+"""The table of all flags of `etcd` 3.7.4: name, kind, target field and help.
 
-From this one table come the parser, the `ETCD_*` variables, the configuration file's top-level keys and the
-help text. Names, kinds and defaults are etcd's; the sentences are ours. `field` is a path in `ServerConfig`;
-a flag without one is handled by name. `shown` is the default as the help prints it (None: the flag stands
-there bare).
+The parser, the `ETCD_*` variables, the configuration file's top-level keys and the help text all derive from
+it. Names, kinds and defaults are etcd's; the descriptions are ours. `field` is a path in `ServerConfig`, and
+a flag without one is handled by name. `shown` is the default that the help prints, or None to print none.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ class Kind(Enum):
     INT = auto()  # int64
     UINT = auto()  # uint64
     UINT32 = auto()
-    MILLISECONDS = auto()  # uint, named for what it counts
+    MILLISECONDS = auto()  # parsed like UINT
     DURATION = auto()  # Go duration on the command line, nanoseconds in the file, seconds in the field
     URLS = auto()
     ORIGINS = auto()  # URLs or `*`
@@ -31,7 +30,7 @@ class Kind(Enum):
     FEATURES = auto()
     CHOICE = auto()  # one of `choices`
     CHOICES = auto()  # some of `choices`
-    IGNORED = auto()  # once a flag, accepted and without effect
+    IGNORED = auto()  # an obsolete flag, accepted without effect
 
 
 class Flag(NamedTuple):
@@ -48,7 +47,7 @@ class Flag(NamedTuple):
 
     @property
     def is_bool(self) -> bool:
-        """May stand without a value."""
+        """Whether the flag may be given without a value."""
         return self.kind in (Kind.BOOL, Kind.IGNORED)
 
     @property
@@ -742,7 +741,7 @@ _CHOICES: Final = {
     "v2-deprecation": V2_STAGES,
 }
 
-# Flags of old that etcd takes without effect, and those that no table section shows.
+# Obsolete flags that etcd accepts without effect, and flags that the help does not list.
 _IGNORED_NAMES: Final = (
     "cluster-active-size",
     "cluster-remove-delay",

@@ -1,4 +1,4 @@
-"""`etcd gateway start`: what is asked of the flags before it serves, in etcd's order and words."""
+"""`etcd gateway start`: validates the flags, in etcd's order and with its messages, and runs the proxy."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _log = logs.get("etcdmain")
 
 
 def start(call: Invocation) -> None:
-    """Serve until a signal ends it. Exit for what cannot be served."""
+    """Serve until a signal arrives. Raise Exit if the gateway cannot start."""
     _log.info("Running: ", {"args": sys.argv})
     listen = call.text("listen-addr")
     remotes = _remotes(call)
@@ -58,7 +58,7 @@ async def _serve(listener: socket.socket, remotes: list[Remote], retry_seconds: 
 
 
 def _remotes(call: Invocation) -> list[Remote]:
-    """Those that DNS names, else those of the flags."""
+    """Return the endpoints from DNS discovery or, if there are none, from `--endpoints`."""
     try:
         found = discover(
             call.text("discovery-srv"),
@@ -89,13 +89,13 @@ def _without_scheme(endpoint: str) -> str:
 
 
 def _leading_number(port: str) -> int:
-    """The digits a port begins with; 0 without any, and for what no port can be."""
+    """Parse the leading digits of a port. Return 0 if there are none or the number is too large."""
     digits = port[: len(port) - len(port.lstrip("0123456789"))]
     return int(digits) if digits and int(digits) <= PORT_MAX else 0
 
 
 def _check_addresses(listen: str, remotes: list[Remote]) -> None:
-    """A gateway must not be an endpoint of its own."""
+    """Refuse to start if an endpoint resolves to the gateway's own address."""
     try:
         host, port = split_host_port(listen)
     except UrlError:
@@ -116,7 +116,7 @@ def _check_addresses(listen: str, remotes: list[Remote]) -> None:
 
 
 def _addresses(host: str) -> list[str] | None:
-    """None: the name is nobody's."""
+    """Return the host's addresses, or None if it does not resolve."""
     if not host:
         return None
     try:
@@ -126,6 +126,6 @@ def _addresses(host: str) -> list[str] | None:
 
 
 def _refuse(text: str) -> NoReturn:
-    """etcd says these things on stdout."""
+    """Print the message and exit. etcd writes these errors to stdout."""
     sys.stdout.write(text)
     raise Exit(ERROR)

@@ -1,4 +1,4 @@
-"""`etcd grpc-proxy start`: from its flags to a running proxy. Refusals, their order and words are etcd's."""
+"""`etcd grpc-proxy start`: validates the flags, in etcd's order and with its messages, and runs the proxy."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ REFUSALS = (BadCertificate, CannotSign, NothingDiscovered, OSError)
 
 
 def start(call: Invocation) -> None:
-    """Serve until a signal ends it. Exit for what cannot be served."""
+    """Serve until a signal arrives. Raise Exit if the proxy cannot start."""
     _check(call)
     if call.on("debug"):
         logs.setup("debug", "json", [Writer(2)])
@@ -177,7 +177,7 @@ def _listenable(address: str) -> None:
 
 
 def _serving_tls(files: Files, call: Invocation) -> TlsConfig | None:
-    """Certificates for clients; None for plain text."""
+    """Return the TLS settings for serving clients, or None for plain text."""
     ca, cert, key = call.text("trusted-ca-file"), call.text("cert-file"), call.text("key-file")
     if ca or cert or key:
         return TlsConfig(
@@ -211,8 +211,10 @@ def _metrics_entrances(
 
 
 class _Dialling:
-    """Connections to the cluster, with what the files of their certificates hold. BadCertificate or OSError
-    when it cannot be made. `changed` is called when they hold something else."""
+    """Dials the cluster with the current certificate files, and calls `changed` when they change.
+
+    The constructor raises BadCertificate or OSError if the files are unusable.
+    """
 
     def __init__(self, files: Files, call: Invocation, certificates: Certificates) -> None:
         ca, cert, key = call.text("cacert"), call.text("cert"), call.text("key")
@@ -271,7 +273,7 @@ class _Dialling:
 
 
 def _check_common_name(path: str, pem: bytes) -> None:
-    """A client certificate's name is a user's to the cluster, and that is not the proxy's to be."""
+    """Reject a client certificate with a Common Name: the cluster would treat the proxy as that user."""
     from cryptography import x509
     from cryptography.x509.oid import NameOID
 
@@ -285,7 +287,7 @@ def _check_common_name(path: str, pem: bytes) -> None:
 
 
 def _own_dial(files: Files, serving: TlsConfig | None) -> Dial:
-    """Connections to the address that clients are told."""
+    """Return a function that dials the proxy's own advertised address."""
 
     def dial(target: Target) -> Channel:
         ca = cert = key = None

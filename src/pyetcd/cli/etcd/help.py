@@ -1,4 +1,4 @@
-"""What `etcd --help`, `etcd --version` and a mistake on the command line print."""
+"""The texts for `etcd --help`, `etcd --version` and usage errors."""
 
 from __future__ import annotations
 
@@ -63,5 +63,5 @@ def version_text(build: str) -> str:
 
 
 def in_place_of_go() -> str:
-    """What the lines that name Go and its platform say."""
+    """Return our version of etcd's `Go Version` and `Go OS/Arch` lines."""
     return f"Go Version: {IN_PLACE_OF_GO}\nGo OS/Arch: {OS}/{PROCESSOR}\n"

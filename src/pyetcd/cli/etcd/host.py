@@ -1,7 +1,6 @@
-"""Who runs a member: a process that is there for nothing else, or a thread of somebody's program.
+"""The interface between a member and its host: a dedicated process, or a thread in another program.
 
-`run` does the same for both. What differs is whose signals end the member, who is told that it serves, and
-who learns why there is none.
+`run` is the same for both. The host decides what stops the member and how readiness and failure are reported.
 """
 
 from __future__ import annotations
@@ -19,33 +18,33 @@ from pyetcd.cli.etcd.systemd import notify_ready, passed_sockets
 
 End = Callable[[int], None]
 
-COLLECTED_AFTER = 20_000  # objects; after Python's 700, a put in a cluster costs two hundredths more CPU
+COLLECTED_AFTER = 20_000  # GC threshold; with Python's 700, a put in a cluster costs 2% more CPU
 
 
 class Host(Protocol):
-    """All of these are called in the loop's thread."""
+    """The callbacks that `run` needs. It calls all of them in the loop's thread."""
 
     def descriptors(self) -> int:
-        """How many the process may have open."""
+        """Return the process's limit of open file descriptors."""
 
     def passed_sockets(self) -> list[socket.socket]:
-        """Sockets that listen already."""
+        """Return the listening sockets inherited from a service manager."""
 
     def started(self, loop: asyncio.AbstractEventLoop, end: End) -> None:
-        """From now on `end` stops the member in good order, with this exit code or minus this signal."""
+        """Receive `end`, which stops the member gracefully with an exit code or a negated signal number."""
 
     def loaded(self) -> None:
-        """All that stays is there; clients are about to be served."""
+        """Called when all long-lived objects exist, just before clients are served."""
 
     def ready(self) -> None:
-        """Clients are served."""
+        """Called once the member serves clients."""
 
     def failed(self, error: BaseException) -> None:
-        """Why the member did not start, or cannot go on. It has been logged."""
+        """Receive the error that prevented the start or stopped the member. It is already logged."""
 
 
 class OwnProcess:
-    """The `etcd` executable."""
+    """The host for the `etcd` executable."""
 
     def descriptors(self) -> int:
         return raise_limit()
@@ -58,11 +57,11 @@ class OwnProcess:
             loop.add_signal_handler(number, end, -number)
 
     def loaded(self) -> None:
-        gc.freeze()  # the collector need not walk it again; there is next to no garbage yet
+        gc.freeze()  # later collections skip these objects; hardly any of them are garbage
         gc.set_threshold(COLLECTED_AFTER)
 
     def ready(self) -> None:
         notify_ready(os.environ)
 
     def failed(self, error: BaseException) -> None:
-        pass  # the log line is all there is to say, and the exit code
+        pass  # the log line and the exit code already report it

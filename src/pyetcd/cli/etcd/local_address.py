@@ -1,8 +1,8 @@
-"""The feature gate SetMemberLocalAddr: from which address a member dials the others.
+"""Chooses the source address for peer connections under the feature gate SetMemberLocalAddr.
 
-With it, that is the first address among `--initial-advertise-peer-urls` that is written as one and is neither
-a loopback address nor an unspecified one; of one with a zone nothing is made. It matters on hosts with
-several: peers that check the addresses in certificates see the one that is advertised.
+It is the first IP literal in `--initial-advertise-peer-urls` that is not a loopback, unspecified or zoned
+address. This matters on a host with several addresses: peers that check the source address against the
+certificate then see the advertised one.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _log = logs.get("embed")
 
 
 def local_address(config: ServerConfig) -> str | None:
-    """None: the system chooses, as it does without the gate and where there is no such address."""
+    """Return the address, or None to let the system choose if the gate is off or no address qualifies."""
     if not config.feature("SetMemberLocalAddr"):
         return None
     advertised = {"advertise-peer-urls": [url.text for url in config.initial_advertise_peer_urls]}

@@ -1,4 +1,4 @@
-"""From `--log-*` settings to the outputs of the process. Refusals in etcd's words."""
+"""Sets up the process's log outputs from the `--log-*` settings. Error messages are etcd's."""
 
 from __future__ import annotations
 
@@ -13,14 +13,11 @@ from pyetcd.member.config import LogConfig
 from pyetcd.member.config_check import ConfigError
 
 JOURNAL: Final = "systemd/journal"
-# What zap knows beyond our levels: both silence errors and leave only the last words.
 _ONE_FILE: Final = "--log-outputs requires a single file path when --log-rotate-config-json is defined"
 
 
 def set_up_logs(config: LogConfig) -> None:
-    """Open the outputs and switch the process to them. ConfigError for a mistake or an output that cannot be
-    opened.
-    """
+    """Open the outputs and switch to them. Raise ConfigError for a bad setting or an unusable output."""
     if config.logger == "capnslog":
         raise ConfigError("--logger=capnslog is removed in v3.5")
     if config.logger != "zap":

@@ -1,7 +1,7 @@
-"""`--memory-mlock`: what the process has in memory is never swapped out.
+"""`--memory-mlock`: keeps the process's memory from being swapped out.
 
-etcd locks its database's pages; here all of the process is locked, as its pages come to be used. Where the
-system allows only so much, a later allocation would fail in the midst of work: such a start is refused.
+etcd locks only the database's pages. We lock all of the process's pages as they are first used. Under a
+finite RLIMIT_MEMLOCK, an allocation could then fail while serving, so the member refuses to start.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from typing import Final
 
 CURRENT: Final = 1
 FUTURE: Final = 2
-ON_FAULT: Final = 4  # what is mapped and never touched takes no memory
+ON_FAULT: Final = 4  # mapped pages take no memory until they are touched
 
 Lock = Callable[[int], int]
-"""`mlockall`: takes flags, returns 0 or the number of an error."""
+"""`mlockall`: takes flags, returns 0 or an errno."""
 
 
 def mlockall(flags: int) -> int:
@@ -29,7 +29,7 @@ def _libc() -> ctypes.CDLL:
 
 
 def lock_memory(lock: Lock = mlockall, limit: Callable[[], int] | None = None) -> None:
-    """OSError when it cannot be locked. `limit`: bytes that may be locked, -1 for all."""
+    """Lock the memory, or raise OSError. `limit` returns the lockable bytes, or -1 for unlimited."""
     allowed = (limit or _limit)()
     if allowed != resource.RLIM_INFINITY:
         number, why = 1, f"only {allowed} bytes may be locked (RLIMIT_MEMLOCK, LimitMEMLOCK of systemd)"
@@ -41,7 +41,7 @@ def lock_memory(lock: Lock = mlockall, limit: Callable[[], int] | None = None) -
 
 
 def _limit() -> int:
-    """The superuser has none; others have theirs raised as far as it goes."""
+    """Return the limit after raising it as far as allowed. It does not apply to root."""
     if os.geteuid() == 0:
         return resource.RLIM_INFINITY
     _, hard = resource.getrlimit(resource.RLIMIT_MEMLOCK)

@@ -1,7 +1,6 @@
-"""Settings that are taken and change nothing, because they are Go's or what they set is still to come.
+"""Warns at start-up about settings that are accepted but only make sense in etcd's Go implementation.
 
-They are named in a warning line at the start, never swallowed; docs/compatibility.md lists the same ones,
-which a test keeps. A setting that has its default is not named.
+A setting at its default value causes no warning. A test checks that docs/compatibility.md has the same list.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ _log = logs.get("etcdmain")
 
 
 def warn_of_no_effect(config: ServerConfig) -> None:
-    """One line for each such setting that was given and is not the default anyway."""
+    """Log one line for each such setting that differs from its default."""
     for name, why in FLAGS.items():
         field = BY_NAME[name].field
         if name in config.explicit and _value(config, field) != _value(_DEFAULTS, field):

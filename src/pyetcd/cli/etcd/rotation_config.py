@@ -1,6 +1,7 @@
-"""`--log-rotation-config-json`, read as Go's JSON decoder reads it: keys in any case, null for what is not
-given, and its words for what does not fit. JSON that sets nothing, of which etcd dies, is the
-defaults."""
+"""Parses `--log-rotation-config-json` like Go's JSON decoder, with the same error messages.
+
+Keys are case-insensitive, and null means unset. JSON that sets nothing crashes etcd; here it means defaults.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ _KEYS: Final = {
 }
 _INT_MAX: Final = 2**63 - 1
 _MAX_MEGABYTES: Final = 100
-# What Python's decoder says of a place, and what Go's says of the character there.
+# The start of a message from Python's decoder, and Go's wording for the same error.
 _PLACES: Final = (
     ("Extra data", "after top-level value"),
     ("Expecting property name", "looking for beginning of object key string"),
@@ -40,7 +41,7 @@ class _Fraction(str):
 
 
 def rotation_of(text: str) -> Rotation:
-    """ConfigError with etcd's words."""
+    """Parse the settings, or raise ConfigError with etcd's message."""
     try:
         document: object = json.loads(text, parse_float=_Fraction, parse_constant=_no_constant)
     except json.JSONDecodeError as error:
@@ -92,7 +93,7 @@ def _kind(value: object) -> str:
 
 
 def _no_constant(name: str) -> object:
-    """Python's decoder knows NaN and Infinity."""
+    """Reject NaN and Infinity, which Python's decoder accepts and Go's does not."""
     raise json.JSONDecodeError("Expecting value", name, 0)
 
 

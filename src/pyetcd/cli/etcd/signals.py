@@ -1,4 +1,4 @@
-"""A proxy's end: it has nothing to save, so a signal ends it at once, and by that signal, as etcd's."""
+"""Handles a proxy's signals. A proxy has nothing to save, so it dies of the signal at once, like etcd's."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd import logs
 
 
 async def until_stopped(work: Coroutine[None, None, None]) -> None:
-    """Run until the work is over or SIGINT or SIGTERM comes; log lines that were written get out first."""
+    """Run `work`. On SIGINT or SIGTERM, flush the log and end the process."""
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, _end, number)

@@ -1,11 +1,10 @@
-"""What a member and the service manager have to say to each other.
+"""Implements systemd's readiness notification and socket activation.
 
-That the member is ready, as etcd says it (`Type=notify`): systemd names a datagram socket in
-`NOTIFY_SOCKET`; one message says it all. Where nothing is named nothing is sent, and the lines of the log
-are the same.
+With `Type=notify`, systemd names a datagram socket in `NOTIFY_SOCKET`, and the member sends it one message
+when ready. Without the variable nothing is sent, but the log lines are the same, as in etcd.
 
-Which sockets listen already (socket activation, sd_listen_fds(3)): descriptors from 3 on, `LISTEN_FDS` of
-them, if `LISTEN_PID` is this process. Clients that come while a member restarts wait, and are not refused.
+With socket activation (sd_listen_fds(3)), the process named by `LISTEN_PID` inherits `LISTEN_FDS` listening
+sockets, starting at descriptor 3. Clients that connect during a restart then wait instead of being refused.
 """
 
 from __future__ import annotations
@@ -25,11 +24,11 @@ _log = logs.get("etcdmain")
 
 
 def notify_ready(environment: Mapping[str, str]) -> None:
-    """Say it, and say in the log how that went."""
+    """Send the readiness message and log the outcome."""
     _log.info("notifying init daemon")
     path = environment.get(VARIABLE, "")
     if path:
-        address = "\0" + path[1:] if path.startswith("@") else path  # of Linux' namespace without files
+        address = "\0" + path[1:] if path.startswith("@") else path  # Linux's abstract namespace
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as channel:
                 channel.connect(address)
@@ -42,8 +41,10 @@ def notify_ready(environment: Mapping[str, str]) -> None:
 
 
 def passed_sockets(environment: MutableMapping[str, str]) -> list[socket.socket]:
-    """Those the service manager has bound for this process; nobody started from here takes them for its own.
-    OSError where one of them is not what it should be."""
+    """Return the sockets that the service manager passed in, and hide them from child processes.
+
+    Raise OSError if one is not a listening stream socket.
+    """
     meant_for, count = environment.pop("LISTEN_PID", ""), environment.pop("LISTEN_FDS", "")
     environment.pop("LISTEN_FDNAMES", None)
     if meant_for != str(os.getpid()) or not count.isdecimal():

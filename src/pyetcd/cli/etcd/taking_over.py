@@ -1,5 +1,7 @@
-"""A start on a data directory that another process still has. As a rule that process is stopping: its service
-was restarted, or its pod replaced. It is waited for, as etcd waits for the database."""
+"""Waits for another process to release the data directory, as etcd waits for the database lock.
+
+That process is usually shutting down, because its service was restarted or its pod replaced.
+"""
 
 from __future__ import annotations
 
@@ -14,15 +16,17 @@ from pyetcd.storage.wal import WalLocked
 T = TypeVar("T")
 
 LOOK_SECONDS = 0.05
-PATIENCE_SECONDS = 10.0  # until it is said, etcd's
-LOG_SECONDS = 3.0  # between a process' giving back the database, and the log
+PATIENCE_SECONDS = 10.0  # the wait before a warning, as in etcd
+LOG_SECONDS = 3.0  # a stopping process releases the log shortly after the database
 
 _log = logs.get("etcdserver")
 
 
 async def once_free(open: Callable[[], T], data_dir: str) -> T:
-    """What `open` returns as soon as nobody else has the files. WalLocked where another member has the log
-    alone: both are told to write the same one."""
+    """Retry `open` until no other process locks the files, and return its result.
+
+    Raise WalLocked if only the log stays locked: two members are then configured with the same log.
+    """
     loop = asyncio.get_running_loop()
     began = loop.time()
     is_told = False

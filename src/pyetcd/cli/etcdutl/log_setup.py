@@ -8,12 +8,12 @@ from pyetcd import logs
 from pyetcd.logs.sinks import Writer
 
 _STDERR = 2
-# What `logs` puts first: 2026-11-25T23:23:21.004512Z, or +0200 in place of Z.
+# The timestamp that starts each line from `logs`: 2026-11-25T23:23:21.004512Z, or +0200 in place of Z.
 _STAMP = re.compile(rb"(\S{19})\.\d+(?:Z|([+-]\d\d)(\d\d))\t")
 
 
 class _WholeSeconds(Writer):
-    """RFC 3339 as etcdutl's encoder has it."""
+    """Rewrites timestamps to RFC 3339 with whole seconds, as etcd's etcdutl prints them."""
 
     def write(self, level: int, line: bytes) -> bool:
         match = _STAMP.match(line)
@@ -24,10 +24,10 @@ class _WholeSeconds(Writer):
 
 
 def to_console() -> None:
-    """From now on."""
+    """Send log lines to stderr."""
     logs.setup("info", "console", [_WholeSeconds(_STDERR)])
 
 
 def to_nowhere() -> None:
-    """From now on."""
+    """Discard log lines."""
     logs.setup("info", "console", [])

@@ -1,6 +1,6 @@
-"""`migrate`: the storage version of a stopped member's database, so that another version of etcd may start on
-it. The steps and what is in their way are those of `cluster.migration`; `--force` sets the version in any
-case.
+"""`migrate`: changes a stopped member's storage version, so that another version of etcd can start on it.
+
+`cluster.migration` has the steps and checks. `--force` sets the version even if a check fails.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def migrate(call: Invocation) -> None:
 
 
 def _target(text: str) -> Version:
-    """The value of `--target-version`, which has two numbers."""
+    """Parse `--target-version`, which has the form `major.minor`."""
     if text.count(".") != 1:
         shown = gotext.quote(text)
         raise Exit(BAD_ARGS, f'wrong target version format, expected "X.Y", got {shown}')
@@ -80,7 +80,7 @@ def _current(backend: Backend) -> Version:
 
 
 def _entries(files: OsFiles, wal_dir: str) -> list[LogEntry]:
-    """The log behind its last snapshot."""
+    """Return the log entries after the last snapshot."""
     try:
         return read_only(files, wal_dir, entry=LogEntry).entries
     except (WalError, OSError) as error:

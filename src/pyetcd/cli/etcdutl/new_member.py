@@ -1,5 +1,6 @@
-"""Which member and cluster a restored directory is for: what `--initial-cluster` and its companions say, and
-whether they agree. The refusals are etcd's, as a server's own bootstrap has them.
+"""Derives the restored member and its cluster from `--initial-cluster` and the related flags.
+
+The checks and messages are the same as when a server bootstraps.
 """
 
 from __future__ import annotations
@@ -24,14 +25,14 @@ class BadStart(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class NewMember:
-    """The cluster that is about to begin, and the member of it that is restored here."""
+    """The new cluster, and the member that is being restored."""
 
     cluster: NewCluster
     member: Member
 
 
 def new_member(name: str, peer_urls: str, initial_cluster: str, token: str) -> NewMember:
-    """BadStart when the flags contradict one another."""
+    """Return the member that the flags describe. Raise BadStart if they contradict each other."""
     try:
         own = parse_urls(peer_urls.split(","))
         initial = parse_cluster(initial_cluster)
@@ -52,9 +53,9 @@ def new_member(name: str, peer_urls: str, initial_cluster: str, token: str) -> N
 
 
 def _differ(own: Sequence[Url], initial: Sequence[Url]) -> str | None:
-    """How what a member advertises differs from what the cluster knows it by, names resolved where needed."""
+    """Describe how the advertised URLs differ from those in `--initial-cluster`, resolving if needed."""
     if same(own, initial):
-        return None  # and nothing that waits is imported
+        return None  # the common case avoids importing asyncio
     import asyncio
 
     from pyetcd.member.initial import Comparison
@@ -66,7 +67,7 @@ def _differ(own: Sequence[Url], initial: Sequence[Url]) -> str | None:
 
 
 async def _resolved(url: Url) -> str:
-    """There is one thing to do here, so the loop may wait for it."""
+    """Resolve the URL's host. Blocking is fine, because the loop has nothing else to do."""
     from pyetcd.cluster import dns
 
     return address_text(dns.address(url.hostname, int(url.port or 0)), url.port)

@@ -1,4 +1,4 @@
-"""What `snapshot status` and `hashkv` found, in the format asked for."""
+"""Prints the results of `snapshot status` and `hashkv` in the `--write-out` format."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FORMATS = ("fields", "json", "protobuf", "simple", "table")
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """One value under its names: in tables and in the formats `fields` and `json`; `shown` is for people."""
+    """A value with its names in the `table`, `fields` and `json` formats. `shown` is its readable form."""
 
     title: str
     field: str
@@ -25,7 +25,7 @@ class Column:
 
 
 def chosen_format(call: Invocation) -> str:
-    """The value of `--write-out`. Exit when there is no such format."""
+    """Return the value of `--write-out`. Raise Exit if the format is unknown."""
     name = call.text("write-out")
     if name not in FORMATS:
         raise Exit(BAD_FEATURE, "unsupported output format")
@@ -33,7 +33,7 @@ def chosen_format(call: Invocation) -> str:
 
 
 def show(columns: list[Column], name: str) -> None:
-    """Print one row. Exit when the format cannot show it."""
+    """Print one row. Raise Exit if the format cannot show it."""
     if name == "protobuf":
         raise Exit(BAD_FEATURE, "protobuf not supported as output format")
     if name == "json":

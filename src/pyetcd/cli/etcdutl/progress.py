@@ -1,6 +1,4 @@
-"""A word now and then while something takes long: a bar on a terminal, elsewhere a log line every ten
-seconds, which short runs do not reach.
-"""
+"""Reports the progress of long operations: a bar on a terminal, otherwise a log line every ten seconds."""
 
 from __future__ import annotations
 
@@ -16,7 +14,7 @@ _log = logs.get("etcdutl")
 
 
 class Progress:
-    """Of something that has `total` bytes. It is over when they are reached, or closed before."""
+    """The progress towards `total` bytes. It closes itself on reaching them."""
 
     def __init__(self, what: str, total: int) -> None:
         self._what = what
@@ -38,5 +36,5 @@ class Progress:
             _log.info(self._what, {"done": done, "of": self._total, "percent": percent})
 
     def close(self) -> None:
-        """Leave the line, before anybody else writes."""
+        """End the bar's line. Call this before writing other output."""
         self._bar.close()

@@ -1,4 +1,4 @@
-"""The commands of etcdutl, their flags and help texts. What they do is imported only when they are called."""
+"""Defines etcdutl's commands, flags and help texts. A command's module is imported only when it runs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DEFAULT_NAME = "default"
 DEFAULT_PEER_URL = "http://localhost:2380"
 DEFAULT_CLUSTER = f"{DEFAULT_NAME}={DEFAULT_PEER_URL}"
 DEFAULT_TOKEN = "etcd-cluster"
-DEFAULT_MAP_BYTES = 10 << 30  # what etcd maps; pyetcd maps what there is
+DEFAULT_MAP_BYTES = 10 << 30  # etcd's default; pyetcd sizes its mapping by the file
 
 
 def later(module: str, function: str) -> Callable[[Invocation], None]:
@@ -22,7 +22,7 @@ def later(module: str, function: str) -> Callable[[Invocation], None]:
 
 
 def root() -> Command:
-    """The whole tree, fresh: flags keep what they are set to."""
+    """Build a new command tree. A tree cannot be reused, because its flags store their values."""
     return Command(
         "etcdutl",
         "Works on etcd's files.",

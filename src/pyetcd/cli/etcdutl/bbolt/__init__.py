@@ -1,10 +1,10 @@
-"""`bbolt`: a database file page by page and key by key, as in etcdutl 3.8, which has bbolt's own tool in it.
+"""`bbolt`: inspects and repairs database files, like the bbolt tool that etcdutl 3.8 includes.
 
-* `commands` says what there is; `opened` opens files and prints, `texts` is how keys and values look.
-* `content` (check, buckets, keys, get, info, inspect, stats) and `compact` go by the tree from the newer meta
+* `commands` defines the commands, `opened` opens files, and `texts` formats keys and values.
+* `content` (check, buckets, keys, get, info, inspect, stats) and `compact` walk the tree from the newer meta
   page.
-* `pages` (page, page-item, dump) and `surgery` go by numbers and believe little: they work on damaged files,
-  and on those that a member has open.
+* `pages` (page, page-item, dump) and `surgery` address pages by number and validate little. They work on
+  damaged files, and on files that a member has open.
 * `bench` measures our engine with bbolt's patterns.
 
 No command writes to the file that it reads.

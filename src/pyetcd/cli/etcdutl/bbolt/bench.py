@@ -1,6 +1,6 @@
-"""`bench`: how fast our engine writes and reads a database of its own, with bbolt's patterns and lines.
+"""`bench`: measures our storage engine on a scratch database, with bbolt's workloads and output.
 
-Its buckets hold keys only, as etcd's: there are no `seq-nest` and `rnd-nest`.
+Like etcd's, the engine's buckets do not nest, so `seq-nest` and `rnd-nest` are not supported.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from pyetcd.storage.bolt.database import PAGE_SIZE
 from pyetcd.storage.files import OsFiles
 
 BUCKET: Final = b"bench"
-READ_NS: Final = 1_000_000_000  # reads go on for so long
+READ_NS: Final = 1_000_000_000  # the minimum duration of the read benchmark
 SECOND_NS: Final = 1_000_000_000
-NUMBER_BYTES: Final = 4  # of a key that count
+NUMBER_BYTES: Final = 4  # the leading bytes of a key that hold its number
 
 
 def bench(call: Invocation) -> None:
@@ -49,7 +49,7 @@ def bench(call: Invocation) -> None:
 
 
 def _checked(call: Invocation) -> tuple[int, int, float]:
-    """How many keys, how many a transaction, and how full pages become. ArgumentError."""
+    """Return the key count, the batch size and the page fill ratio. Raise ArgumentError for bad flags."""
     count, batch = call.number("count"), call.number("batch-size")
     if batch > 0 and count % batch:
         raise ArgumentError("the number of iterations must be divisible by the batch size")
@@ -117,7 +117,7 @@ def _numbers(mode: str) -> Iterator[int]:
 
 
 def _read(pin: Pin, keys: list[bytes], mode: str) -> tuple[int, int]:
-    """All keys, again and again. How many have been read, and in how many nanoseconds."""
+    """Read all keys repeatedly. Return the number of reads and the elapsed nanoseconds."""
     random.shuffle(keys)
     began = time.monotonic_ns()
     read = 0
@@ -137,7 +137,7 @@ def _read(pin: Pin, keys: list[bytes], mode: str) -> tuple[int, int]:
 
 
 class _Progress:
-    """A line a second."""
+    """Prints one progress line per second."""
 
     def __init__(self) -> None:
         self._at = time.monotonic_ns()
@@ -157,7 +157,7 @@ def _line(name: str, count: int, took: int) -> str:
 
 
 def _go_line(name: str, count: int, took: int) -> str:
-    """As Go prints the result of a benchmark: four digits at least, in a column."""
+    """Format a result like a Go benchmark: aligned, with at least four significant digits."""
     each = took / count
     digits = next((n for n, least in enumerate((999.95, 99.995, 9.9995, 0.99995)) if each >= least), 4)
     return f"{'Benchmark' + name:<14}\t{count:8d}\t{each:{10 + digits + (digits > 0)}.{digits}f} ns/op"

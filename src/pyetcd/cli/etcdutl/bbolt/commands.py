@@ -100,7 +100,7 @@ def bbolt() -> Command:
 
 
 def _one(name: str, short: str, module: str, *flags: Flag) -> Command:
-    """A command of one database file."""
+    """Define a command whose only argument is a database file."""
     function = name.replace("-", "_")
     return Command(f"{name} <bbolt-file>", short, later(module, function), flags=flags, check=exactly_one)
 

@@ -1,4 +1,4 @@
-"""`compact`: a database copied into a new file without its free pages (`storage.packing`)."""
+"""`compact`: copies a database into a new file without its free pages, using `storage.packing`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`check`, `buckets`, `keys`, `get`, `info`, `inspect`, `stats`: what the newer meta page reaches."""
+"""`check`, `buckets`, `keys`, `get`, `info`, `inspect`, `stats`: read the tree under the newer meta page."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pyetcd.storage.bolt import page
 from pyetcd.storage.inspection import BadPage, Inspection, Visit
 
 Names = tuple[bytes, ...]
-"""The names on the way to a bucket; of the root, none."""
+"""The path of names to a bucket. The root's is empty."""
 
 
 def check(call: Invocation) -> None:
@@ -99,7 +99,7 @@ def inspect(call: Invocation) -> None:
 
 
 def _structure(names: Names, counts: dict[Names, int], nested: dict[Names, list[Names]], depth: int) -> str:
-    """A bucket and those in it, as JSON over several lines."""
+    """Format a bucket and its nested buckets as indented JSON."""
     indent = "    " * depth
     name = gotext.json_string(text(names[-1]) if names else "root")
     lines = f'{{\n{indent}    "name": {name},\n{indent}    "keyN": {counts.get(names, 0)}'
@@ -111,7 +111,7 @@ def _structure(names: Names, counts: dict[Names, int], nested: dict[Names, list[
 
 @dataclass(slots=True)
 class Statistics:
-    """Of buckets; bytes and numbers. Bytes in use are those of headers, elements, keys and values."""
+    """Counts and sizes for buckets. Bytes in use include headers, elements, keys and values."""
 
     buckets: int = 0
     inline_buckets: int = 0
@@ -126,7 +126,7 @@ class Statistics:
     leaf_bytes: int = 0
 
     def add(self, other: Statistics) -> None:
-        """Sums, but for the depth, which is that of the deeper."""
+        """Add all fields except the depth, which becomes the maximum."""
         depth = max(self.depth, other.depth)
         for each in fields(self):
             setattr(self, each.name, getattr(self, each.name) + getattr(other, each.name))
@@ -152,7 +152,7 @@ def stats(call: Invocation) -> None:
 
 
 def _count(of: Statistics, visit: Visit) -> None:
-    """A page of one bucket."""
+    """Add one page to its bucket's statistics."""
     view = visit.view
     of.depth = max(of.depth, visit.depth)
     if view.kind == page.BRANCH:
@@ -170,7 +170,7 @@ def _count(of: Statistics, visit: Visit) -> None:
 
 
 def _add_nested(roots: dict[Names, int], found: dict[Names, Statistics]) -> None:
-    """Each bucket's become its own with those of the buckets in it, which lie deeper by its own depth."""
+    """Add the statistics of nested buckets to their parents. Depths add up."""
     below: dict[Names, Statistics] = {}
     for name in sorted(roots, key=len, reverse=True):
         own = found.setdefault(name, Statistics())
@@ -207,7 +207,7 @@ def _print(of: Statistics, count: int, page_size: int) -> None:
 
 
 def _with_share(part: int, whole_of: int) -> str:
-    """With how much of the whole it is, worked out in single precision and cut off, as bbolt does."""
+    """Format a number with its percentage, computed in float32 and truncated as in bbolt."""
     percent = int(_single(_single(_single(part) * 100) / _single(whole_of))) if whole_of else 0
     return f"{part} ({percent}%)"
 
@@ -218,7 +218,7 @@ def _single(value: float) -> float:
 
 
 def _rows(inspected: Inspection, names: Sequence[str]) -> list[tuple[bytes, bytes, int]]:
-    """What a bucket holds, in order. ArgumentError where there is no such bucket."""
+    """Return a bucket's (key, value, flag) rows in order. Raise ArgumentError if it does not exist."""
     wanted = tuple(map(given, names))
     found: list[tuple[bytes, bytes, int]] = []
 

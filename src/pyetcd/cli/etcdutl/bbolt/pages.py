@@ -1,4 +1,4 @@
-"""`page`, `page-item`, `dump`: pages by their numbers, as they lie in the file. `pages`: what each is."""
+"""`page`, `page-item` and `dump` print raw pages by number. `pages` lists all pages with their types."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def _print_all(file: RawPages, how: str) -> None:
 
 
 def _print_page(file: RawPages, page_id: int, how: str) -> int:
-    """Returns how many pages it takes besides its first."""
+    """Print a page and return its number of overflow pages."""
     try:
         view = _view(file, page_id)
         write(page_text(view, how))
@@ -122,7 +122,7 @@ def dump(call: Invocation) -> None:
 
 
 def page_text(view: PageView, how: str) -> str:
-    """One page for people; `how` values are printed. BadPage where its elements cannot be read."""
+    """Describe a page, with values in the format `how`. Raise BadPage if its elements are unreadable."""
     lines = [
         f"Page ID:    {view.id}",
         f"Page Type:  {view.kind_name}",
@@ -173,7 +173,7 @@ def _bucket(value: bytes) -> str:
 
 
 def dump_text(data: bytes, address: int) -> str:
-    """Hexadecimal, 16 bytes a line; lines equal to the one before are a star, but for the last."""
+    """Return a hex dump with 16 bytes per line. A star replaces repeated lines, except the last line."""
     lines: list[str] = []
     before = b""
     is_skipping = False

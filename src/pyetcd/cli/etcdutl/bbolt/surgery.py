@@ -1,5 +1,7 @@
-"""`surgery`: a copy of a database file with pages changed by hand (`storage.surgery`). What is read is never
-written to; the copy must be a new file, and stays where an operation on it fails."""
+"""`surgery`: copies a database file and edits pages of the copy, using `storage.surgery`.
+
+The source is never written. The copy must be a new file, and it is kept if an operation fails.
+"""
 
 from __future__ import annotations
 
@@ -121,7 +123,7 @@ def update_meta(call: Invocation) -> None:
 
 
 def _fields(given: Sequence[str]) -> dict[str, int]:
-    """What `--fields` says, by our names."""
+    """Parse `--fields` and translate bbolt's field names to ours."""
     fields: dict[str, int] = {}
     for pair in given:
         parts = pair.split(":")
@@ -162,7 +164,7 @@ def _warn_of_lost_pages(lost: bool) -> None:
 
 @contextmanager
 def _copied(call: Invocation, name: str, failed: str) -> Iterator[RawPages]:
-    """The copy, to be changed; durable at the end. ArgumentError, `failed` in front of why it cannot be."""
+    """Yield a writable copy and sync it afterwards. A failed edit raises ArgumentError, prefixed `failed`."""
     source, target, files = call.args[0], call.text("output"), OsFiles()
     size_of_source(source)
     try:
@@ -181,11 +183,11 @@ def _copied(call: Invocation, name: str, failed: str) -> Iterator[RawPages]:
 
 
 class _NotCopied(Exception):
-    """The message says why."""
+    """The source file could not be copied."""
 
 
 def _copy_file(files: Files, source: str, target: str) -> None:
-    """To a file that is not there yet."""
+    """Copy `source` to `target`, which must not exist."""
     quoted = gotext.quote(target)
     with _told(f"failed to open source file {gotext.quote(source)}: {{}}", source):
         fd = files.open(source)
@@ -215,7 +217,7 @@ def _told(text: str, path: str) -> Iterator[None]:
 
 
 def _has_freelist(path: str) -> bool:
-    """Whether the newer meta page of the source says so."""
+    """Whether the file's newer meta page points to a freelist."""
     with by_pages(path) as pages:
         try:
             page_size, _ = pages.sizes()

@@ -10,7 +10,7 @@ from pyetcd.cli.command import ArgumentError
 
 
 def formatted(data: bytes, how: str) -> str:
-    """ArgumentError where there is no such format."""
+    """Format bytes for output. Raise ArgumentError if the format is unknown."""
     if how == "ascii-encoded":
         return gotext.quote(data)
     if how == "hex":
@@ -25,7 +25,7 @@ def formatted(data: bytes, how: str) -> str:
 
 
 def parsed(written: str, how: str) -> bytes:
-    """ArgumentError where there is no such format, or it is not written so."""
+    """Parse an argument into bytes. Raise ArgumentError for an unknown format or invalid input."""
     if how == "ascii-encoded":
         return given(written)
     if how == "hex":
@@ -37,7 +37,7 @@ def parsed(written: str, how: str) -> bytes:
 
 
 def number(word: str) -> int:
-    """A page's or an item's number. ArgumentError where it is none."""
+    """Parse a page or item number, or raise ArgumentError."""
     try:
         return gotext.parse_uint(word, 10)
     except gotext.GoValueError as error:
@@ -65,7 +65,7 @@ def line(words: str) -> None:
 
 
 def write(words: str) -> None:
-    """Keys are bytes, and stay what they are."""
+    """Write to stdout, keeping bytes that are not UTF-8 unchanged."""
     sys.stdout.flush()
     sys.stdout.buffer.write(given(words))
     sys.stdout.buffer.flush()

@@ -1,14 +1,13 @@
-"""What `etcdutl check` looks at, one module a part.
+"""The checks behind `etcdutl check`, one module for each part of the data directory.
 
-| module | looks at |
+| module | checks |
 | --- | --- |
-| `places` | directories: what is there, what was left behind |
 | `pages` | the database as pages: meta pages, tree, checksums, freelist |
 | `history` | the `key` bucket: revisions, versions, compaction, leases |
 | `buckets` | the other buckets: whether their contents can be read and fit each other |
 | `log` | all segments of the log, `.snap` files |
 | `together` | whether database and log belong together |
 
-Everything reads only. What is wrong becomes a `Finding`; nothing is raised but what keeps a part from being
-looked at.
+No check writes. Each problem becomes a `Finding` in the report (`findings`). A check raises only if it cannot
+read its part at all.
 """

@@ -1,4 +1,4 @@
-"""The buckets beside the key history: whether each entry can be read, and whether they fit each other."""
+"""Checks that the buckets other than `key` are readable and consistent with each other."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ NUMBER_BYTES: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What the other parts go by. `members`: voters and learners; `removed`: who was one once."""
+    """The database's contents that other checks need. `members` includes learners."""
 
     leases: frozenset[int]
     members: frozenset[int]
@@ -147,7 +147,7 @@ def _position(report: Report, pin: Pin) -> tuple[int, int]:
 
 
 def _configuration(report: Report, pin: Pin, members: frozenset[int]) -> None:
-    """What raft goes by, as far as the database knows it, against the members."""
+    """Compare raft's stored ConfState with the `members` bucket."""
     stored = pin.get(schema.META, schema.CONF_STATE)
     if stored is None:
         return
@@ -166,7 +166,7 @@ _CONF_STATE: Final = ("voters", "learners", "voters_outgoing", "learners_next")
 
 
 class _ForReading:
-    """A pinned state where buckets are wanted that could be written, too."""
+    """Adapts a pinned state to the `Buckets` interface. Any write is a bug."""
 
     def __init__(self, pin: Pin) -> None:
         self._pin = pin

@@ -1,4 +1,4 @@
-"""What a check found: things wrong, by how bad they are, and facts about what was looked at."""
+"""The report of a check: problems by severity, and facts about the data."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final
 
-DAMAGE: Final = "damage"  # a member does not start on it, or serves what was not written
-WARNING: Final = "warning"  # a member starts; somebody should know
+DAMAGE: Final = "damage"  # a member would fail to start, or serve wrong data
+WARNING: Final = "warning"  # a member would start, but an operator should know
 NOTE: Final = "note"
-ALIKE_MAX: Final = 10  # findings of one kind that are told one by one
+ALIKE_MAX: Final = 10  # the most findings of one kind that are listed individually
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing worth telling. `where` is a file, a bucket or a directory."""
+    """One problem or note. `where` is a file, a bucket or a directory."""
 
     level: str
     where: str
@@ -24,7 +24,7 @@ class Finding:
 
 @dataclass(slots=True)
 class Report:
-    """All that a check has to say. `facts` are by part, in the order in which they were found."""
+    """All findings and facts. `facts` are grouped by part, in the order they were found."""
 
     facts: dict[str, dict[str, object]] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
@@ -47,7 +47,7 @@ class Report:
         self._add(Finding(NOTE, where, problem, advice), kind)
 
     def _add(self, finding: Finding, kind: str) -> None:
-        """Findings of the same `kind` are told up to a number, the others only counted."""
+        """List the first ALIKE_MAX findings of a `kind`, and only count the rest."""
         if kind:
             self._alike[finding.level, finding.where, kind] += 1
             if self._alike[finding.level, finding.where, kind] > ALIKE_MAX:
@@ -55,7 +55,7 @@ class Report:
         self.findings.append(finding)
 
     def close(self) -> None:
-        """Say how many there were that were not told."""
+        """Add a summary line for each kind with unlisted findings."""
         for (level, where, kind), count in self._alike.items():
             if count > ALIKE_MAX:
                 self.findings.append(Finding(level, where, f"{count - ALIKE_MAX} more of these: {kind}"))

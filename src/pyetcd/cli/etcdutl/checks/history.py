@@ -1,8 +1,7 @@
-"""The `key` bucket: whether every revision is one, and the revisions of each key follow on each other.
+"""Checks that every record in the `key` bucket is well formed, and that each key's history is continuous.
 
-What a member builds its index from at a start is looked at here with more care: a put counts versions up and
-keeps the revision that created the key, a tombstone ends that, a compaction has left at most one revision of
-each key behind it.
+This is stricter than a member's start. A put must increment the version and keep the create revision, until a
+tombstone ends the key's generation. A compaction must leave at most one revision per key up to its revision.
 """
 
 from __future__ import annotations
@@ -27,14 +26,14 @@ _COMPACTIONS: Final = (schema.FINISHED_COMPACT, schema.SCHEDULED_COMPACT)
 
 
 class History:
-    """Goes through the bucket in order."""
+    """Checks records one by one, in revision order."""
 
     def __init__(self, report: Report, compacted: int, scheduled: int, leases: Iterable[int]) -> None:
         self._report = report
         self._compacted = compacted
         self._settled = max(compacted, scheduled)  # up to here, revisions may be gone
         self._leases = frozenset(leases)
-        # Of each key: main revision, creation and version of its last revision; 0, 0 behind a tombstone.
+        # Each key's latest (main revision, create revision, version). The last two are 0 after a tombstone.
         self._last: dict[bytes, tuple[int, int, int]] = {}
         self._attached: dict[bytes, int] = {}
         self._superseded = 0
@@ -54,7 +53,7 @@ class History:
         self.revisions += 1
         self.revision = main
         if not record:
-            return  # as `snapshot restore --bump-revision` leaves one
+            return  # `snapshot restore --bump-revision` writes an empty record
         try:
             kv = KeyValue.FromString(record)
         except DecodeError:
@@ -86,7 +85,7 @@ class History:
             self._attached.pop(kv.key, None)
 
     def _why_not(self, main: int, kv: KeyValue, before: tuple[int, int, int] | None) -> str:
-        """What is wrong with a put behind what the key was before; empty where nothing is."""
+        """Return why a put cannot follow the key's previous state, or an empty string if it can."""
         if kv.mod_revision != main:
             return f"says that it is of revision {kv.mod_revision}"
         created, version = kv.create_revision, kv.version
@@ -94,7 +93,7 @@ class History:
         if not 1 <= created <= main or version < 1:
             return is_of
         if main <= self._settled:
-            return ""  # a compaction may have taken any of those before it
+            return ""  # a compaction may have removed the earlier revisions
         if before is None or not before[1]:
             return "" if (created, version) == (main, 1) else f"{is_of}, and that is not there"
         if (created, version) != (before[1], before[2] + 1):
@@ -106,7 +105,7 @@ class History:
             self._superseded += 1
 
     def close(self) -> None:
-        """Say what can be said of the whole."""
+        """Report missing leases and uncompacted revisions, once all records are read."""
         lost = {lease for lease in self._attached.values() if lease not in self._leases}
         if lost:
             keys = sum(1 for lease in self._attached.values() if lease in lost)
@@ -145,7 +144,7 @@ def check_history(report: Report, pin: Pin, leases: Iterable[int]) -> None:
 
 
 def _compaction(report: Report, pin: Pin, key: bytes) -> int:
-    """A compaction's revision; 0: there was none."""
+    """Return the compaction revision stored under `key`, or 0 if there is none."""
     stored = pin.get(schema.META, key)
     try:
         return 0 if stored is None else schema.parse_revision_key(stored)[0]

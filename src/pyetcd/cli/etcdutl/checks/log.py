@@ -1,4 +1,4 @@
-"""The log and the `.snap` files: every segment that is there, not only those that a start would read."""
+"""Checks the log and the `.snap` files, including old segments that a start would not read."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ OLD: Final = "A start does not read it; what follows it is enough."
 
 @dataclass(frozen=True, slots=True)
 class LogState:
-    """What a start would find: whose log it is, its newest valid marker, and what follows."""
+    """The log as a start would read it: its owner, its newest valid marker and the entries after that."""
 
     member_id: int
     cluster_id: int
     marker: Marker
     hard_state: HardState | None
     last_index: int
-    entries: list[LogEntry]  # behind the marker
+    entries: list[LogEntry]
 
 
 def check_log(report: Report, files: Files, directory: str) -> LogState | None:
-    """None where the log cannot be read from its newest marker on."""
+    """Check the log and return its state, or None if it is unreadable from its newest marker on."""
     replay = None
     try:
         replay = read_only(files, directory, entry=LogEntry)
@@ -73,7 +73,7 @@ def check_log(report: Report, files: Files, directory: str) -> LogState | None:
 
 
 def check_entries(report: Report, where: str, log: LogState, applied: int) -> None:
-    """That a member can read what it has yet to apply; what is applied, an older etcd may have written."""
+    """Check that unapplied entries parse. Applied ones are skipped: an older etcd may have written them."""
     for entry in log.entries:
         if entry.index <= applied or not entry.data:
             continue
@@ -85,11 +85,11 @@ def check_entries(report: Report, where: str, log: LogState, applied: int) -> No
 
 
 def _nothing(term: int, index: int, kind: int, data: bytes, size: int) -> None:
-    """Nothing is kept of an entry while all segments are read."""
+    """Discard an entry, so that scanning all segments needs little memory."""
 
 
 def _segments(report: Report, files: Files, directory: str, needed: int | None) -> None:
-    """Each segment, and how it continues the one before. `needed`: from which index on a start reads."""
+    """Check each segment and its link to the previous one. A start reads from index `needed` on."""
     segments = list_segments(files, directory)
     before: Contents[None] | None = None
     was_old = False
@@ -145,7 +145,10 @@ def _last(report: Report, files: Files, fd: int, contents: Contents[None]) -> No
 
 
 def _continues(report: Report, before: Contents[None], after: Contents[None], is_old: bool) -> None:
-    """`is_old`: a start does not read the one before, as a purge that was cut short leaves some."""
+    """Check that `after` continues `before`.
+
+    If a start would not read `before` (`is_old`), a gap is only a warning: an interrupted purge leaves gaps.
+    """
     try:
         check_order(before.segment, after.segment)
         check_chain([before, after])
@@ -154,7 +157,7 @@ def _continues(report: Report, before: Contents[None], after: Contents[None], is
 
 
 def check_snap_files(report: Report, files: Files, directory: str) -> None:
-    """Whether each can be read. A start needs none of them."""
+    """Check that each `.snap` file is readable. A start needs none of them."""
     names = Snapshots(files, directory).names()
     report.fact("log", "snap files", len(names))
     for name in names:

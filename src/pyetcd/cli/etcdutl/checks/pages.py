@@ -1,4 +1,4 @@
-"""The database as pages: both meta pages, everything the newer one reaches, checksums, the freelist."""
+"""Checks the database's pages: both meta pages, the tree under the newer one, checksums and the freelist."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ RESTORE: Final = f"Do not start a member on it. {REPLACE}"
 
 
 def check_pages(report: Report, inspected: Inspection) -> bool:
-    """Whether all pages are good, so that what they hold can be looked at."""
+    """Return whether all pages are intact, so that their contents can be checked."""
     path, meta = inspected.path, inspected.meta
     _check_metas(report, inspected)
     needed = meta.high_water * meta.page_size
@@ -67,7 +67,10 @@ def _check_metas(report: Report, inspected: Inspection) -> None:
 
 
 def _check_freelist(report: Report, path: str, walked: Walked, has_problems: bool) -> None:
-    """Only where the file has one: etcd's has none. Pages below a damaged one are in use, unseen."""
+    """Check a stored freelist; etcd's databases have none.
+
+    Lost pages are not reported if the tree is damaged, because the pages below the damage were not visited.
+    """
     for number in sorted(walked.free):
         if not 2 <= number < len(walked.kinds):
             problem = f"page {number} is called free and lies outside"
@@ -87,7 +90,7 @@ def _check_freelist(report: Report, path: str, walked: Walked, has_problems: boo
 
 
 def open_pages(report: Report, files: Files, path: str) -> Inspection:
-    """The file for looking at. The errors of `Inspection.open`."""
+    """Open the file for inspection. Raise the errors of `Inspection.open`."""
     inspected = Inspection.open(files, path)
     sums = path + ".sum"
     if inspected.sums is None and files.exists(sums):

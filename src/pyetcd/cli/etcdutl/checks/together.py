@@ -1,4 +1,4 @@
-"""Whether database and log belong together, as a start looks at it, before one is tried."""
+"""Checks that the database and the log belong together, by the rules that a start applies."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def check_together(report: Report, files: Files, place: DataDir, contents: Conte
 
 
 def _added(log: LogState) -> frozenset[int]:
-    """Members that the log brings."""
+    """Return the IDs of the members named in the log's configuration changes."""
     found: set[int] = set()
     for entry in log.entries:
         try:
@@ -61,5 +61,5 @@ def _added(log: LogState) -> frozenset[int]:
             else:
                 found.update(each.node_id for each in ConfChangeV2.FromString(entry.data).changes)
         except DecodeError:
-            continue  # told of already
+            continue  # `check_entries` reports it
     return frozenset(found)
