@@ -1,4 +1,4 @@
-"""Log rotation's settings: each text here is what etcd 3.7.4 says of the same JSON."""
+"""Log rotation settings. Each message is the one that etcd 3.7.4 gives for the same JSON."""
 
 from __future__ import annotations
 
@@ -34,6 +34,8 @@ def test_keys_may_be_in_any_case() -> None:
         ('{"maxsize":}', "invalid character '}' looking for beginning of value"),
         ('{"maxsize":NaN}', "invalid character 'N' looking for beginning of value"),
         ('{"maxsize":5 "x":1}', "invalid character '\"' after object key:value pair"),
+        ('{"maxsize":5, }', "invalid character '}' looking for beginning of object key string"),
+        ("[1,]", "invalid character ']' looking for beginning of value"),
         ("{maxsize:5}", "invalid character 'm' looking for beginning of object key string"),
         ("'{}'", "invalid character '\\'' looking for beginning of value"),
     ],

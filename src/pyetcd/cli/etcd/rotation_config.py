@@ -26,7 +26,7 @@ _MAX_MEGABYTES: Final = 100
 _PLACES: Final = (
     ("Extra data", "after top-level value"),
     ("Expecting property name", "looking for beginning of object key string"),
-    ("Illegal trailing comma", "looking for beginning of object key string"),
+    ("Illegal trailing comma before end of object", "looking for beginning of object key string"),
     ("Expecting ':'", "after object key"),
     ("Expecting ','", "after object key:value pair"),
     ("Invalid control", "in string literal"),
@@ -102,6 +102,8 @@ def _syntax(text: str, error: json.JSONDecodeError) -> str:
         return "unexpected end of JSON input"
     known = (where for said, where in _PLACES if error.msg.startswith(said))
     place = next(known, "looking for beginning of value")
-    found = error.doc[error.pos :].lstrip(" \t\r\n")[:1]
+    # Since 3.13, Python points at a trailing comma itself. Go names the character after it.
+    at = error.pos + error.msg.startswith("Illegal trailing comma")
+    found = error.doc[at:].lstrip(" \t\r\n")[:1]
     shown = {"'": "'\\''", '"': "'\"'"}.get(found, "'" + json.dumps(found)[1:-1] + "'")
     return f"invalid character {shown} {place}"
