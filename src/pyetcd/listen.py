@@ -25,6 +25,10 @@ BACKLOG: Final = 4096
 PORT_MAX: Final = 65535
 
 
+class CannotListen(OSError):
+    """An address cannot be bound. The message is Go's."""
+
+
 @dataclass(slots=True)
 class Entrance:
     """A bound socket and the protocols that it accepts. `tls` is None if it accepts only plain text."""
@@ -108,12 +112,12 @@ class Sockets:
 
 def _bind_tcp(host: str, port: int, reuse_port: bool) -> socket.socket:
     if port > PORT_MAX:
-        raise OSError(f"listen tcp: address {port}: invalid port")
+        raise CannotListen(f"listen tcp: address {port}: invalid port")
     failure: OSError = OSError(errno.EADDRNOTAVAIL, os.strerror(errno.EADDRNOTAVAIL))
     try:
         addresses = _addresses(host, port)
     except socket.gaierror:
-        raise OSError(f"listen tcp: lookup {host}: no such host") from None
+        raise CannotListen(f"listen tcp: lookup {host}: no such host") from None
     for family, address in addresses:
         try:
             listener = socket.socket(family, socket.SOCK_STREAM)
@@ -158,10 +162,10 @@ def _bind_unix(path: str) -> socket.socket:
     return listener
 
 
-def _failed(error: OSError, what: str) -> OSError:
+def _failed(error: OSError, what: str) -> CannotListen:
     """Return an error with Go's message, without Python's `[Errno n]` prefix."""
     reason = os.strerror(error.errno).lower() if error.errno else str(error)
-    failure = OSError(f"{what}: bind: {reason}")
+    failure = CannotListen(f"{what}: bind: {reason}")
     failure.errno = error.errno
     return failure
 

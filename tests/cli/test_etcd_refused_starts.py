@@ -1,7 +1,8 @@
-"""Starts that end before anything is begun: etcd's words, exit code 1, and no data directory."""
+"""A refused start logs etcd's message, exits with 1, and creates no data directory."""
 
 from __future__ import annotations
 
+import errno
 import json
 import resource
 import socket
@@ -12,6 +13,8 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parents[1] / "interop"))
 from servers import ETCD, free_port
+
+from pyetcd.cli.etcd.refusals import REFUSALS, heading
 
 
 def refused(
@@ -52,3 +55,9 @@ def test_a_limit_of_descriptors_that_leaves_none_for_clients(tmp_path: Path) -> 
     last = refused(tmp_path / "d", f"http://127.0.0.1:{free_port()}", before=limit)
     assert last["msg"] == "file descriptor limit of etcd process is too low; please set higher"
     assert (last["limit"], last["recommended-limit"]) == (150, 150)
+
+
+def test_failures_of_our_own_are_not_called_discovery() -> None:
+    assert heading(OSError(errno.ENOSPC, "full")) == "the data directory cannot be used"
+    assert heading(OSError(errno.EPERM, "--memory-mlock")) == "failed to start"
+    assert not issubclass(KeyError, REFUSALS), "a bug is logged as unforeseen, with its traceback"

@@ -7,6 +7,7 @@ failures get a message that describes them.
 
 from __future__ import annotations
 
+import errno
 from typing import Final
 
 from pyetcd.api.certificates import BadCertificate
@@ -18,6 +19,7 @@ from pyetcd.cli.remedies import REPLACE
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
+from pyetcd.listen import CannotListen
 from pyetcd.member.corruption import Inconsistent
 from pyetcd.member.opening import CannotOpen
 from pyetcd.storage.bolt import DatabaseCorrupt, DatabaseError
@@ -38,14 +40,18 @@ _HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
     BadCertificate: "discovery failed",
     BadTokenOptions: "discovery failed",
     BadCluster: "discovery failed",
-    Unclaimed: "discovery failed",
-    OSError: "discovery failed",
+    CannotListen: "discovery failed",
+    Unclaimed: UNFORESEEN,
+    OSError: UNFORESEEN,
 }
 REFUSALS: Final = tuple(_HEADINGS)
+_DISK_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS)
 
 
 def heading(error: Exception) -> str:
     """Return the log message for one of the `REFUSALS`."""
+    if isinstance(error, OSError) and not isinstance(error, CannotListen) and error.errno in _DISK_ERRORS:
+        return _HEADINGS[DataDirError]
     return next(text for kind, text in _HEADINGS.items() if isinstance(error, kind))
 
 
