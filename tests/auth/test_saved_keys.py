@@ -1,4 +1,4 @@
-"""Keys of signed tokens in files as editors of Windows save them."""
+"""Token key files as Windows editors save them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pyetcd.auth.signing import signer
+from pyetcd import logs
+from pyetcd.auth.signed_tokens import signed_tokens
+from pyetcd.auth.signing import Secret, signer
+from pyetcd.auth.token_form import decoded
+from pyetcd.logs.sinks import Writer
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -21,3 +25,18 @@ def test_keys_are_read_whatever_an_editor_put_around_them(encoding: str) -> None
     saved = [text.decode().replace("\n", " \r\n").encode(encoding) for text in (private, public)]
     made = signer("ES256", *saved)
     assert made.verify(b"data", made.sign(b"data"))
+
+
+@pytest.mark.parametrize(
+    ("secret", "warned"),
+    [(b"s\n", False), (b"s\r\n", True), ("s".encode("utf-8-sig"), True), ("s".encode("utf-16"), True)],
+)
+def test_a_shared_secret_is_used_unchanged_and_marks_of_an_editor_are_reported(
+    secret: bytes, warned: bool, capfd: pytest.CaptureFixture[str]
+) -> None:
+    logs.setup("info", "json", [Writer(2)])
+    tokens = signed_tokens({"sign-method": "HS256", "priv-key": "file"}, lambda path: secret, lambda: 0.0)
+    token = tokens.assign("alice", 1, "", 1, True)
+    assert decoded(token, "HS256", Secret("256", secret), 0.0).fields["username"] == "alice"
+    logs.flush()
+    assert ("counts as part of the secret" in capfd.readouterr().err) == warned

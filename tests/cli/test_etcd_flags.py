@@ -1,4 +1,4 @@
-"""The command line of `etcd`: each text and exit code here is what etcd 3.7.4 answers to the same line."""
+"""Flags and variables of `etcd`. Texts and exit codes are etcd 3.7.4's, apart from our own warnings."""
 
 import json
 import sys
@@ -551,3 +551,33 @@ def test_a_configuration_file_that_cannot_be_read(etcd: Etcd, tmp_path: Path) ->
     (tmp_path / "bad.yml").write_text("listen-peer-urls: foo")
     assert etcd("--config-file=bad.yml") == 1
     assert etcd.err.startswith("unexpected error setting up listen-peer-urls: URL scheme must be http")
+
+
+@pytest.mark.parametrize("stray", ["\r", " ", "\t \r", "\n"])
+def test_whitespace_from_an_environment_file_is_removed(etcd: Etcd, stray: str) -> None:
+    clean = {"ETCD_DATA_DIR": "d", "ETCD_MAX_TXN_OPS": "7", "ETCD_PRE_VOTE": "false", "ETCD_WAL_DIR": ""}
+    assert etcd.started(**clean) == etcd.started(**{name: text + stray for name, text in clean.items()})
+    assert etcd.err.count("removed blanks or a line ending") == len(clean)
+    Path("etcd.yml").write_text("name: filed")
+    assert etcd.started(ETCD_CONFIG_FILE="etcd.yml" + stray).name == "filed"
+
+
+def test_names_and_tokens_lose_a_carriage_return_and_keep_their_blanks(etcd: Etcd) -> None:
+    config = etcd.started(ETCD_NAME="a\r", ETCD_INITIAL_CLUSTER_TOKEN="t \r")
+    assert (config.name, config.initial_cluster_token) == ("a", "t ")
+    assert etcd.err.count("kept blanks or a line ending") == 1
+
+
+@pytest.mark.parametrize(("variable", "directory"), [("ETCD_DATA_DIR", "d\r"), ("ETCD_NAME", "d\r.etcd")])
+def test_a_directory_that_etcd_made_from_a_crlf_file_is_still_found(
+    etcd: Etcd, variable: str, directory: str
+) -> None:
+    Path(directory).mkdir()
+    assert etcd.started(**{variable: "d\r"}).data_dir == directory
+    assert "kept blanks or a line ending" in etcd.err
+
+
+def test_a_byte_order_mark_before_a_variable_is_reported(etcd: Etcd) -> None:
+    assert etcd.started(**{"\ufeffETCD_NAME": "a"}).name == "default"
+    (warning,) = (line for line in etcd.objects() if "byte order mark" in str(line["msg"]))
+    assert warning["variable-name"] == "ETCD_NAME"

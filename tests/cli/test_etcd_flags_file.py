@@ -1,10 +1,15 @@
 """`--config-file`: read as etcd 3.7.4 reads it, refused in its words."""
 
+import json
+from contextlib import suppress
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyetcd import logs
 from pyetcd.cli.etcd.config_file import UrlKeyError, parse_file
+from pyetcd.logs.sinks import Writer
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import ConfigError, compaction_retention_ns, validate
 
@@ -219,6 +224,28 @@ def test_what_others_take_for_times_and_dates_is_text() -> None:
     config = parse_file(b"initial-cluster-token: 10:20\nname: 2001-12-14\n")
     assert (config.initial_cluster_token, config.name) == ("10:20", "2001-12-14")
 
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [
+        ("name:\u00a0a\npre-vote: true".encode(), [(1, "a no-break space")]),
+        ("socket-options:\n\u00a0 reuse-port: true".encode("utf-16"), [(2, "a no-break space")]),
+        ("name: \u201ca\u201d".encode(), [(1, "typographic quotes")]),
+        (b"socket-options:\n\treuse-port: true", [(2, "indentation with a tab")]),
+        ("name: a\n# Größe\n".encode("cp1252"), [(2, "an unsupported encoding")]),
+        ("name: a".encode("utf-16-le"), [(1, "an unsupported encoding")]),
+        ('{\n\t"name": "a"} # \u201cb\u201d\u00a0'.encode(), []),
+    ],
+)
+def test_what_an_editor_left_in_the_file_is_reported_with_its_line(
+    data: bytes, expected: list[tuple[int, str]], capfd: pytest.CaptureFixture[str]
+) -> None:
+    logs.setup("info", "json", [Writer(2)])
+    with suppress(ConfigError):
+        parse_file(data)
+    logs.flush()
+    lines = map(json.loads, capfd.readouterr().err.splitlines())
+    assert [(line["line"], line["cause"].split(";")[0]) for line in lines if "cause" in line] == expected
 
 
 def test_urls_that_are_none_name_the_key() -> None:

@@ -9,6 +9,7 @@ A verified token is cached until it expires, because a client sends the same one
 
 from __future__ import annotations
 
+import codecs
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -26,6 +27,7 @@ KNOWN_OPTIONS: Final = ("sign-method", "pub-key", "priv-key", "ttl")
 VERIFIED_MAX: Final = 10_000
 TOKEN_CHARACTERS_MAX: Final = 8 << 10  # longer tokens are not cached
 MAX_UINT64: Final = (1 << 64) - 1
+_BYTE_ORDER_MARKS: Final = (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 _log = logs.get("auth")
 
@@ -117,4 +119,11 @@ def signed_tokens(
         _log.warn("unknown JWT options", {"keys": unknown})
     if method == NO_METHOD:
         raise BadTokenOptions("unsupported signing method: *jwt.signingMethodNone")
+    if method.startswith("HS") and (private.startswith(_BYTE_ORDER_MARKS) or private.endswith(b"\r\n")):
+        # Removing them would change the secret that this member shares with etcd members.
+        _log.warn(
+            "the JWT secret has a byte order mark or a CRLF line ending, which counts as part of the secret; "
+            "the file must be identical on all members",
+            {"path": options["priv-key"]},
+        )
     return SignedTokens(method, signer(method, private, public), ttl, unix)

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 
 from pyetcd import logs
 from pyetcd.cli.etcd.assemble import from_settings, with_defaults
+from pyetcd.cli.etcd.environment import cleaned
 from pyetcd.cli.etcd.flags import (
     SECRETS,
     FlagError,
@@ -58,7 +59,7 @@ def main(arguments: Sequence[str] | None = None, environment: Mapping[str, str] 
         return 2
     if settings.values.get("version") and not settings.rest:
         return _print_version()
-    config = _configured(settings, argv, variables)
+    config = _configured(settings, argv, cleaned(variables))
     if isinstance(config, int):
         logs.flush()
         return config

@@ -8,6 +8,8 @@ because they may be typos. Errors have the wording of etcd's JSON decoder, which
 
 from __future__ import annotations
 
+import codecs
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
@@ -90,6 +92,17 @@ _SOCKETS: Final = (
 )
 _DECODING: Final = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "
 
+# What editors and web pages leave in a file, as (pattern for a line, cause). YAML may take the first group as
+# part of a key or value without complaint. The second group is reported only if parsing fails.
+_MISLEADING: Final = (
+    (r"[^#]*\u00a0", "a no-break space; replace it with an ordinary space"),
+    (r"[^#]*[\u2018\u201c\u201d]", "typographic quotes; replace them with straight quotes"),
+)
+_UNREADABLE: Final = (
+    (r" *\t", "indentation with a tab; indent YAML with spaces"),
+    (r".*[\x00\ufffd]", "an unsupported encoding; save the file as UTF-8"),
+)
+
 
 class _Table:
     """A mapping from the file with case-insensitive keys. It records which keys were read."""
@@ -135,7 +148,9 @@ def parse_file(data: bytes) -> ServerConfig:
     try:
         document: object = load(data)
     except NotYaml as error:
+        _warn_of_editor_marks(data, (*_MISLEADING, *_UNREADABLE))
         raise ConfigError(f"error converting YAML to JSON: {error}") from None
+    _warn_of_editor_marks(data, _MISLEADING)
     if document is None:
         return ServerConfig()
     table = _Table(document, "", "embed.configYAML")
@@ -152,6 +167,16 @@ def parse_file(data: bytes) -> ServerConfig:
         _log.warn("ignored keys of the configuration file that are not known", {"keys": unknown})
     fields["explicit"] = frozenset(explicit)
     return _settled(with_fields(ServerConfig(), fields))
+
+
+def _warn_of_editor_marks(data: bytes, marks: tuple[tuple[str, str], ...]) -> None:
+    """Log the first line that has each of these marks. The parser's own errors do not name them."""
+    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
+    lines = data.decode(encoding, "replace").splitlines()
+    for pattern, cause in marks:
+        number = next((number for number, line in enumerate(lines, 1) if re.match(pattern, line)), 0)
+        if number:
+            _log.warn("found a likely mistake in the configuration file", {"line": number, "cause": cause})
 
 
 def _settled(config: ServerConfig) -> ServerConfig:

@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdutl.mangled import with_cause
 from pyetcd.cli.exits import ERROR, PANIC, Exit
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt import Database, DatabaseError, DatabaseLocked, NotADatabase
@@ -49,8 +50,10 @@ def open_to_read(files: Files, path: str, call: Invocation) -> Database:
     """Open the database read-only. Raise Exit if it is invalid or stays locked too long."""
     try:
         return patiently(lambda: Database.open(files, path, read_only=True), call.number("timeout"))
-    except (DatabaseError, OSError) as error:
+    except (DatabaseLocked, OSError) as error:
         raise Exit(ERROR, reason(error)) from None
+    except DatabaseError as error:
+        raise Exit(ERROR, with_cause(reason(error), files, path)) from None
 
 
 def open_to_write(files: Files, path: str, call: Invocation) -> Backend:

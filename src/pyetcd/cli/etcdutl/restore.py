@@ -20,6 +20,7 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
+from pyetcd.cli.etcdutl.mangled import HASH_BYTES, with_cause
 from pyetcd.cli.etcdutl.new_member import BadStart, NewMember, new_member
 from pyetcd.cli.etcdutl.places import database_in, join, reason, said
 from pyetcd.cli.etcdutl.progress import Progress
@@ -35,7 +36,6 @@ from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, LogEntry, Wal, WalError
 
-HASH_BYTES: Final = 32
 SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
 
@@ -130,10 +130,13 @@ class Restoration:
         except BaseException as error:
             self._undo(database)
             if isinstance(error, DatabaseError):
-                raise Refused(reason(error).replace(database, wanted.snapshot)) from None
+                raise self._bad_snapshot(reason(error).replace(database, wanted.snapshot)) from None
             raise
         self._write_log()
         _log.info("restored snapshot", wanted.fields())
+
+    def _bad_snapshot(self, message: str) -> Refused:
+        return Refused(with_cause(message, self._files, self._wanted.snapshot))
 
     def _is_empty(self, directory: str) -> bool:
         try:
@@ -170,7 +173,7 @@ class Restoration:
                 raise Refused(f"seek {wanted.snapshot}: invalid argument")
             has_hash = size % SECTOR_BYTES == HASH_BYTES
             if not has_hash and not wanted.skip_hash_check:
-                raise Refused("snapshot missing hash but --skip-hash-check=false")
+                raise self._bad_snapshot("snapshot missing hash but --skip-hash-check=false")
             length = size - HASH_BYTES if has_hash else size
             self._make_directory(wanted.snap_dir)
             found = self._copy_bytes(source, target, length)
@@ -178,7 +181,7 @@ class Restoration:
         finally:
             files.close(source)
         if has_hash and not wanted.skip_hash_check and found != stored:
-            raise Refused(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}")
+            raise self._bad_snapshot(f"expected sha256 {_numbers(stored)}, got {_numbers(found)}")
 
     def _copy_bytes(self, source: int, target: str, length: int) -> bytes:
         """Copy `length` bytes and return their SHA-256."""
