@@ -51,7 +51,7 @@ def etcd_page() -> str:
     lines += [".B etcd grpc\\-proxy start", ".RI [ flags ]", ".SH DESCRIPTION"]
     lines += [
         escaped(
-            "Runs a member. Each flag may also be given as a variable, --name as ETCD_NAME; the flag counts."
+            "Runs a member. Each flag may also be given as a variable, --name as ETCD_NAME, but not as both."
             " With --config-file, flags and variables are left aside."
         ),
         ".SH OPTIONS",

@@ -1,4 +1,4 @@
-"""Sets of keys, compared with a plain list of permissions that is walked."""
+"""Compares `Intervals` with a linear search of the same permissions."""
 
 from __future__ import annotations
 

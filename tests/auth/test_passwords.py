@@ -1,4 +1,4 @@
-"""Passwords: whoever is asked for, one hash is compared, at the cost that root's has."""
+"""Every login compares exactly one hash. For an unknown user it has the cost of root's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Remembered passwords: good for a moment, for one auth revision, and not to be read from memory."""
+"""Cached passwords expire, hold for one auth revision, and are not stored in plain text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who may use a lease: whoever may touch all its keys, however many these are."""
+"""Using a lease requires permission for all its keys, however many there are."""
 
 from __future__ import annotations
 

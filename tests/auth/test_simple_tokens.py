@@ -1,4 +1,4 @@
-"""Simple tokens: how long they live, what ends them, and what can be said of one that is not known."""
+"""Simple tokens: expiry, revocation, and the handling of unknown tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clients get the descriptors that etcd gives them, and members always find some."""
+"""Clients get descriptors as in etcd, and some always remain for peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the processes are to those around them: service managers, start scripts, log rotation."""
+"""How the processes behave towards service managers, start scripts and log rotation."""
 
 from __future__ import annotations
 

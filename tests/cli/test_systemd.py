@@ -1,4 +1,4 @@
-"""The service manager hears once that the member is ready."""
+"""Readiness notification and socket activation under a service manager."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What may lie in a data directory, and what is refused."""
+"""Which contents of a data directory are accepted, and which are refused."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which names are asked for, by the system's resolv.conf."""
+"""How resolv.conf decides which names are queried."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ BUILD_SECONDS = 900
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Whoever uses a Go program first waits for its build."""
+    """Give tests that use a Go program enough time to build it."""
     for item in items:
         if {"go_etcdutl", "goetcd"}.intersection(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.timeout(BUILD_SECONDS))
@@ -28,7 +28,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def made(tmp_path_factory: pytest.TempPathFactory) -> Made:
-    """A snapshot that a real etcd 3.5 gave, with what it said of it."""
+    """A snapshot from a real etcd 3.5, with the hash and revision that the server reported."""
     return make_snapshot(tmp_path_factory.mktemp("made"))
 
 

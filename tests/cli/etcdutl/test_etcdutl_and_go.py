@@ -1,4 +1,4 @@
-"""Beside the real etcdutl 3.7.4: the same command lines on the same files end, print and write the same."""
+"""Compares exit codes, output and written files with those of the real etcdutl 3.7.4."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bbolt`, beside bbolt's own tool: the same command lines end, print and write the same."""
+"""Compares the exit codes, output and written files of `bbolt` with those of bbolt's own tool."""
 
 from __future__ import annotations
 

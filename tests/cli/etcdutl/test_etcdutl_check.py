@@ -1,4 +1,4 @@
-"""`check`: what is sound passes, each kind of damage is found and told with advice, nothing is written."""
+"""`check` passes sound data, reports each kind of damage with advice, and writes nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`defrag`: smaller, with all that was there, whatever happens on the way."""
+"""`defrag` shrinks the database and loses no data, even if it is interrupted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Progress: a bar on a terminal that says what it is, nothing of it in a pipe or on one that does not."""
+"""The progress bar appears on a terminal of a known type, and never in a pipe."""
 
 from __future__ import annotations
 

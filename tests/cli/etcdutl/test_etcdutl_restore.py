@@ -1,4 +1,4 @@
-"""`snapshot restore`: a member of a new cluster with the old one's keys, or nothing at all."""
+"""`snapshot restore` creates a member of a new cluster with the old keys, or leaves nothing behind."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Beside the real etcdutl 3.7.4: the same commands take the same flags, of the same kinds and defaults.
 
-Descriptions are our own words; everything else that `--help` prints is compared, command by command. What we
-have and 3.7 has not stands in `help_shape`.
+Descriptions are our own words; everything else that `--help` prints is compared, command by command.
+`help_shape` lists the commands that only we have.
 """
 
 from __future__ import annotations

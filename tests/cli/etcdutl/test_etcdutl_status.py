@@ -1,4 +1,4 @@
-"""`snapshot status` and `hashkv`: what they find is what real etcd finds, and they change nothing."""
+"""`snapshot status` and `hashkv` report the same values as real etcd, and change nothing."""
 
 from __future__ import annotations
 

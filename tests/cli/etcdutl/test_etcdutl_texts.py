@@ -1,4 +1,4 @@
-"""Help, mistakes on the command line, completion: what cobra makes of them, said twice as etcdutl does."""
+"""Help, completion and usage errors follow cobra. Usage errors appear twice, as in etcd's etcdutl."""
 
 from __future__ import annotations
 
