@@ -1,19 +1,16 @@
-"""A member inside a Python process: the whole of `etcd`, in a thread with an event loop of its own.
+"""Runs a complete member inside a Python process, in a thread with its own event loop.
 
     with embed.Member("/var/lib/app/etcd") as member:
         connect(member.endpoint)
 
-What holds here:
-
 * The settings are the executable's flags, with underscores for dashes, read by the same parser:
-  `quota_backend_bytes=1 << 30`, `auto_compaction_retention="1h"`. Environment variables are left aside.
-* Ports that are not chosen are free ones on 127.0.0.1.
-* The member has its own loop since it must beat while the program computes, and the program's loop must not
-  wait for it. Both share the interpreter: whoever holds the GIL for longer than the election timeout delays
-  elections.
-* Log lines go to the logger `pyetcd` of the standard library, one JSON object each, unless `log_outputs` says
-  otherwise. Level and outputs belong to the process: of several members the one that starts last decides.
-* A process that ends without `stop` has crashed its member, which loses nothing that was acknowledged.
+  `quota_backend_bytes=1 << 30`, `auto_compaction_retention="1h"`. `ETCD_*` variables are ignored.
+* By default, the member listens on free ports of 127.0.0.1.
+* The separate loop lets the member send heartbeats while the program computes, and keeps it from blocking the
+  program's loop. Both share the GIL, so holding it for longer than the election timeout delays elections.
+* Log lines go to the standard library's logger `pyetcd`, one JSON object each, unless `log_outputs` is set.
+  The level and outputs are process-wide, so the member that starts last sets them.
+* Exiting without `stop` is a crash for the member. No acknowledged write is lost.
 """
 
 from __future__ import annotations
@@ -48,11 +45,11 @@ _PYTHON_LEVELS: Final = (logging.DEBUG, logging.INFO, logging.WARNING, logging.E
 
 
 class StartFailed(Exception):
-    """The member refused its settings, its data or its surroundings. The text is etcd's."""
+    """The member could not start with its settings, data or environment. The message is etcd's."""
 
 
 class Member(Addressed):
-    """One member. Made, it has its URLs; `start` returns once it serves. Stopped, it may be started again."""
+    """An embedded member. Its URLs are available before `start`, and it can be restarted after `stop`."""
 
     def __init__(self, data_dir: str | os.PathLike[str], **flags: Setting) -> None:
         super().__init__(flags)
@@ -65,7 +62,7 @@ class Member(Addressed):
         return self._thread is not None and self._thread.is_alive()
 
     def start(self, timeout_seconds: float = START_SECONDS) -> Self:
-        """Serve. StartFailed when it cannot; TimeoutError when it does not in time, as others are missing."""
+        """Start and wait until the member serves. Raise StartFailed, or TimeoutError (say, for no quorum)."""
         assert not self.running, "it has been started"
         for tries_left in reversed(range(PORTS_TRIED_MAX)):
             try:
@@ -74,7 +71,7 @@ class Member(Addressed):
             except StartFailed as error:
                 if PORT_TAKEN not in str(error) or not self._chose_ports or not tries_left:
                     raise
-                self._choose_ports()  # somebody else was faster
+                self._choose_ports()  # another process took a port first
         raise AssertionError("the last try returns or raises")
 
     @property
@@ -94,7 +91,7 @@ class Member(Addressed):
             raise StartFailed(str(host.failure)) from host.failure
 
     def stop(self, timeout_seconds: float = STOP_SECONDS) -> None:
-        """End in good order: leadership is handed on, what is under way ends. TimeoutError if it does not."""
+        """Transfer leadership, end open requests and shut down. Raise TimeoutError if that takes too long."""
         if self._thread is None:
             return
         self._host.end()
@@ -105,7 +102,7 @@ class Member(Addressed):
 
     @property
     def failure(self) -> BaseException | None:
-        """What ended it unasked, as a full disk does."""
+        """The error that stopped the member unexpectedly, such as a full disk, or None."""
         return self._host.failure
 
     def _arguments(self) -> list[str]:
@@ -137,7 +134,7 @@ class Member(Addressed):
 
 
 def configured(arguments: list[str]) -> ServerConfig:
-    """The checked settings of a command line, logs set up. StartFailed with etcd's text."""
+    """Parse and validate a command line, and set up logging. Raise StartFailed with etcd's message."""
     try:
         settings = parse_arguments(arguments)
         config = from_settings(settings)
@@ -156,7 +153,7 @@ def configured(arguments: list[str]) -> ServerConfig:
 
 
 class _Thread:
-    """The member's thread (a `Host`) as the caller sees it. `decided`: it serves, or never will."""
+    """The `Host` of an embedded member. `decided` is set once the member serves or has ended."""
 
     def __init__(self) -> None:
         self.decided: Final = threading.Event()
@@ -170,7 +167,7 @@ class _Thread:
     def run(self, config: ServerConfig) -> None:
         try:
             run_loop(self._run(config))
-        except BaseException as error:  # whatever it is, the caller is to hear of it
+        except BaseException as error:  # every error must reach the caller
             self.failed(error)
         finally:
             with self._lock:
@@ -182,7 +179,7 @@ class _Thread:
         task = asyncio.ensure_future(run(config, self))
         with self._lock:
             self._loop = loop
-            self._end = task.cancel  # a member that waits for others has nothing to put in order
+            self._end = task.cancel  # a member that is still waiting for peers needs no graceful stop
             if self._ending:
                 task.cancel()
         try:
@@ -192,14 +189,14 @@ class _Thread:
                 raise
 
     def end(self) -> None:
-        """From any thread, at any time."""
+        """Ask the member to stop. This is safe from any thread, at any time."""
         with self._lock:
             self._ending = True
             if self._loop is not None and self._end is not None:
                 self._loop.call_soon_threadsafe(self._end)
 
     def descriptors(self) -> int:
-        return resource.getrlimit(resource.RLIMIT_NOFILE)[0]  # the program's, which is not ours to raise
+        return resource.getrlimit(resource.RLIMIT_NOFILE)[0]  # only the host program may raise its limit
 
     def passed_sockets(self) -> list[socket.socket]:
         return []
@@ -223,7 +220,7 @@ class _Thread:
 
 
 class Lines:
-    """Log lines as records of the standard library's `logging` (a `logs` sink)."""
+    """A `logs` sink that forwards lines to the standard library's `logging`."""
 
     def __init__(self) -> None:
         self._logger: Final = logging.getLogger("pyetcd")

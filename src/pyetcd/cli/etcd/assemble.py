@@ -1,8 +1,8 @@
-"""From values read, by flag or by file, to one `ServerConfig`.
+"""Builds a `ServerConfig` from parsed flags or file values, and applies the rules that span settings.
 
-Here are the rules that look at more than one setting: advertising must be set where listening is, discovery
-pushes the default initial cluster aside, an unset data directory is named after the member, and a member that
-listens everywhere advertises the machine's own address.
+Setting the client listen URLs requires setting the advertised ones. Discovery replaces the default initial
+cluster. The default data directory is named after the member. A member that listens on 0.0.0.0 advertises
+the machine's own address by default.
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ def with_fields(config: ServerConfig, fields: Mapping[str, object]) -> ServerCon
 
 
 def _with(part: _Part, fields: Mapping[str, object]) -> _Part:
-    # The flag table ties every path to a kind of value; a test walks it all.
+    # The flag table gives each path its type, and a test checks every row.
     return replace(part, **cast("Mapping[str, Any]", fields))
 
 
 def from_settings(settings: Settings) -> ServerConfig:
-    """The configuration of a command line and environment, not checked yet. ConfigError."""
+    """Return the configuration from flags and variables, not yet validated. Raise ConfigError."""
     values = settings.values
     fields: dict[str, object] = {
         BY_NAME[name].field: value for name, value in values.items() if BY_NAME[name].field
@@ -86,14 +86,14 @@ def from_settings(settings: Settings) -> ServerConfig:
 
 
 def finished(config: ServerConfig) -> ServerConfig:
-    """What holds for both sources of settings: a zero that means the default."""
+    """Replace a zero that means "default". This applies to both flags and files."""
     if config.warning_unary_request_duration_seconds == 0:
         return replace(config, warning_unary_request_duration_seconds=DEFAULT_WARNING_UNARY_SECONDS)
     return config
 
 
 def with_defaults(config: ServerConfig, default_host: str) -> ServerConfig:
-    """Settle what depends on name and machine. `default_host`: this machine's address, empty if unknown."""
+    """Fill in the defaults that depend on the name and on this machine's address (empty if unknown)."""
     peers, clients, used = config.initial_advertise_peer_urls, config.advertise_client_urls, False
     if default_host and join_urls(peers) == DEFAULT_PEER_URL and _everywhere(config.listen_peer_urls):
         peers, used = (_at(peers[0], default_host, config.listen_peer_urls[0]),), True

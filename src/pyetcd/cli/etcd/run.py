@@ -1,4 +1,4 @@
-"""One member in this process, from its configuration to its end."""
+"""Builds one member from its configuration, runs it, and shuts it down."""
 
 from __future__ import annotations
 
@@ -63,12 +63,12 @@ _log = logs.get("etcd")
 
 FAILED = 1
 PAGE_THREADS = 16  # disks are quickest when they have several reads to choose from
-REMOVED_SECONDS = 1.0  # until a member that was removed ends, so that its last word gets out
+REMOVED_SECONDS = 1.0  # a removed member waits this long before exiting, to send its last responses
 REMOVED = "the member has been permanently removed from the cluster"
 
 
 async def run(config: ServerConfig, host: Host) -> int:
-    """Serve until the host ends it, or until the disk fails. Returns the exit code, or minus the signal."""
+    """Serve until the host stops the member or the disk fails. Return the exit code or the negated signal."""
     files = OsFiles()
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as undo:
@@ -107,15 +107,14 @@ async def run(config: ServerConfig, host: Host) -> int:
         except REFUSALS as error:
             _log.fatal(heading(error), told(error))
             host.failed(error)
-        except Exception as error:  # nobody foresaw it: say where it comes from, in the same one line
+        except Exception as error:  # probably a bug, so the log line includes the traceback
             _log.fatal(UNFORESEEN, {"error": repr(error)}, exc=error)
             host.failed(error)
         return 1
 
 
 class _Outside(NamedTuple):
-    """What a member is given by those around it. `undo`: what is to be closed in the end. `local`: the
-    address that other members are dialled from."""
+    """The resources that `run` provides. `undo` closes them; `local` is the source address for dialling."""
 
     host: Host
     undo: AsyncExitStack
@@ -196,7 +195,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         local_address=outside.local,
     )
     peer_wire.start()
-    undo.push_async_callback(peer_wire.close)  # both may be closed twice: by a start that fails, only here
+    undo.push_async_callback(peer_wire.close)  # for a failed start; closing twice is harmless
     wake = Wake()
     appender = Appender(wake)
     undo.callback(appender.close)
@@ -305,8 +304,10 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
 
 
 async def _compare(member: Member, wire: PeerWire, port: PeerPort) -> None:
-    """Have a member compare itself with the others before it takes part. They may be starting as well, so it
-    tells its own hashes meanwhile; what raft has to say comes later."""
+    """Run the initial corruption check before the member joins raft.
+
+    Its peers may be starting too, so it answers their hash requests meanwhile. Raft requests get a 503.
+    """
     serve = wire.on_request
 
     def serve_all_but_raft(call: int, request: HttpRequest, meta: Meta) -> None:
