@@ -30,12 +30,17 @@ async def once_free(open: Callable[[], T], data_dir: str) -> T:
     loop = asyncio.get_running_loop()
     began = loop.time()
     is_told = False
+    log_deadline: float | None = None  # counted from the first attempt that found only the log locked
     while True:
         try:
             return open()
         except (DatabaseLocked, WalLocked) as error:
             waited = loop.time() - began
-            if isinstance(error, WalLocked) and waited >= LOG_SECONDS:
+            if isinstance(error, DatabaseLocked):
+                log_deadline = None
+            elif log_deadline is None:
+                log_deadline = loop.time() + LOG_SECONDS
+            elif loop.time() >= log_deadline:
                 raise
             if not is_told and waited >= PATIENCE_SECONDS:
                 is_told = True
