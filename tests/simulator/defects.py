@@ -103,7 +103,7 @@ ONCE_THERE = (  # faults that pyetcd has had
         (
             "member/consensus.py",
             "if not node.is_leader and self._appending:\n                pass",
-            "if False:\n                pass",
+            "if not node.is_leader and self._is_alone():\n                node.campaign()",
         ),
         schedule="single_member_on_a_slow_disk",
     ),
@@ -221,9 +221,10 @@ IMAGINED = (
         "a follower promises what is not on its disk yet",
         (
             "raft/core.py",
-            "_PROMISES: Final = frozenset((MessageType.MsgAppResp, ",
-            "_PROMISES: Final = frozenset((",
+            "if type in _PROMISES:",
+            "if type in _PROMISES and (type != MessageType.MsgAppResp or message.to == self.id):",
         ),
+        schedule="followers_whose_disks_hang",
     ),
     _defect(
         "one acknowledgement is enough",

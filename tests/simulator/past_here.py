@@ -321,6 +321,7 @@ async def power_cuts_in_a_write(stage: Stage) -> None:
     """Acknowledged writes survive a power cut at any step of a database commit."""
     [machine] = stage.machines
     for count in range(60):
+        await stage.put_many(machine, range(20))  # so that the commit changes many sectors
         await stage.put(machine, b"key", b"%d" % count)
         machine.disk.cut_after = count % 10  # disk changes into the commit
         await asyncio.sleep(0.3)

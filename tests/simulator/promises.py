@@ -18,7 +18,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from simulator.client import CallFailed, Stream
 from simulator.machine import Machine
-from simulator.stage import KV, Schedule, Stage
+from simulator.stage import KV, Schedule, Stage, failure_of
 
 TTL = 5
 
@@ -165,7 +165,18 @@ async def end_that_waits_for_a_disk(stage: Stage) -> None:
     assert found.value == b"value"
 
 
+async def followers_whose_disks_hang(stage: Stage) -> None:
+    """A write is not acknowledged while only the leader has it on disk."""
+    leader = await stage.leader()
+    await stage.put(leader, b"key")
+    await asyncio.sleep(1.0)
+    for follower in stage.others(leader):
+        follower.disk.hangs = True
+    assert await failure_of(stage.put(leader, b"key", seconds=0.5)), "it is acknowledged without a quorum"
+
+
 SCHEDULES = (
+    Schedule(followers_whose_disks_hang),
     Schedule(end_that_waits_for_a_disk),
     Schedule(one_leader_in_a_term, size=5),
     Schedule(leader_with_the_whole_log),

@@ -73,6 +73,9 @@ def _simulated(defect: Defect, directory: str, seconds: float, workers: int) -> 
     run = _run(directory, "simulator", *arguments)
     if run.returncode == 0:
         return ""
+    seed = re.search(r"seed (\d+) fails", run.stdout)
+    if seed and _run(str(SOURCE.parent), "simulator", "--seed", seed[1], "--as-it-is").returncode:
+        raise SystemExit(f"{seed[0]} even without a defect")
     return next((line for line in run.stdout.splitlines() if " fails: " in line), "a member's error")[:110]
 
 

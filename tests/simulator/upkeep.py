@@ -29,7 +29,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from simulator.availability import KEY as PROBE
-from simulator.client import CallFailed, unary
+from simulator.client import UNKNOWN, CallFailed, unary
 from simulator.load import Watcher
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
@@ -152,11 +152,11 @@ class Operator:
             DowngradeRequest(action=DowngradeRequest.CANCEL),
         )
         path = MAINTENANCE + "Downgrade"
-        try:
-            await unary(self._around, member.client_address, path, cancel, DowngradeResponse, 3.0)
-        except CallFailed as error:
-            if "no inflight downgrade" not in error.message:
-                raise
+        await unary(self._around, member.client_address, path, cancel, DowngradeResponse, 3.0)
+        # As in etcd, the response is OK even if the cancellation failed, for example in a leader change.
+        running = [each.member for each in self._members if each.member is not None]
+        if max(running, key=lambda each: each.applied_index).cluster.downgrade.enabled:
+            raise CallFailed(UNKNOWN, "the downgrade is still enabled")
 
     async def make_room(self) -> None:
         """Delete, compact, defragment all members and disarm the alarms. Raises CallFailed."""

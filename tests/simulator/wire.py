@@ -37,6 +37,11 @@ CLOSED = "transport is closing"
 BEGINNINGS = frozenset((UNARY, OPEN, HTTP))  # events that a call begins with
 
 
+def _lowered(headers: Headers) -> Headers:
+    """The native wire delivers header names in lower case."""
+    return [(name.lower(), value) for name, value in headers]
+
+
 def joined(body: Body) -> bytes:
     return body if isinstance(body, bytes) else b"".join(body)
 
@@ -221,7 +226,9 @@ class Server:
     ) -> int:
         if self.is_closed:
             raise RuntimeError("the wire is closed")
-        exchange = Exchange(self, target, Request(method, path, tuple(headers), joined(body)), stream, upload)
+        exchange = Exchange(
+            self, target, Request(method, path, _lowered(headers), joined(body)), stream, upload
+        )
         exchange.begin(connect_timeout, idle_timeout, timeout)
         return exchange.call
 
@@ -354,7 +361,7 @@ class Exchange:
             server.tell(HALF_CLOSE, self._served)
 
     def answer(self, status: int, headers: Headers, body: bytes, end: bool) -> None:
-        self._down.send(len(body) + 200, "head", (status, headers))
+        self._down.send(len(body) + 200, "head", (status, _lowered(headers)))
         if body:
             self._down.send(len(body), "part", body)
         if end:
