@@ -33,11 +33,14 @@ pub fn spawn(
     refusals: Arc<Refusals>,
     streamed_paths: Vec<String>,
 ) -> std::io::Result<JoinHandle<()>> {
-    let parked = queues.clone();
+    // The queues hold a waker, and through it the runtime. A strong reference back would leak their descriptors.
+    let parked = Arc::downgrade(&queues);
     let mut builder = Builder::new_current_thread();
     builder.enable_all().on_thread_park(move || {
         turn::over();
-        parked.ring_if_news();
+        if let Some(queues) = parked.upgrade() {
+            queues.ring_if_news();
+        }
     });
     std::thread::Builder::new().name("pyetcd-wire".into()).spawn(move || {
         let runtime = builder.build_local(LocalOptions::default()).expect("the kernel grants an epoll descriptor");
@@ -45,6 +48,7 @@ pub fn spawn(
         runtime.block_on(run(&wire));
         // This drops every connection, and with it every call. A name that is still being looked up is not waited for.
         runtime.shutdown_background();
+        wire.queues.pump.take();
         wire.queues.ring_if_news();
     })
 }
