@@ -206,6 +206,18 @@ def test_who_dials_the_proxy_meets_the_new_certificate(
     assert load.failed == []
 
 
+def test_a_key_that_arrives_after_its_certificate_is_loaded(started: Proxy, authority: Authority) -> None:
+    at = authority.directory
+    trust = ssl.create_default_context(cafile=str(authority.ca))
+    trust.load_cert_chain(at / "client.pem", at / "client.key")
+    authority.issue("door", ("127.0.0.1", "localhost"), file="next")
+    (at / "next.pem").replace(at / "door.pem")
+    started.wait("failed to create peer certificate")
+    (at / "next.key").replace(at / "door.key")
+    new = ssl.PEM_cert_to_DER_cert((at / "door.pem").read_text())
+    within(SECONDS, lambda: shown(started, trust) == new)
+
+
 def shown(started: Proxy, trust: ssl.SSLContext) -> bytes | None:
     with (
         socket.create_connection(("127.0.0.1", started.port), SECONDS) as plain,

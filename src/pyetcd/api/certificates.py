@@ -18,6 +18,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd._native import ClientTls, Tls
+from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import ServerConfig, TlsConfig
 from pyetcd.member.tls_choice import UnknownSuite, suite_numbers, suites_not_offered, version_numbers
 from pyetcd.storage.files import Files
@@ -91,7 +92,7 @@ class Certificates:
         return tls
 
     def watch(self, side: TlsConfig, reload: Callable[[], None]) -> None:
-        """Call `reload` whenever the files change. It may raise BadCertificate or OSError."""
+        """Call `reload` whenever the files change. An exception from it is logged."""
         if paths := _paths(side):
             self._watch(side, _contents(self._files, paths), reload)
 
@@ -217,7 +218,7 @@ def _again(watched: _Watched) -> None:
         watched.reload()
     except _NoFile as error:
         _log.warn("failed to find peer cert files", {**files, "error": str(error)})
-    except BadCertificate as error:
+    except Exception as error:  # whatever half-written files cause, the next change must still be loaded
         _log.warn("failed to create peer certificate", {**files, "error": str(error)})
     else:
         _log.info("certificates were loaded again", files)
@@ -249,7 +250,7 @@ def _contents(files: Files, paths: Sequence[str]) -> list[bytes | None]:
 def _unread(path: str, error: OSError) -> str:
     """Return Go's error text for an unreadable file."""
     action = "read" if isinstance(error, IsADirectoryError) else "open"
-    return f"{action} {path}: {(error.strerror or str(error)).lower()}"
+    return f"{action} {path}: {os_error(error)}"
 
 
 def _trouble(side: TlsConfig, error: ValueError) -> str:

@@ -268,6 +268,11 @@ def _json_rune(rune: str) -> str:
     return "\\ufffd" if "\ud800" <= rune <= "\udfff" else rune
 
 
+def os_error(error: OSError) -> str:
+    """Return Go's text for a failed system call, such as `no such file or directory`."""
+    return (error.strerror or str(error)).lower()
+
+
 def decimal_size(size: int) -> str:
     """Format a byte count as etcd's logs and tables do: 512 B, 16 kB, 2.1 MB."""
     if size < 10:
