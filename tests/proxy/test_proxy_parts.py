@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import random
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.proto.errors import COMPACTED
-from pyetcd.proto.rpc_pb2 import RangeRequest
+from pyetcd.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import ENTRIES_MAX, RangeCache
 from pyetcd.proxy.namespace import prefix_end, prefixed_span
 from pyetcd.proxy.remotes import Remote, Remotes
+from pyetcd.proxy.watch_line import WatchLine
 
 KEYS = st.binary(min_size=1, max_size=2)
 ENDS = st.one_of(st.just(b""), st.just(b"\0"), st.binary(min_size=1, max_size=2))
@@ -93,3 +95,15 @@ def test_a_range_in_a_namespace_is_the_same_range_below_the_prefix(
     assert holds(*inner, prefix + one) == holds(key, end, one)
     if one < prefix or (prefix_end(prefix) != b"\0" and one >= prefix_end(prefix)):
         assert not holds(*inner, one)
+
+
+def test_a_refused_watch_does_not_silence_another_on_its_stream() -> None:
+    line = WatchLine(Mock(), "")
+    first, refused = Mock(creation=WatchCreateRequest), Mock(creation=WatchCreateRequest)
+    line.add(first)
+    line.on_message(WatchResponse(watch_id=0, created=True).SerializeToString())
+    line.add(refused)
+    line.on_message(WatchResponse(watch_id=-1, created=True, canceled=True).SerializeToString())
+    event = WatchResponse(watch_id=0, events=[{"kv": {"key": b"k"}}])
+    line.on_message(event.SerializeToString())
+    first.told.assert_called_with(event)

@@ -110,7 +110,8 @@ class WatchLine:
             return
         if response.canceled:
             del self._watches[number]
-            self._numbers.pop(self._ids.pop(number, 0), None)
+            if number in self._ids:  # a refused watch never had an ID
+                self._numbers.pop(self._ids.pop(number), None)
         watch.told(response)
 
     def on_end(self, code: int, text: str) -> None:
