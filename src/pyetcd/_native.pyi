@@ -63,6 +63,9 @@ class Meta:
     def peer(self) -> str:
         """Address of the client, `127.0.0.1:40000`, or `@` for a Unix socket."""
     @property
+    def is_secure(self) -> bool:
+        """Whether the connection uses TLS."""
+    @property
     def authority(self) -> str: ...
     @property
     def certificate_names(self) -> Sequence[str]:

@@ -92,7 +92,7 @@ class Port:
     ) -> tuple[int, list[tuple[str, str]], bytes]:
         named = [(name.replace("_", "-"), value) for name, value in headers.items()]
         request = SimpleNamespace(method=method, target=target, headers=named, body=body)
-        meta = SimpleNamespace(authority=host)
+        meta = SimpleNamespace(authority=host, is_secure=False)
 
         async def one() -> None:
             self.routes.handle(1, request, meta)  # type: ignore[arg-type]

@@ -19,8 +19,8 @@ from pathlib import Path
 
 import grpc
 from google.protobuf.message import Message
+from ports import free_port
 
-from pyetcd.launching import free_port
 from pyetcd.proto.rpc_pb2 import (
     HashKVRequest,
     HashKVResponse,
@@ -174,6 +174,17 @@ class Etcd(Server):
             f"--initial-advertise-peer-urls={self.peer_url}",
             f"--initial-cluster=default={self.peer_url}",
         ]
+
+
+class RealEtcd(Etcd):
+    """Real etcd's own executable, with all its flags."""
+
+    def __init__(self, executable: Path, directory: Path, **flags: object) -> None:
+        self.executable = executable
+        super().__init__(directory, **flags)
+
+    def command(self) -> list[str]:
+        return [str(self.executable), *super().command()[1:]]
 
 
 class GoEtcd(Server):

@@ -13,7 +13,8 @@ import pytest
 from gateway_streams import Lines
 from gateway_twins import Asked, GatewayTwins, Told, ask
 from go_programs import go_program
-from servers import Etcd, Server, free_port
+from servers import Etcd, RealEtcd, Server, free_port
+from tls_servers import TlsServer, context, knock
 
 RANGE = "/v3/kv/range"
 BODY = b'{"key":"YQ=="}'
@@ -21,17 +22,6 @@ BODY = b'{"key":"YQ=="}'
 BUILD_SECONDS = 900
 
 Twins = Callable[..., GatewayTwins]
-
-
-class RealEtcd(Etcd):
-    """Real etcd's own executable, with all its flags."""
-
-    def __init__(self, executable: Path, directory: Path, **flags: object) -> None:
-        self.executable = executable
-        super().__init__(directory, **flags)
-
-    def command(self) -> list[str]:
-        return [str(self.executable), *super().command()[1:]]
 
 
 @pytest.fixture(scope="module")
@@ -88,6 +78,15 @@ def test_only_hosts_that_are_listed_are_served(twins: Twins) -> None:
         assert told.status == 421
         assert b"CVE-2018-5702" in told.body
         assert ask(server, Asked(f"http://good{RANGE}", BODY)).status == 200
+
+
+def test_the_list_of_hosts_does_not_apply_to_tls(real_etcd: Path, tmp_path: Path) -> None:
+    for executable, name in ((real_etcd, "go"), (None, "ours")):
+        server = TlsServer(executable, tmp_path / name, auto_tls="true", host_whitelist="good")
+        try:
+            assert knock(server.port, context(None)), name
+        finally:
+            server.stop()
 
 
 def test_with_a_port_of_its_own_http_is_served_there_alone(real_etcd: Path, tmp_path: Path) -> None:

@@ -255,7 +255,7 @@ async fn shake_hands(
     tls: Option<Arc<Current>>,
     also_plain: bool,
 ) -> io::Result<(Transport, Peer, Option<Standing>)> {
-    let mut peer = Peer { address: guest.address.clone(), certificate_names: Vec::new() };
+    let mut peer = Peer { address: guest.address.clone(), certificate_names: Vec::new(), is_secure: false };
     let Some(tls) = tls else { return Ok((Transport::Plain(sniffed), peer, None)) };
     guest.speaks_tls = !also_plain;
     let mut head = BytesMut::new();
@@ -267,6 +267,7 @@ async fn shake_hands(
         return Ok((Transport::Plain(sniffed), peer, None));
     }
     guest.speaks_tls = true;
+    peer.is_secure = true;
     let hello = LazyConfigAcceptor::new(Acceptor::default(), sniffed).await?;
     guest.heard(&hello.client_hello());
     let changes = tls.changes();

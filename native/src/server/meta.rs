@@ -24,6 +24,7 @@ fn is_per_call(name: &HeaderName) -> bool {
 pub struct Peer {
     pub address: String,
     pub certificate_names: Vec<String>,
+    pub is_secure: bool,
 }
 
 /// The metadata that calls with equal headers share.
@@ -155,7 +156,7 @@ impl Meta {
         timeout_seconds: Option<f64>,
         certificate_names: Vec<String>,
     ) -> PyResult<Self> {
-        let peer = Arc::new(Peer { address: peer, certificate_names });
+        let peer = Arc::new(Peer { address: peer, certificate_names, is_secure: false });
         let mut kept = HeaderMap::with_capacity(headers.len());
         for (name, value) in headers {
             let bad = |what: &str| PyValueError::new_err(format!("bad {what} of header {name:?}"));
@@ -176,6 +177,11 @@ impl Meta {
     #[getter]
     fn peer(&self) -> &str {
         &self.description.peer.address
+    }
+
+    #[getter]
+    fn is_secure(&self) -> bool {
+        self.description.peer.is_secure
     }
 
     #[getter]

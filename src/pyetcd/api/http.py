@@ -20,6 +20,7 @@ from urllib.parse import unquote
 
 from pyetcd import logs
 from pyetcd.api import http_log_level
+from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_health import HealthChecks, HealthSource
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_profiles import PREFIX, Profiles
@@ -93,7 +94,7 @@ class HttpRoutes:
         variables: Mapping[str, Callable[[], object]] | None = None,
         profiles: Profiles | None = None,
         recent: RecentRequests | None = None,
-        is_secure: Callable[[Meta], bool] = lambda meta: False,
+        is_secure: Callable[[Meta], bool] = lambda meta: meta.is_secure,
         ignores_names: Callable[[], bool] = lambda: False,
     ) -> None:
         self._server = server
@@ -117,7 +118,7 @@ class HttpRoutes:
             return
         headers: Headers = ()
         if self._access is not None:
-            host = _hostname(meta.authority or _header(request, "host"))
+            host = _hostname(meta.authority or header(request, "host"))
             if not self._is_secure(meta) and not self._access.host_allowed(host):
                 _log.warn("rejecting HTTP request to prevent DNS rebinding attacks", {"host": host})
                 self._send(call, Reply.error(421, _wrong_host(host)), ())
@@ -125,7 +126,7 @@ class HttpRoutes:
             if self._ignores_names() and self._is_nameless_call(request, meta):
                 self._send(call, Reply.error(400, NAME_IGNORED), ())
                 return
-            headers = self._access.origin_headers(_header(request, "origin"))
+            headers = self._access.origin_headers(header(request, "origin"))
             if request.method == "OPTIONS":
                 self._send(call, EMPTY, headers)
                 return
@@ -166,7 +167,7 @@ class HttpRoutes:
 
     def _route(self, call: int, request: HttpRequest, path: str, query: str, headers: Headers) -> None:
         if path == "/metrics":
-            self._start(call, self._scrapes.answer(_header(request, "accept-encoding")), headers)
+            self._start(call, self._scrapes.answer(header(request, "accept-encoding")), headers)
         elif self._checks.knows(path):
             if request.method != "GET":
                 if path == "/health":
@@ -246,13 +247,6 @@ def _without_origin(target: str) -> str:
     """The path and query of a target; proxies send whole URLs."""
     match = _ORIGIN.match(target)
     return target if match is None else target[match.end() :] or "/"
-
-
-def _header(request: HttpRequest, name: str) -> str:
-    for key, value in request.headers:
-        if key == name:
-            return value
-    return ""
 
 
 def _hostname(host: str) -> str:
