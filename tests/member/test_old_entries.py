@@ -26,6 +26,7 @@ def request(method: str, path: str, value: str) -> bytes:
         ("PUT", "/0/version", True),
         ("PUT", "/1/message", False),
         ("PUT", "/1/members/a/version", False),
+        ("PUT", "/1/app/version", False),
         ("DELETE", "/0/version", False),
     ],
 )

@@ -55,6 +55,7 @@ from pyetcd.member.amnesia import Amnesia
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.forcing import committed, entries_for_one, is_removed
 from pyetcd.member.log_behind import begin_anew, must_reach
+from pyetcd.member.old_entries import warn_of_v2_keys
 from pyetcd.member.position import Position
 from pyetcd.member.raft_log import RaftLog
 from pyetcd.proto.errors import EtcdError
@@ -333,6 +334,9 @@ class _Opening:
         )
         if unborn:
             return self._begin(unborn[0], wal, backend)
+        if storage_version(backend) is None:  # etcd 3.5 stored none
+            snapshot = Snapshots(self.files, self.place.snap).load()
+            warn_of_v2_keys(b"" if snapshot is None else snapshot.data, replay.entries)
         if position.index > replay.last_index:
             members = encode_conf_state(_conf_state(cluster))
             begin_anew(wal, replay, Snapshots(self.files, self.place.snap), cluster, position, members)
