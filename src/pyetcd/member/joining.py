@@ -123,7 +123,11 @@ def has_begun(files: Files, config: ServerConfig) -> bool:
     segments = [name for name in files.listdir(directory) if name.endswith(".wal")]
     if len(segments) > 1 or _goes_on(files, f"{directory}/{segments[0]}"):
         return True
-    return wal.read_only(files, directory, entry=Entry).hard_state is not None
+    try:
+        return wal.read_only(files, directory, entry=Entry).hard_state is not None
+    except wal.WalCorrupt:
+        # A process that is still stopping may be appending. Opening reads the log again, under its lock.
+        return True
 
 
 def _goes_on(files: Files, path: str) -> bool:
