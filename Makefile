@@ -6,9 +6,9 @@ COMPILED := build/compiled/made-of.json
 WORKERS ?= 3
 SECONDS ?= 600
 PYTHON := $(shell find src/pyetcd -name '*.py')
-NATIVE := $(wildcard native/src/*.rs native/src/*/*.rs native/Cargo.toml native/Cargo.lock)
+NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup interpreted test test-native fuzz simulate simulate-proof lint wheel bench proto kubernetes raft-vectors docs clean
+.PHONY: help run setup interpreted test test-native test-pythons fuzz simulate simulate-proof lint wheel bench proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -44,6 +44,9 @@ test: setup  ## set up and pass the tests, WORKERS files at a time
 
 test-native: $(STAMP)  ## the unit tests of the native crate
 	cd native && PYO3_PYTHON=$(CURDIR)/$(PY) cargo test --quiet
+
+test-pythons: $(STAMP)  ## the tests of the edges on each Python from 3.12 to 3.14 that is on PATH, or in ARGS
+	scripts/test-pythons $(ARGS)
 
 fuzz: setup  ## feed changed bytes to all that faces the network, SECONDS long
 	$(PY) tests/fuzz $(SECONDS) $(ARGS)

@@ -31,7 +31,7 @@ HOT = (
     "lease/*.py",
     "auth/{access,caller,entries,intervals,requests,simple_tokens,store}.py",
     "storage/bolt/*.py",
-    "storage/{backend,checksums,schema,write_buffer}.py",
+    "storage/{backend,checksums,overlay,schema,write_buffer}.py",
     "storage/wal/{frames,log}.py",
     "peer/{entries,frames,headers,msgappv2,peer,stream_in,stream_out}.py",
     "member/{apply,apply_times,consensus,identity,member,pacing,peers,phases,position,proposals}.py",

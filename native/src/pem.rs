@@ -57,7 +57,7 @@ pub fn plain_pem(file: &[u8]) -> Cow<'static, [u8]> {
 fn text(file: &[u8]) -> String {
     // Two files may have been concatenated without a newline between them.
     let text = decoded(file).replace("----------BEGIN ", "-----\n-----BEGIN ");
-    text.lines().flat_map(|line| [line.trim(), "\n"]).collect()
+    text.replace("\r\n", "\n").split_terminator(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect()
 }
 
 fn decoded(file: &[u8]) -> Cow<'_, str> {

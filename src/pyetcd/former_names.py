@@ -20,6 +20,8 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.late": ("pyetcd.member.token_waits", {"LateTokens": "TokenWaits"}),
     "pyetcd.member.serving": ("pyetcd.member.peer_service", {"Serving": "PeerService"}),
     "pyetcd.member.snapshots": ("pyetcd.member.retention", {}),
+    "pyetcd.mvcc.membership": ("pyetcd.mvcc.births_and_deaths", {"Membership": "BirthsAndDeaths"}),
+    "pyetcd.proxy.gotext": ("pyetcd.proxy.dial_errors", {}),
 }
 """For each former module: the module that replaces it, and the names that changed in it."""
 

@@ -17,26 +17,8 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from pyetcd.metrics import Family, HistogramVec, Number, Registry, Table
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
+from pyetcd.proto.errors import CODE_NAMES
 
-CODES: Final = (
-    "OK",
-    "Canceled",
-    "Unknown",
-    "InvalidArgument",
-    "DeadlineExceeded",
-    "NotFound",
-    "AlreadyExists",
-    "PermissionDenied",
-    "ResourceExhausted",
-    "FailedPrecondition",
-    "Aborted",
-    "OutOfRange",
-    "Unimplemented",
-    "Internal",
-    "Unavailable",
-    "DataLoss",
-    "Unauthenticated",
-)
 HANDLING_BOUNDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 CALLER_HEADER: Final = "client-api-version"
 
@@ -46,8 +28,8 @@ BIDI_STREAM: Final = "bidi_stream"
 
 _LABELS: Final = ("grpc_method", "grpc_service", "grpc_type")
 _AT_ONCE: Final = ("/etcdserverpb.", "/grpc.health.")
-_INTERNAL: Final = CODES.index("Internal")
-_NOTHING: Final = (0, 0, 0, 0, [0] * len(CODES), [0] * (len(HANDLING_BOUNDS) + 1), 0.0)
+_INTERNAL: Final = CODE_NAMES.index("Internal")
+_NOTHING: Final = (0, 0, 0, 0, [0] * len(CODE_NAMES), [0] * (len(HANDLING_BOUNDS) + 1), 0.0)
 
 Counts = tuple[int, int, int, int, Sequence[int], Sequence[int], float]
 """One method's row of `Server.call_counts`."""
@@ -102,7 +84,7 @@ class GrpcMetrics:
         self._add(registry, "grpc_server_started_total", "Calls begun.", self._started)
         self._add(registry, "grpc_server_msg_received_total", "Messages received.", self._received)
         self._add(registry, "grpc_server_msg_sent_total", "Messages sent.", self._sent)
-        codes = [(code, *key) for key in self._keys for code in CODES]
+        codes = [(code, *key) for key in self._keys for code in CODE_NAMES]
         labels = ("grpc_code", *_LABELS)
         registry.add(
             Table(

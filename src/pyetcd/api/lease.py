@@ -141,7 +141,7 @@ class Leases:
         if not lessor.is_primary:  # just demoted, so the remaining TTL is no longer known here
             raise errors.LEADER_CHANGED
         response = LeaseTimeToLiveResponse(
-            ID=lease.id, TTL=int(lessor.remaining_seconds(lease)), grantedTTL=lease.ttl
+            ID=lease.id, TTL=int(lessor.remaining_seconds(lease)), grantedTTL=lease.ttl_seconds
         )
         if not request.keys:
             return self._with_revision(response)

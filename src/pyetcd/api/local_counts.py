@@ -9,7 +9,8 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
-from pyetcd.api.grpc_metrics import CALLER_HEADER, CODES, HANDLING_BOUNDS, Counts
+from pyetcd.api.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, Counts
+from pyetcd.proto.errors import CODE_NAMES
 
 UNKNOWN_CALLER: Final = "unknown"
 CALLERS_MAX: Final = 64  # distinct API versions; bounded because clients choose them
@@ -22,7 +23,7 @@ class _Row:
 
     def __init__(self) -> None:
         self.started = self.received = self.sent = self.read_to_end = 0
-        self.ended = [0] * len(CODES)
+        self.ended = [0] * len(CODE_NAMES)
         self.durations = [0] * (len(HANDLING_BOUNDS) + 1)
         self.seconds = 0.0
 

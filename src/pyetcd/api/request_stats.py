@@ -17,6 +17,7 @@ from pyetcd.api.dispatch import Body, Event
 from pyetcd.logs import duration
 from pyetcd.member.request_text import Shown, request_text
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from pyetcd.proto.splice import read_varint
 
 EVERY_CALL_SECONDS: Final = 1e-9
 
@@ -106,10 +107,4 @@ def _number(parts: list[bytes], tag: int) -> int:
     """Return the varint in the first part if it has this tag, else 0. mvcc gives each count its own part."""
     if not parts or parts[0][:1] != bytes((tag,)):
         return 0
-    value = shift = 0
-    for byte in parts[0][1:]:
-        value |= (byte & 0x7F) << shift
-        shift += 7
-        if byte < 0x80:
-            break
-    return value
+    return read_varint(parts[0], 1)[0]

@@ -53,7 +53,7 @@ from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
 from pyetcd.auth.remembered import Remembered
 from pyetcd.listen import Entrance
-from pyetcd.member.config import ServerConfig
+from pyetcd.member.config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.metrics import Registry
@@ -63,8 +63,6 @@ STOP_GRACE_SECONDS = 1.0
 GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call may never end
 GOODBYE_INTERVAL_SECONDS = 0.01
 STREAM_BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which a stream counts as slow
-GRPC_OVERHEAD_BYTES = 512 << 10  # what etcd allows a message beyond max-request-bytes
-MAX_UINT32 = 0xFFFFFFFF
 HTTP_BODY_BYTES = 4 << 20  # JSON is a third larger than the message, plus whitespace
 HEADER_BYTES = (1 << 20) + 4096  # limit on an HTTP request's headers, as in Go's server
 

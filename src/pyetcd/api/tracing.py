@@ -85,7 +85,7 @@ class Tracing:
         except ImportError as error:
             raise TracingUnavailable(
                 f"--enable-distributed-tracing needs packages that are not installed ({error}): "
-                "pip install 'pyetcd[tracing]'"
+                "pip install opentelemetry-sdk opentelemetry-exporter-otlp-proto-grpc"
             ) from None
         from opentelemetry.baggage.propagation import W3CBaggagePropagator
         from opentelemetry.propagators.composite import CompositePropagator
@@ -273,5 +273,3 @@ def _tell_in_log(soon: Soon) -> None:
     logger = logging.getLogger("opentelemetry")
     logger.handlers = [_InLog(soon)]
     logger.propagate = False
-
-

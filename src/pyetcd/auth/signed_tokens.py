@@ -18,7 +18,7 @@ from pyetcd.auth.caller import Caller
 from pyetcd.auth.signing import METHODS, CannotSign, Signer, signer
 from pyetcd.auth.token_form import NO_METHOD, WrongToken, decoded, encoded
 from pyetcd.auth.tokens import INVALID_OPTIONS, BadTokenOptions, fingerprint
-from pyetcd.logs.gotext import parse_duration_ns
+from pyetcd.logs.gotext import os_error, parse_duration_ns
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 
 VERIFY_ONLY: Final = "auth: token signing attempted with verify-only key"
@@ -112,7 +112,8 @@ def signed_tokens(
         if method not in METHODS and method != NO_METHOD:
             raise ValueError("auth: invalid auth signature method")
     except (OSError, ValueError) as error:
-        _log.error("problem loading JWT options", {"error": str(error)})
+        why = f"open {error.filename}: {os_error(error)}" if isinstance(error, OSError) else str(error)
+        _log.error("problem loading JWT options", {"error": why})
         raise BadTokenOptions(INVALID_OPTIONS) from None
     unknown = [name for name in options if name not in KNOWN_OPTIONS]
     if unknown:

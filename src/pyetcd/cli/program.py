@@ -12,6 +12,7 @@ from importlib import import_module
 
 from pyetcd.cli import command
 from pyetcd.cli.exits import ERROR, Exit
+from pyetcd.logs.gotext import os_error
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ def main(
     except OSError as error:
         if not _is_of_output(error):
             raise
-        return _fail(f"Error: write /dev/stdout: {(error.strerror or str(error)).lower()}")
+        return _fail(f"Error: write /dev/stdout: {os_error(error)}")
     return code
 
 

@@ -18,6 +18,7 @@ import re
 from typing import NamedTuple
 
 from pyetcd import logs
+from pyetcd.logs.gotext import os_error
 from pyetcd.storage import wal
 from pyetcd.storage.files import DIRECTORY_MODE, Files
 
@@ -177,7 +178,7 @@ def _touch(files: Files, path: str, what: str) -> None:
         files.close(files.open(probe, create=True))
         files.unlink(probe)
     except OSError as error:
-        text = (error.strerror or str(error)).lower()
+        text = os_error(error)
         raise DataDirError(f"cannot access {what}: {path}: {text}") from None
 
 

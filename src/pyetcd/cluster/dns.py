@@ -12,6 +12,8 @@ import random
 import socket
 import struct
 
+from pyetcd.logs.gotext import os_error
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Final
@@ -106,7 +108,7 @@ def _lookup(full: str, name: str, servers: list[tuple[str, int]]) -> list[Record
         except TimeoutError:
             failure = LookupFailed(f"{where}: i/o timeout")
         except OSError as error:
-            failure = LookupFailed(f"{where}: {(error.strerror or str(error)).lower()}")
+            failure = LookupFailed(f"{where}: {os_error(error)}")
         except (ValueError, IndexError, struct.error):
             failure = LookupFailed(f"{where}: cannot unmarshal DNS message")
         else:
@@ -192,3 +194,24 @@ def address(host: str, port: int) -> str:
         reason = getattr(error, "strerror", None) or ""
         unknown = not reason or error.args[0] in NO_SUCH_HOST
         raise OSError(f"lookup {host}: {'no such host' if unknown else reason}") from None
+
+
+def client_endpoints(
+    domain: str, service_name: str, servers: list[tuple[str, int]]
+) -> list[tuple[str, Record]]:
+    """Return a cluster's client URLs and their records, https first. Raise LookupFailed if both fail."""
+    found: list[tuple[str, Record]] = []
+    failures: list[str] = []
+    suffix = f"-{service_name}" if service_name else ""
+    for scheme, service in (("https", "etcd-client-ssl"), ("http", "etcd-client")):
+        try:
+            records = lookup(f"_{service}{suffix}._tcp.{domain}", servers)
+        except LookupFailed as error:
+            failures.append(str(error))
+            continue
+        for record in records:
+            host = f"[{record.target}]" if ":" in record.target else record.target
+            found.append((f"{scheme}://{host}:{record.port}", record))
+    if len(failures) == 2:
+        raise LookupFailed(f"dns lookup errors: {failures[0]} and {failures[1]}")
+    return found

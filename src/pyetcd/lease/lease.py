@@ -7,6 +7,7 @@ expiry, which is never stored. Points in time are loop times in seconds.
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Collection, Iterator
 from typing import TypeAlias
 
@@ -70,12 +71,12 @@ class Lease:
 
     @property
     def ttl(self) -> int:
-        """Alias of `ttl_seconds`."""
+        warnings.warn("ttl is now ttl_seconds", DeprecationWarning, stacklevel=2)
         return self.ttl_seconds
 
     @property
     def remaining_ttl(self) -> int:
-        """Alias of `checkpoint_seconds`."""
+        warnings.warn("remaining_ttl is now checkpoint_seconds", DeprecationWarning, stacklevel=2)
         return self.checkpoint_seconds
 
     @property

@@ -62,7 +62,7 @@ class PeerService:
         if keys:
             await self._member.jobs.run(self._member.store.settle())
         remaining = int(lessor.remaining_seconds(lease))
-        return LeaseLife(remaining, lease.ttl, list(lease.keys) if keys else ())
+        return LeaseLife(remaining, lease.ttl_seconds, list(lease.keys) if keys else ())
 
     async def hash_kv(self, revision: int) -> PeerHash:
         member = self._member

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from pyetcd import logs
 
+# Several appends are under way at once, so two often acknowledge the same entry. etcd makes one at a time.
+REPEATED_ACKNOWLEDGEMENT = "missing from unstable log; ignoring"
+
 _log = logs.get("raft")
 
 
@@ -14,7 +17,10 @@ class RaftLog:
         _log.debug(message)
 
     def info(self, message: str, /) -> None:
-        _log.info(message)
+        if message.endswith(REPEATED_ACKNOWLEDGEMENT):
+            _log.debug(message)
+        else:
+            _log.info(message)
 
     def warning(self, message: str, /) -> None:
         _log.warn(message)

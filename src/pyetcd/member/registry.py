@@ -20,6 +20,7 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd._native import Channel, ClientStream, RpcError
 from pyetcd.cluster.endpoints import Target
+from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import DiscoveryConfig
 from pyetcd.member.discovery import Compacted, Registered, RegistryError
 from pyetcd.proto import errors, retries
@@ -260,7 +261,7 @@ def _read_tls(config: DiscoveryConfig, files: Files) -> _Tls | None:
         try:
             return files.read(path)
         except OSError as error:
-            raise RegistryError(f"open {path}: {(error.strerror or str(error)).lower()}") from None
+            raise RegistryError(f"open {path}: {os_error(error)}") from None
 
     return _Tls(read(config.cacert), read(config.cert), read(config.key), config.insecure_skip_tls_verify)
 

@@ -276,7 +276,7 @@ class ReplicatedState:
         self._check_healthy()
         self._check_space(request)
         lease = self.lessor.grant(request.ID, request.TTL)
-        response = LeaseGrantResponse(ID=lease.id, TTL=lease.ttl)
+        response = LeaseGrantResponse(ID=lease.id, TTL=lease.ttl_seconds)
         return Answer(self.store.revision, (response.SerializeToString(),))
 
     def _revoke_lease(self, request: LeaseRevokeRequest) -> Applied:

@@ -10,7 +10,8 @@ import socket
 from dataclasses import dataclass, field
 
 from pyetcd import logs
-from pyetcd.cluster.dns import LookupFailed, Record, lookup, name_servers
+from pyetcd.cluster.dns import LookupFailed, Record, client_endpoints, name_servers
+from pyetcd.logs.gotext import os_error
 from pyetcd.proxy.dial_errors import dial_error
 
 CHECK_SECONDS = 5.0
@@ -58,22 +59,11 @@ def discover(
 
 
 def _look_up(domain: str, service_name: str, servers: list[tuple[str, int]]) -> Discovered:
-    found = Discovered()
-    failures: list[str] = []
-    suffix = f"-{service_name}" if service_name else ""
-    for scheme, service in (("https", "etcd-client-ssl"), ("http", "etcd-client")):
-        try:
-            records = lookup(f"_{service}{suffix}._tcp.{domain}", servers)
-        except LookupFailed as error:
-            failures.append(str(error))
-            continue
-        for record in records:
-            host = f"[{record.target}]" if ":" in record.target else record.target
-            found.endpoints.append(f"{scheme}://{host}:{record.port}")
-            found.records.append(record)
-    if len(failures) == 2:
-        raise NothingDiscovered(f"dns lookup errors: {failures[0]} and {failures[1]}")
-    return found
+    try:
+        found = client_endpoints(domain, service_name, servers)
+    except LookupFailed as error:
+        raise NothingDiscovered(str(error)) from None
+    return Discovered([url for url, _ in found], [record for _, record in found])
 
 
 def _validated(endpoints: list[str], ca_file: str) -> tuple[list[str], str]:
@@ -83,7 +73,7 @@ def _validated(endpoints: list[str], ca_file: str) -> tuple[list[str], str]:
             with open(ca_file, "rb"):
                 pass
         except OSError as error:
-            return [], f"open {ca_file}: {(error.strerror or str(error)).lower()}"
+            return [], f"open {ca_file}: {os_error(error)}"
     usable: list[str] = []
     problems: list[str] = []
     for endpoint in endpoints:

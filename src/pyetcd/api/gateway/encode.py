@@ -14,7 +14,7 @@ from collections.abc import Generator
 from typing import Final
 
 from pyetcd.api.gateway.fields import BOOL, ENUM, INT, MESSAGE, RAW, STRING, Field, Table
-from pyetcd.proto.splice import BYTES, FIXED32, FIXED64, VARINT
+from pyetcd.proto.splice import BYTES, FIXED32, FIXED64, VARINT, read_varint
 
 SLICE: Final = 1_000  # fields, about 1 ms
 BIG_BYTES: Final = 1 << 16  # a larger value ends the slice
@@ -148,15 +148,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
     byte = data[at]
     if byte < 0x80:
         return byte, at + 1
-    number = byte & 0x7F
-    shift = 7
-    while True:
-        at += 1
-        byte = data[at]
-        number |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return number, at + 1
-        shift += 7
+    return read_varint(data, at)
 
 
 def _number(field: Field, number: int) -> bytes:

@@ -28,6 +28,7 @@ from pyetcd.cli.etcd.flags import (
 from pyetcd.cli.etcd.log_setup import set_up_logs
 from pyetcd.cli.etcd.no_effect import warn_of_no_effect
 from pyetcd.cli.etcd.rotation_config import rotation_of
+from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import ConfigError, UnsetAdvertiseClientUrls, check_start, validate
 
@@ -139,7 +140,7 @@ def _from_file(path: str) -> ServerConfig:
     try:
         data = OsFiles().read(path)
     except OSError as error:
-        raise ConfigError(f"open {path}: {(error.strerror or str(error)).lower()}") from None
+        raise ConfigError(f"open {path}: {os_error(error)}") from None
     return parse_file(data)
 
 

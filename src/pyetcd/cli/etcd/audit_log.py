@@ -9,6 +9,7 @@ from pyetcd import logs
 from pyetcd.api.audit_writer import AuditWriter
 from pyetcd.cli.etcd.rotation_config import rotation_of
 from pyetcd.logs.files import File
+from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import AuditConfig
 
 
@@ -25,6 +26,6 @@ def open_audit(
     try:
         file = File(config.path, rotation_of(config.rotation_json), private=True)
     except OSError as error:
-        why = (error.strerror or str(error)).lower()
+        why = os_error(error)
         raise CannotAudit(f"cannot open the audit log {config.path}: {why}") from None
     return AuditWriter(file, executor, loop, lambda: logs.ago(0.0))

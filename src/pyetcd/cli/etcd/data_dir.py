@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pyetcd import logs
+from pyetcd.logs.gotext import os_error
 from pyetcd.storage.files import Files
 
 _log = logs.get("etcdmain")
@@ -26,7 +27,7 @@ def look_at_data_dir(files: Files, path: str) -> bool:
     except FileNotFoundError:
         names = []
     except OSError as error:
-        why = f"open {path}: {(error.strerror or str(error)).lower()}"
+        why = f"open {path}: {os_error(error)}"
         raise DataDirError("failed to list data directory", {"dir": path, "error": why}) from None
     for name in names:
         if name not in ("member", "proxy"):

@@ -7,6 +7,7 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.cli.etcd.rotation_config import rotation_of
 from pyetcd.logs.files import File, Rotation
+from pyetcd.logs.gotext import os_error
 from pyetcd.logs.journal import SOCKET, Journal
 from pyetcd.logs.sinks import Sink, Writer
 from pyetcd.member.config import LogConfig
@@ -67,7 +68,7 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
 
 
 def _reason(error: OSError) -> str:
-    text = (error.strerror or str(error)).lower()
+    text = os_error(error)
     return f"open {error.filename}: {text}" if error.filename else text
 
 

@@ -15,6 +15,7 @@ from collections.abc import Mapping, MutableMapping
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.logs.gotext import os_error
 
 VARIABLE: Final = "NOTIFY_SOCKET"
 FIRST_DESCRIPTOR: Final = 3
@@ -34,7 +35,7 @@ def notify_ready(environment: Mapping[str, str]) -> None:
                 channel.connect(address)
                 channel.send(READY)
         except OSError as error:
-            why = f"dial unixgram {path}: connect: {(error.strerror or str(error)).lower()}"
+            why = f"dial unixgram {path}: connect: {os_error(error)}"
             _log.error("failed to notify systemd for readiness", {"error": why})
             return
     _log.info("successfully notified init daemon")

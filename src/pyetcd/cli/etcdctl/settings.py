@@ -19,6 +19,7 @@ from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.tree import FORMATS
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, BAD_FEATURE, CANCELED_PROMPT, ERROR, Exit
+from pyetcd.logs.gotext import os_error
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -284,4 +285,4 @@ def _read(name: str) -> bytes | None:
             return plain_pem(file.read())
     except OSError as error:
         action = "read" if isinstance(error, IsADirectoryError) else "open"
-        raise Exit(BAD_ARGS, f"{action} {name}: {(error.strerror or str(error)).lower()}") from None
+        raise Exit(BAD_ARGS, f"{action} {name}: {os_error(error)}") from None

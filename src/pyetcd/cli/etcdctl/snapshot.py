@@ -17,6 +17,7 @@ from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.etcdctl.streams import messages
 from pyetcd.cli.exits import BAD_ARGS, INTERRUPTED, Exit
+from pyetcd.logs.gotext import os_error
 from pyetcd.proto import lite
 
 TYPE_CHECKING = False
@@ -62,7 +63,7 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
     try:
         fd = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     except OSError as error:
-        raise Exit(INTERRUPTED, f"could not open {part} (open {part}: {_reason(error)})") from None
+        raise Exit(INTERRUPTED, f"could not open {part} (open {part}: {os_error(error)})") from None
     try:
         notes.info("created temporary db file", {"path": part}, caller=f"{SAVER}:83")
         started = time.monotonic_ns()
@@ -70,7 +71,7 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
         try:
             os.fsync(fd)
         except OSError as error:
-            raise Exit(INTERRUPTED, f"could not fsync snapshot: {_reason(error)}") from None
+            raise Exit(INTERRUPTED, f"could not fsync snapshot: {os_error(error)}") from None
     finally:
         os.close(fd)
     fields: dict[str, str | int] = {
@@ -132,7 +133,7 @@ def _write_all(fd: int, data: bytes) -> None:
         try:
             written = os.write(fd, rest)
         except OSError as error:
-            raise Exit(INTERRUPTED, f"could not write snapshot: {_reason(error)}") from None
+            raise Exit(INTERRUPTED, f"could not write snapshot: {os_error(error)}") from None
         rest = rest[written:]
 
 
@@ -141,7 +142,7 @@ def _rename(part: str, path: str) -> None:
         os.rename(part, path)
     except OSError as error:
         # Go reports a directory at the target as "file exists".
-        words = "file exists" if isinstance(error, IsADirectoryError) else _reason(error)
+        words = "file exists" if isinstance(error, IsADirectoryError) else os_error(error)
         reason = f"rename {part} {path}: {words}"
         raise Exit(INTERRUPTED, f"could not rename {part} to {path} ({reason})") from None
     directory = os.open(os.path.dirname(path) or ".", os.O_RDONLY | os.O_DIRECTORY)
@@ -149,7 +150,3 @@ def _rename(part: str, path: str) -> None:
         os.fsync(directory)
     finally:
         os.close(directory)
-
-
-def _reason(error: OSError) -> str:
-    return (error.strerror or str(error)).lower()

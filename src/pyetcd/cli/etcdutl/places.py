@@ -11,6 +11,7 @@ from pyetcd import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl.mangled import with_cause
 from pyetcd.cli.exits import ERROR, PANIC, Exit
+from pyetcd.logs.gotext import os_error
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt import Database, DatabaseError, DatabaseLocked, NotADatabase
 from pyetcd.storage.files import Files
@@ -34,7 +35,7 @@ def database_in(data_dir: str) -> str:
 
 def said(action: str, path: str, error: OSError) -> str:
     """Format an error as Go does: `open x: no such file or directory`."""
-    return f"{action} {path}: {(error.strerror or str(error)).lower()}"
+    return f"{action} {path}: {os_error(error)}"
 
 
 def check_is_there(files: Files, path: str) -> str | None:
