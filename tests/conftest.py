@@ -2,16 +2,21 @@
 refuses to run on compiled modules that do not match their sources."""
 
 import runpy
+import signal
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-settings.register_profile("pyetcd", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "pyetcd", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile("pyetcd")
 
 
 def pytest_configure() -> None:
+    # A shell starts background jobs with SIGINT ignored, and the programs that we interrupt would inherit it.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     stale = runpy.run_path(str(Path(__file__).parents[1] / "scripts" / "compile.py"))["stale"]()
     if stale:
         advice = "`make setup` compiles, `make interpreted` goes without"

@@ -7,14 +7,16 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from pyetcd import logs
-from pyetcd.auth.signed_tokens import signed_tokens
+from pyetcd.auth.signed_tokens import BadTokenOptions, signed_tokens
 from pyetcd.auth.signing import Secret, signer
 from pyetcd.auth.token_form import decoded
 from pyetcd.logs.sinks import Writer
+from pyetcd.storage.files import OsFiles
 
 
+@pytest.mark.parametrize("line_end", [" \r\n", "\r"])
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_keys_are_read_whatever_an_editor_put_around_them(encoding: str) -> None:
+def test_keys_are_read_whatever_an_editor_put_around_them(encoding: str, line_end: str) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -22,7 +24,7 @@ def test_keys_are_read_whatever_an_editor_put_around_them(encoding: str) -> None
     public = key.public_key().public_bytes(
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
-    saved = [text.decode().replace("\n", " \r\n").encode(encoding) for text in (private, public)]
+    saved = [text.decode().replace("\n", line_end).encode(encoding) for text in (private, public)]
     made = signer("ES256", *saved)
     assert made.verify(b"data", made.sign(b"data"))
 
@@ -40,3 +42,11 @@ def test_a_shared_secret_is_used_unchanged_and_marks_of_an_editor_are_reported(
     assert decoded(token, "HS256", Secret("256", secret), 0.0).fields["username"] == "alice"
     logs.flush()
     assert ("counts as part of the secret" in capfd.readouterr().err) == warned
+
+
+def test_a_missing_key_file_is_named_as_go_names_it(capfd: pytest.CaptureFixture[str]) -> None:
+    logs.setup("info", "json", [Writer(2)])
+    with pytest.raises(BadTokenOptions):
+        signed_tokens({"sign-method": "RS256", "pub-key": "/missing"}, OsFiles().read, lambda: 0.0)
+    logs.flush()
+    assert "open /missing: no such file or directory" in capfd.readouterr().err

@@ -17,7 +17,8 @@ import pytest
 from cluster import until
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from members import STOP_SECONDS, free_port
+from members import STOP_SECONDS
+from ports import free_port
 
 PACKAGE = "kubernetes-server=1.34.3"  # conda-forge's
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "pyetcd-tests" / PACKAGE

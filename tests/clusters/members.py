@@ -12,39 +12,18 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import threading
 from collections.abc import Mapping
-from itertools import count
 from pathlib import Path
 
+from ports import free_port
 from programs import executable
 from rpc import Client
 
 READY = "ready to serve client requests"
 READY_SECONDS = 30.0
 STOP_SECONDS = 20.0
-
-
-_ports = count(os.getpid() * 2003)  # offset by PID, so that concurrent sessions rarely collide
-_workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-_worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_width = 12_000 // _workers  # each worker of a session has its own range
-
-
-def free_port() -> int:
-    """Return a free port below the ephemeral range, so that no outgoing connection takes it while its member
-    is down."""
-    while True:
-        port = 20_000 + _worker * _width + next(_ports) % _width
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-            return port
 
 
 class Output:

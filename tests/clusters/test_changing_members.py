@@ -9,7 +9,8 @@ import pytest
 from cluster import Cluster
 from cluster_load import Load
 from conftest import Start
-from members import Member, free_port
+from members import Member
+from ports import free_port
 
 # By strict reconfiguration a change waits until all members have been connected for five seconds; where it
 # is not what is tested it is off.

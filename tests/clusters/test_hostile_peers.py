@@ -23,7 +23,8 @@ from hostile import FakeMember, converse, request
 from hostile_messages import UNSETTLING, Case, Scene, raft_cases
 from hostile_requests import no_request_cases, path_cases, snapshot_cases, stream_cases
 from hostile_streams import ANSWERS, LIES, MESSAGE, MSGAPP
-from members import Member, free_port
+from members import Member
+from ports import free_port
 from programs import OURS
 
 CASES = (*raft_cases(), *snapshot_cases(), *stream_cases(), *path_cases(), *no_request_cases())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 from conftest import Start
+from members import READY_SECONDS
 
 from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest, TxnResponse
 
@@ -38,6 +39,7 @@ def test_a_follower_killed_while_it_installs_a_snapshot_goes_on(start: Start) ->
     kills = 0
     for step, later in KILLS:
         cluster.begin_restart(behind)
+        assert behind.output.wait("started to purge file", READY_SECONDS)
         if not behind.output.wait(step, STEP_SECONDS):
             behind.kill()  # it has all it needs
             break

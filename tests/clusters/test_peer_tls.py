@@ -87,7 +87,10 @@ def test_members_with_allowed_names_and_certificates_of_their_own_for_dialling_a
         )
     )
     agree(cluster)
-    assert not any(member.output.has(REJECTED) for member in cluster.members)
+    lines = [line for member in cluster.members for line in member.log.read_text().splitlines()]
+    errors = [json.loads(line)["error"] for line in lines if REJECTED in line]
+    # A starting member cancels requests that it no longer needs, even in the middle of a handshake.
+    assert [error for error in errors if not error.endswith(("reset by peer", "broken pipe", "EOF"))] == []
 
 
 @pytest.mark.timeout(900)

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 from cluster import Cluster
 from conftest import Start
-from members import Member, free_port
+from members import Member
+from ports import free_port
 from programs import GO, OURS
 
 Refusal = Callable[..., str]

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import grpc
 import pytest
+from ports import free_port
 
 from pyetcd import embed, logs
-from pyetcd.launching import free_port
 from pyetcd.logs.sinks import Writer
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
 

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1]
-sys.path[1:1] = [str(TESTS / "native"), str(TESTS / "interop")]
+sys.path[1:1] = [str(TESTS), str(TESTS / "native"), str(TESTS / "interop")]
 
 import drive  # noqa: E402
 import parsers  # noqa: E402

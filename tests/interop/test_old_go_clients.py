@@ -14,9 +14,9 @@ import grpc
 import pytest
 from authority import Authority
 from go_programs import go_program
+from ports import free_port
 from servers import Etcd
 
-from pyetcd.launching import free_port
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 
 BUILD_SECONDS = 900  # the first that wants a program waits for it

@@ -62,7 +62,7 @@ def test_calls_are_listed_by_service_and_time_without_values_and_secrets(debugge
     assert '<a href="?fam=grpc.Recv.KV&amp;b=0">' in front
     assert "<td>grpc.Recv.Watch</td><td>[≥0s]</td>" in front, "nobody watched"
     listed = page(debugged, "/debug/requests?fam=grpc.Recv.KV&b=0")
-    assert "<td>key:&quot;&lt;key&gt;&quot; value_size:7</td><td>OK</td>" in listed
+    assert "<td>key:&#34;&lt;key&gt;&#34; value_size:7</td><td>OK</td>" in listed
     assert "request_put:&lt;key:" in listed
     failed = page(debugged, "/debug/requests?fam=grpc.Recv.KV&b=8")
     assert "OutOfRange: etcdserver: mvcc: required revision is a future revision" in failed

@@ -196,5 +196,5 @@ def test_a_start_that_wants_traces_without_the_packages_is_refused(tmp_path: Pat
     assert ended.returncode == 1
     last = json.loads(ended.stderr.splitlines()[-1])
     assert last["level"] == "fatal"
-    assert "pip install 'pyetcd[tracing]'" in last["error"]
+    assert "pip install opentelemetry-sdk" in last["error"]
     assert not (tmp_path / "data").exists()

@@ -48,6 +48,7 @@ def test_each_move_of_the_leadership_is_one_line(kept: Kept) -> None:
 def test_rafts_own_lines_name_it_as_etcds_do(kept: Kept) -> None:
     log = RaftLog()
     log.debug("not asked for")
+    log.info("entry at index 7 missing from unstable log; ignoring")
     log.info("1 became leader at term 2")
     log.warning("1 stepped down to follower since quorum is not active")
     assert [(line["level"], line["logger"]) for line in kept.lines] == [("info", "raft"), ("warn", "raft")]

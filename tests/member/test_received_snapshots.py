@@ -107,7 +107,7 @@ async def same(leader: Member, other: Member) -> None:
     assert await other.upkeep.hash_kv(0) == await leader.upkeep.hash_kv(0)
     leases = [
         {
-            id: (lease.ttl, lease.remaining_ttl, sorted(lease.keys))
+            id: (lease.ttl_seconds, lease.checkpoint_seconds, sorted(lease.keys))
             for id, lease in member.leases.lessor._leases.items()
         }
         for member in (leader, other)

@@ -15,6 +15,7 @@ from wire_harness import (
     END_STREAM,
     HEADERS,
     RST_STREAM,
+    SETTINGS,
     Harness,
     Raw,
     eventually,
@@ -62,6 +63,21 @@ def test_head_of_an_answer_that_goes_on_ends_with_it(harness: Harness, raw: Raw)
     harness.server.finish_many([(call, 0, "")])
     found = raw.until(DATA, 1)
     assert (found.payload, found.flags) == (b"", END_STREAM)
+
+
+@pytest.mark.parametrize(
+    "header",
+    [("content-length", "999"), ("te", ""), ("transfer-encoding", "chunked"), ("keep-alive", "timeout=5")],
+)
+def test_headers_that_grpc_go_ignores_are_ignored(raw: Raw, header: tuple[str, str]) -> None:
+    raw.send(frame(HEADERS, END_HEADERS, 1, raw.head("/test.Echo/Chat") + raw.encoder.encode([header])))
+    raw.send(frame(DATA, END_STREAM, 1, message(b"here")))
+    assert raw.until(DATA, 1).payload == message(b"here")
+
+
+def test_a_settings_ack_that_nobody_asked_for_is_ignored(raw: Raw) -> None:
+    raw.send(frame(SETTINGS, 1, 0) * 3)
+    assert plain(raw, 1, "GET", "/version")[":status"] == "200"
 
 
 def test_thousands_of_empty_frames_are_borne(harness: Harness, raw: Raw) -> None:

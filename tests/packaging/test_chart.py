@@ -16,8 +16,7 @@ from typing import Any
 
 import pytest
 import yaml
-
-from pyetcd.launching import free_port
+from ports import free_port
 
 CHART = Path(__file__).parents[2] / "packaging/helm/pyetcd"
 BIN = Path(sys.executable).parent

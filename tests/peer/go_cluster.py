@@ -11,8 +11,8 @@ from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
+from ports import free_port
 
-from pyetcd.launching import free_port
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 
 READY_SECONDS = 60.0

@@ -16,8 +16,7 @@ sys.path.extend(str(Path(__file__).parents[2] / room) for room in ("interop", "c
 from both import Both
 from ctl_runner import Etcdctl, RealEtcd, real_program
 from go_programs import go_program
-
-from pyetcd.launching import free_port
+from ports import free_port
 
 BUILD_SECONDS = 900
 

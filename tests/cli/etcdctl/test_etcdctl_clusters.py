@@ -13,7 +13,8 @@ import pytest
 from both import Both, masked, without_times
 from cluster import Cluster, until
 from ctl_runner import Ran
-from members import Member, free_port
+from members import Member
+from ports import free_port
 from programs import OURS
 
 DEAD = "127.0.0.1:1"

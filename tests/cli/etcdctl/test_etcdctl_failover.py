@@ -129,7 +129,7 @@ def test_a_lock_is_kept_when_the_member_it_was_taken_at_falls_silent(cluster: Cl
 
 def test_a_watch_has_itself_named_anew_after_its_server_was_started_again(tmp_path: Path) -> None:
     """Simple tokens are gone with the process that gave them."""
-    with Cluster(tmp_path, [OURS]) as cluster:
+    with Cluster(tmp_path, [OURS], bcrypt_cost=4) as cluster:
         member = cluster.members[0]
         plain = Etcdctl(f"127.0.0.1:{member.port}")
         root = Etcdctl(plain.endpoint, {"ETCDCTL_USER": "root:pw"})
