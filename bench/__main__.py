@@ -26,7 +26,17 @@ from bench.report import FULL_KEYS, as_json, as_markdown
 from bench.results import Run
 from bench.rounds import Settings, progress, repeated
 from bench.servers import ServerFailed
-from bench.workloads import CLUSTERED, ELECT, EXPIRE, FIRST_START, GROUPS, NAMES, REPEATED, TOGETHER
+from bench.workloads import (
+    CLUSTERED,
+    ELECT,
+    EXPIRE,
+    FIRST_START,
+    GROUPS,
+    NAMES,
+    REPEATED,
+    SLOW_START,
+    TOGETHER,
+)
 
 ETCD = "3.7.4"  # what bench/go/go.mod pins
 
@@ -52,7 +62,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except (ServerFailed, LoadFailed) as error:
         failure = error
     if run.comparisons:  # what was measured before a failure is kept
-        print(write(run, options.out, options.name or run.when))
+        print(write(run, options.out, options.name))
     if failure is not None:
         print(failure, file=sys.stderr)
         return 1
@@ -71,6 +81,8 @@ def measure(settings: Settings, wanted: Sequence[str], run: Run) -> None:
     """Run the wanted workloads and add their results to `run`."""
     if FIRST_START in wanted:
         run.comparisons.append(starts.first(settings))
+    if SLOW_START in wanted:
+        run.comparisons.append(starts.throttled(settings))
     for workload in REPEATED:
         if workload.name in wanted:
             run.comparisons.append(repeated(settings, workload))
@@ -106,7 +118,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--keys", type=int, default=FULL_KEYS, help="of the large data set (default 1000000)")
     results = REPOSITORY / "bench" / "results"
     parser.add_argument("--out", type=Path, default=results, help="directory (default bench/results)")
-    parser.add_argument("--name", default="", help="of the result files (default: the date)")
+    parser.add_argument("--name", default="current", help="of the result files (default current)")
     return parser
 
 

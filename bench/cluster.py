@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 import grpc
 
+from bench.process import Threads
 from bench.programs import REPOSITORY, Programs
 from bench.servers import (
     GO,
@@ -93,6 +94,9 @@ class Cluster:
 
     def cpu_seconds(self) -> float:
         return sum(member.cpu_seconds() for member in self.members)
+
+    def thread_seconds(self) -> Threads:
+        return {thread: used for member in self.members for thread, used in member.thread_seconds().items()}
 
     def start(self) -> None:
         """Start all members and wait until they are healthy and agree on a leader. Raises ServerFailed."""

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
+from bench.process import Threads, busiest
 from bench.programs import Programs
 
 
@@ -21,6 +22,8 @@ class System(Protocol):
     def cpu_seconds(self) -> float:
         """Return the CPU time that all its processes have used so far."""
         ...
+
+    def thread_seconds(self) -> Threads: ...
 
 
 class LoadFailed(Exception):
@@ -39,6 +42,7 @@ class Sample:
     errors: int
     extra: float
     max_us: float = 0.0
+    busiest_seconds: dict[str, float] = field(default_factory=dict)  # by thread name
 
     @property
     def throughput(self) -> float:
@@ -55,6 +59,7 @@ def run(programs: Programs, server: System, workload: str, **options: float | st
     for name, value in options.items():
         command += [f"-{name.replace('_', '-')}", f"{value:g}" if isinstance(value, float) else str(value)]
     marks: dict[str, float] = {}
+    threads: dict[str, Threads] = {}
     result = ""
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -62,13 +67,14 @@ def run(programs: Programs, server: System, workload: str, **options: float | st
         for line in process.stdout:
             word = line.strip()
             if word in ("begin", "end"):
-                marks[word] = server.cpu_seconds()
+                marks[word], threads[word] = server.cpu_seconds(), server.thread_seconds()
             else:
                 result = word
         complaint = process.stderr.read().strip()
     if process.returncode != 0 or not result:
         raise LoadFailed(f"{workload} against {server.kind}: {complaint or process.returncode}")
-    return parse_result(result, marks["end"] - marks["begin"])
+    sample = parse_result(result, marks["end"] - marks["begin"])
+    return replace(sample, busiest_seconds=busiest(threads["begin"], threads["end"]))
 
 
 def parse_result(line: str, cpu: float) -> Sample:

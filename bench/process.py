@@ -7,14 +7,65 @@ Pages of a mapped database file are not counted, because the kernel can reclaim 
 from __future__ import annotations
 
 import os
+import signal
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+WIRE_THREAD = "pyetcd-wire"
+MAIN_THREAD = "main"
+
+Threads = dict[tuple[str, int], float]
+"""CPU seconds by thread name and ID."""
 
 
 def cpu_seconds(pid: int) -> float:
     """User and system time used so far, in steps of a clock tick (10 ms)."""
     return parse_cpu_ticks(Path(f"/proc/{pid}/stat").read_text()) / _TICKS_PER_SECOND
+
+
+def thread_seconds(pid: int) -> Threads:
+    """Return the user and system time of each thread so far."""
+    found: Threads = {}
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            name = MAIN_THREAD if int(task.name) == pid else (task / "comm").read_text().strip()
+            found[name, int(task.name)] = parse_cpu_ticks((task / "stat").read_text()) / _TICKS_PER_SECOND
+    return found
+
+
+def busiest(before: Threads, after: Threads) -> dict[str, float]:
+    """For each name, return the most CPU seconds that one thread of that name used in between."""
+    most: dict[str, float] = {}
+    for (name, id), seconds in after.items():
+        most[name] = max(most.get(name, 0.0), seconds - before.get((name, id), 0.0))
+    return most
+
+
+@contextmanager
+def throttled(pid: int, cores: float) -> Iterator[None]:
+    """Suspend a new process whenever it is ahead of its share of CPU, much as a container's limit does."""
+    began, done = time.monotonic(), threading.Event()
+
+    def throttle() -> None:
+        with suppress(FileNotFoundError, ProcessLookupError):  # the process has ended
+            while not done.wait(0.002):
+                ahead = cpu_seconds(pid) / cores - (time.monotonic() - began)
+                if ahead > 0:
+                    os.kill(pid, signal.SIGSTOP)
+                    done.wait(ahead)
+                    os.kill(pid, signal.SIGCONT)
+
+    thread = threading.Thread(target=throttle)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
 
 
 def anonymous_bytes(pid: int) -> int:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from bench.results import Comparison, Run, Verdict, judge_all
 from bench.servers import GO, PYETCD
-from bench.workloads import CPU, LABELS, LATE, P50, P99, TARGETS, THROUGHPUT
+from bench.workloads import CPU, LABELS, LOOP, P50, P99, TARGETS, THROUGHPUT, WIRE
 
 FULL_KEYS = 1_000_000
 
@@ -53,6 +53,9 @@ def as_markdown(run: Run, picture: str) -> str:
     repeated = [one for one in run.comparisons if THROUGHPUT in one.metrics]
     if repeated:
         lines += ["## Throughput, latency, CPU", "", *_operations(repeated), ""]
+    threaded = [one for one in repeated if LOOP in one.figures[PYETCD]]
+    if threaded:
+        lines += ["## Threads of pyetcd", "", *_threads(threaded), ""]
     other = [
         (one, metric) for one in run.comparisons for metric in one.metrics if metric not in _OPERATION_METRICS
     ]
@@ -76,7 +79,7 @@ def _targets(verdicts: Sequence[Verdict], keys: int) -> list[str]:
     lines += ["| workload | measure | target | measured | |", "| --- | --- | --- | --- | --- |"]
     for verdict in verdicts:
         target = verdict.target
-        unit = " s" if target.metric == LATE else "×"
+        unit = " s" if target.absolute else "×"
         bound = f"{'≥' if target.at_least else '≤'} {target.bound:g}{unit}"
         outcome = "met" if verdict.met else f"**missed by {_factor(verdict.missed_by)}**"
         what = LABELS[target.metric].split(",")[0]
@@ -105,6 +108,19 @@ def _operations(comparisons: Sequence[Comparison]) -> list[str]:
             else:
                 cells += ["", "", ""]
         lines.append("| " + " | ".join(cells) + " |")
+    return lines
+
+
+def _threads(comparisons: Sequence[Comparison]) -> list[str]:
+    lines = [
+        "User and system time per operation, in the busiest member. More cores cannot speed up one thread.",
+        "",
+        "| workload | loop, µs | wire, µs |",
+        "| --- | ---: | ---: |",
+    ]
+    for one in comparisons:
+        loop, wire = figure(one.median(PYETCD, LOOP)), figure(one.median(PYETCD, WIRE))
+        lines.append(f"| {one.title} | {loop} | {wire} |")
     return lines
 
 

@@ -8,8 +8,9 @@ from statistics import median
 
 from bench.load import Sample
 from bench.machine import Machine
+from bench.process import MAIN_THREAD, WIRE_THREAD
 from bench.servers import GO, KINDS, PYETCD
-from bench.workloads import CPU, HIGHER_IS_BETTER, P50, P99, THROUGHPUT, Target
+from bench.workloads import CPU, HIGHER_IS_BETTER, LOOP, P50, P99, THROUGHPUT, WIRE, Target
 
 Figures = dict[str, list[float]]
 """Metric → one value a round."""
@@ -32,6 +33,9 @@ class Comparison:
         self.errors[kind] += sample.errors
         self.note(kind, THROUGHPUT, sample.throughput)
         self.note(kind, CPU, sample.cpu_us_per_op)
+        if WIRE_THREAD in sample.busiest_seconds and sample.ops:
+            for metric, name in ((LOOP, MAIN_THREAD), (WIRE, WIRE_THREAD)):
+                self.note(kind, metric, sample.busiest_seconds[name] / sample.ops * 1e6)
         if sample.p50_us:
             self.note(kind, P50, sample.p50_us)
             self.note(kind, P99, sample.p99_us)

@@ -14,9 +14,10 @@ import socket
 import subprocess
 import tempfile
 import time
+from contextlib import nullcontext
 from pathlib import Path
 
-from bench.process import cpu_seconds
+from bench.process import Threads, cpu_seconds, thread_seconds, throttled
 from bench.programs import REPOSITORY, Programs
 
 QUOTA_BYTES = 8 << 30
@@ -56,11 +57,15 @@ class Server:
     def cpu_seconds(self) -> float:
         return cpu_seconds(self.pid)
 
-    def start(self) -> float:
+    def thread_seconds(self) -> Threads:
+        return thread_seconds(self.pid)
+
+    def start(self, cores: float | None = None) -> float:
         """Start it and return how many seconds it took until it answered. Raises ServerFailed."""
         self.port, self.peer_port = free_ports(2)
         self.begin()
-        return self.wait_healthy()
+        with nullcontext() if cores is None else throttled(self.pid, cores):
+            return self.wait_healthy()
 
     def begin(self) -> None:
         """Start the process without waiting for it."""

@@ -11,16 +11,32 @@ import time
 from bench.results import Comparison
 from bench.rounds import Settings, both_clusters, progress
 from bench.servers import KINDS, Server
-from bench.workloads import FIRST_START, FIRST_START_TITLE, MEMBERS, START, TOGETHER, TOGETHER_TITLE
+from bench.workloads import (
+    FIRST_START,
+    FIRST_START_TITLE,
+    MEMBERS,
+    SLOW_START,
+    SLOW_START_TITLE,
+    START,
+    TOGETHER,
+    TOGETHER_TITLE,
+)
 
 
 def first(settings: Settings) -> Comparison:
-    comparison = Comparison(FIRST_START, FIRST_START_TITLE)
+    return _alone(settings, Comparison(FIRST_START, FIRST_START_TITLE), None)
+
+
+def throttled(settings: Settings) -> Comparison:
+    return _alone(settings, Comparison(SLOW_START, SLOW_START_TITLE), 0.1)
+
+
+def _alone(settings: Settings, comparison: Comparison, cores: float | None) -> Comparison:
     for number in range(1, settings.rounds + 1):
         for kind in KINDS:
             server = Server(kind, settings.programs)
             try:
-                _note(settings, comparison, number, kind, server.start())
+                _note(settings, comparison, number, kind, server.start(cores))
             finally:
                 server.discard()
     return comparison

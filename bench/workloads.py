@@ -15,6 +15,7 @@ SMALL_KEYS = 10_000
 THROUGHPUT, P50, P99, CPU = "throughput", "p50_us", "p99_us", "cpu_us"
 MEMORY, RESTART, LATE, ELECTION = "memory_mib", "restart_s", "late_s", "election_s"
 START = "start_s"
+LOOP, WIRE = "loop_us", "wire_us"  # CPU per operation in these threads; only pyetcd has them
 HIGHER_IS_BETTER = frozenset({THROUGHPUT})
 
 LABELS = {
@@ -88,6 +89,8 @@ TOGETHER = "cluster-restart"
 TOGETHER_TITLE = "3 members, killed and started together"
 FIRST_START = "start"
 FIRST_START_TITLE = "one member in an empty directory"
+SLOW_START = "start-throttled"
+SLOW_START_TITLE = "one member in an empty directory, at a tenth of a core"
 
 LARGE = {
     "memory": "{keys} keys: memory after they were written",
@@ -100,7 +103,7 @@ EXPIRE = "expire"
 EXPIRE_TITLE = "{leases} leases that end together"
 LEASES_PER_KEY = 1 / 20  # 50,000 at a million keys
 
-ALONE = (FIRST_START, *(workload.name for workload in REPEATED), *LARGE, EXPIRE)
+ALONE = (FIRST_START, SLOW_START, *(workload.name for workload in REPEATED), *LARGE, EXPIRE)
 CLUSTERS = (*(workload.name for workload in CLUSTERED), ELECT, TOGETHER)
 NAMES = (*ALONE, *CLUSTERS)
 GROUPS = {"alone": ALONE, "clusters": CLUSTERS}
@@ -135,6 +138,7 @@ TARGETS = (
     Target("memory-restarted", MEMORY, 0.8),
     Target("restart", RESTART, 1.5),
     Target(FIRST_START, START, 0.35, absolute=True),
+    Target(SLOW_START, START, 2.0),
     Target(TOGETHER, START, 1.5, absolute=True),
     Target("page", THROUGHPUT, 20.0),
     Target("expire", LATE, 5.0, absolute=True),

@@ -1,6 +1,7 @@
 """The benchmark's arithmetic and its texts; what needs servers is the benchmark itself."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from bench.cluster import Cluster, Member
 from bench.load import Sample, parse_result
 from bench.machine import Machine, parse_cpu_model
 from bench.plot import advantage, draw, rows
-from bench.process import parse_anonymous_bytes, parse_cpu_ticks
+from bench.process import MAIN_THREAD, WIRE_THREAD, busiest, parse_anonymous_bytes, parse_cpu_ticks
 from bench.programs import Programs
 from bench.report import as_json, as_markdown, figure
 from bench.results import Comparison, Run, judge, judge_all
@@ -127,6 +128,14 @@ def test_the_report_says_what_was_missed_and_by_how_much() -> None:
     assert "| put, 64 clients | throughput | ≥ 1.2× | 2.00× | met |" in text
     assert "(picture.png)" in text
     assert "A processor, 2 cores, 4 GiB" in text
+
+
+def test_the_report_shows_the_busiest_loop_and_wire() -> None:
+    before = {(MAIN_THREAD, 1): 5.0, (WIRE_THREAD, 2): 9.0}
+    after = {(MAIN_THREAD, 1): 5.5, (WIRE_THREAD, 2): 9.125, (WIRE_THREAD, 3): 0.25}
+    comparison = puts()
+    comparison.note_sample(PYETCD, replace(sample(100_000, 1, 1), busiest_seconds=busiest(before, after)))
+    assert "| put, 64 clients | 5.00 | 2.50 |" in as_markdown(a_run(comparison), "x.png")
 
 
 def test_the_report_counts_operations_that_failed() -> None:
