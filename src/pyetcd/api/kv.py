@@ -22,7 +22,7 @@ from pyetcd.member.requests import Done
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import deep, errors, strict
-from pyetcd.proto.plain_put import plain_put
+from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_update
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 
@@ -39,7 +39,12 @@ class Read:
     """One Range or read-only Txn under way. It may wait, then reads, and ends in `_succeed` or `_fail`."""
 
     def __init__(
-        self, member: Member, outbox: Outbox, call: int, request: RangeRequest | TxnRequest, meta: Meta
+        self,
+        member: Member,
+        outbox: Outbox,
+        call: int,
+        request: PlainGet | RangeRequest | TxnRequest,
+        meta: Meta,
     ) -> None:
         self._member = member
         self._outbox = outbox
@@ -69,7 +74,11 @@ class Read:
             if member.auth.enabled:
                 self._check_permission()
             store = member.store
-            work = store.range(request) if isinstance(request, RangeRequest) else store.txn_read(request)
+            work = (
+                store.range(request)
+                if isinstance(request, (PlainGet, RangeRequest))
+                else store.txn_read(request)
+            )
         except Exception as error:
             self._fail(error)
             return
@@ -81,7 +90,9 @@ class Read:
     def _check_permission(self) -> None:
         member, request = self._member, self._request
         self._caller = member.identity.caller(self._meta)
-        if isinstance(request, RangeRequest):
+        if isinstance(request, PlainGet):
+            member.auth.check_read(self._caller or NOBODY, request.key, b"")
+        elif isinstance(request, RangeRequest):
             member.auth.check_read(self._caller or NOBODY, request.key, request.range_end)
         else:
             member.checks.txn(self._caller or NOBODY, request)
@@ -100,16 +111,21 @@ class Read:
     def _succeed(self, answer: Answer) -> None:
         times = self._member.times
         ended = times.clock()
-        if ended - self._asked >= times.told_seconds or not isinstance(self._request, RangeRequest):
-            times.read(self._request, self._asked, self._begun, answer, None)
+        if ended - self._asked >= times.told_seconds or not isinstance(
+            self._request, (PlainGet, RangeRequest)
+        ):
+            times.read(self._message(), self._asked, self._begun, answer, None)
         elif self._has_waited:  # quick ranges are counted in bulk, which is cheaper
             times.waited(self._asked, self._begun, ended)
         else:
             times.ranged(ended - self._asked)
         self._outbox.reply(self._call, self._member.encode(answer))
 
+    def _message(self) -> RangeRequest | TxnRequest:
+        return self._request.message() if isinstance(self._request, PlainGet) else self._request
+
     def _fail(self, error: Exception) -> None:
-        self._member.times.read(self._request, self._asked, self._begun, None, error)
+        self._member.times.read(self._message(), self._asked, self._begun, None, error)
         self._outbox.fail(self._call, error)
 
 
@@ -120,6 +136,7 @@ class KV:
         self._member = member
         self._store = member.store
         self._writes = member.writes
+        self._max_txn_ops = member.config.max_txn_ops
         self._outbox = outbox
         self._done: Done[int] = self._finish
         self.unary: Mapping[str, Unary] = {
@@ -134,6 +151,10 @@ class KV:
     # Reads
 
     def range(self, call: int, payload: bytes, meta: Meta) -> Body | None:
+        plain = plain_get(payload)
+        if plain is not None:
+            Read(self._member, self._outbox, call, plain, meta).start(plain.serializable)
+            return None
         try:
             request = RangeRequest.FromString(payload)
         except DecodeError:
@@ -172,13 +193,17 @@ class KV:
         return None
 
     def txn(self, call: int, payload: bytes, meta: Meta) -> Body | None:
+        update = plain_update(payload, 0, len(payload))
+        if update is not None and self._max_txn_ops > 0:
+            self._writes.propose(TXN, payload, update, self._done, call, put_cost(update.put), meta)
+            return None
         try:
             request = deep.txn_request(payload)
             payload = strict.loggable(request, payload)
         except DecodeError:
             payload = strict.canonical(TxnRequest, payload)
             request = deep.txn_request(payload)
-        checks.check_txn(request, self._member.config.max_txn_ops)
+        checks.check_txn(request, self._max_txn_ops)
         if checks.is_read_only(request):
             Read(self._member, self._outbox, call, request, meta).start(checks.is_serializable(request))
         else:

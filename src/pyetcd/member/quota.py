@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.proto.plain_put import PlainPut, Request
+from pyetcd.proto.plain_put import PlainPut, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, PutRequest, RequestOp, TxnRequest
 from pyetcd.storage.backend import Backend
 
@@ -42,6 +42,8 @@ def cost_of(request: Request) -> int:
     """Return the cost of any request; 0 if it stores nothing."""
     if isinstance(request, (PlainPut, PutRequest)):
         return put_cost(request)
+    if isinstance(request, PlainUpdate):
+        return put_cost(request.put)
     if isinstance(request, TxnRequest):
         return txn_cost(request)
     return lease_cost(request) if isinstance(request, LeaseGrantRequest) else 0

@@ -45,7 +45,7 @@ from pyetcd.proto.membership_pb2 import (
     ClusterVersionSetRequest,
     DowngradeInfoSetRequest,
 )
-from pyetcd.proto.plain_put import PlainPut, Request, plain_put_of_entry
+from pyetcd.proto.plain_put import PlainPut, PlainUpdate, Request, plain_put_of_entry, plain_update_of_entry
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.proto.rpc_pb2 import (
@@ -69,6 +69,7 @@ from pyetcd.storage.backend import Backend
 CHECKPOINTS_SINCE: Final = Version(3, 6)  # from this cluster version on, all members store lease checkpoints
 NOTHING: Final[tuple[bytes, ...]] = ()
 PUT: Final = InternalRaftRequest.PUT_FIELD_NUMBER
+TXN: Final = InternalRaftRequest.TXN_FIELD_NUMBER
 
 _log = logs.get("member")
 
@@ -117,6 +118,9 @@ def decode(data: bytes) -> Command:
     put = plain_put_of_entry(data)
     if put is not None:
         return Command(PUT, put, data)
+    update = plain_update_of_entry(data)
+    if update is not None:
+        return Command(TXN, update, data)
     for field, value in deep.raft_request(data).ListFields():
         if field.number != InternalRaftRequest.HEADER_FIELD_NUMBER and isinstance(value, Message):
             return Command(field.number, value, data)
@@ -258,7 +262,7 @@ class ReplicatedState:
             self.checks.delete_range(self._caller, request)
         return self.store.delete_range(request)
 
-    def _txn(self, request: TxnRequest) -> Applied:
+    def _txn(self, request: TxnRequest | PlainUpdate) -> Applied:
         self._check_healthy()
         self._check_space(request)
         if self.auth.enabled:

@@ -34,7 +34,7 @@ from pyetcd.mvcc.stream import Stream, range_stream
 from pyetcd.mvcc.txn import Transactions
 from pyetcd.mvcc.writer import Writer
 from pyetcd.proto import errors
-from pyetcd.proto.plain_put import PlainPut, Request
+from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.proto.splice import view
 
@@ -176,8 +176,10 @@ class Store:
 
     # Reads
 
-    def range(self, request: RangeRequest) -> Work:
+    def range(self, request: RangeRequest | PlainGet) -> Work:
         """Answer a RangeRequest. Raises COMPACTED or FUTURE_REVISION."""
+        if isinstance(request, PlainGet):
+            return self.get(request.key) if self._backend.paging is None else self.range(request.message())
         if self.waits_for(request):
             return self._once_there(request)
         if not request.range_end and request.revision <= 0 and not _has_options(request):
@@ -315,11 +317,13 @@ class Store:
         self._writer.end()
         return count
 
-    def txn(self, request: TxnRequest, answered: bool = True) -> Applied:
+    def txn(self, request: TxnRequest | PlainUpdate, answered: bool = True) -> Applied:
         """Apply a transaction. Raises EtcdError with nothing changed.
 
         `answered` says whether a client is waiting for the results of its ranges.
         """
+        if isinstance(request, PlainUpdate):
+            return self._transactions.update(request, answered)
         return self._transactions.write(request, answered)
 
     # Compaction and hashes

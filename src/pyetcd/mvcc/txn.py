@@ -21,13 +21,14 @@ from typing import TypeAlias, TypeVar
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, Work, finish, started
 from pyetcd.mvcc.ranges import Parts, Ranges, resolve, upper_end
 from pyetcd.mvcc.reader import Reader
-from pyetcd.mvcc.record import PREV_KV, PREV_KVS, value_of
+from pyetcd.mvcc.record import COUNT_ONE, KVS, PREV_KV, PREV_KVS, value_of
 from pyetcd.mvcc.revision import bound_of, main_of, whole_main
 from pyetcd.mvcc.seams import LeaseBook
 from pyetcd.mvcc.txn_answer import DELETE_TAG, EMPTY_HEADER, PUT_TAG, RANGE_TAG, TXN_TAG, Pieces, answer_of
 from pyetcd.mvcc.txn_compare import MOD, missing_holds, record_holds, satisfies
 from pyetcd.mvcc.writer import AT_ONCE_KEYS, Writer
 from pyetcd.proto import errors
+from pyetcd.proto.plain_put import PlainUpdate
 from pyetcd.proto.rpc_pb2 import (
     Compare,
     DeleteRangeRequest,
@@ -87,6 +88,28 @@ class Transactions:
         steps = self._write_steps(request, answered)
         applied = _at_once(steps)
         return Unfinished(steps) if applied is None else applied
+
+    def update(self, request: PlainUpdate, answered: bool) -> Applied:
+        """Do what `write` does with the same request, counts included, without protobuf objects."""
+        writer, put = self._writer, request.put
+        number = self._reader.revision_of(put.key, writer.bound)
+        self.range_operations += 1
+        pieces = Pieces(main_of(number) == request.mod_revision)
+        body: Parts = []
+        if pieces.succeeded:
+            if put.lease and not self._leases.exists(put.lease):
+                raise errors.LEASE_NOT_FOUND
+            writer.put(put.key, put.value, put.lease)
+            writer.end()
+            if answered:
+                pieces.pieces.append((PUT_TAG, self._header(writer.revision), body))
+        elif request.else_get and answered:
+            self.range_operations += 1
+            if number:
+                record = self._reader.record(number)
+                body = [KVS(len(record)), record, COUNT_ONE]
+            pieces.pieces.append((RANGE_TAG, self._header(writer.revision), body))
+        return answer_of(writer.revision, pieces)
 
     def _write_steps(
         self, request: TxnRequest, answered: bool

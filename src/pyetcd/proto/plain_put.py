@@ -1,9 +1,9 @@
-"""Decodes the common put, which has only key, value and lease, without protobuf.
+"""Parses the most frequent requests without protobuf: a plain put, a get of one key, and Kubernetes' update.
 
-Every member decodes every put, and a compiled build does it here in a quarter of upb's time. Anything unusual
-returns None, and the caller falls back to protobuf: reordered, repeated or unknown fields, overlong varints,
-flags, a negative lease or malformed data. Go's parser and ours agree on everything accepted here (see
-`strict`).
+Compiled, this takes a quarter of the time of upb and its attributes, and every member parses every write. A
+function returns None for anything unusual: fields that are reordered, repeated, overlong or unknown, flags,
+negative numbers and malformed bytes. The caller then uses protobuf. So Go's parser and ours agree on all that
+is accepted here (see `strict`).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from google.protobuf.message import Message
 
-from pyetcd.proto.rpc_pb2 import PutRequest
+from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
 from pyetcd.proto.splice import varint_end, varint_of
 
 _KEY: Final = 0x0A  # field 1, bytes
@@ -23,6 +23,16 @@ _HEADER: Final = b"\xa2\x06"  # InternalRaftRequest.header, field 100
 _ID: Final = 0x08  # RequestHeader.ID, field 1
 _USERNAME: Final = 0x12  # RequestHeader.username, field 2
 _AUTH_REVISION: Final = 0x18  # RequestHeader.auth_revision, field 3
+_TXN: Final = 0x32  # InternalRaftRequest.txn, field 6
+_COMPARE: Final = 0x0A  # TxnRequest.compare, field 1
+_SUCCESS: Final = 0x12  # TxnRequest.success, field 2
+_FAILURE: Final = 0x1A  # TxnRequest.failure, field 3
+_TARGET_MOD: Final = b"\x10\x02"  # Compare.target = MOD; the result EQUAL is 0 and so omitted
+_COMPARED_KEY: Final = 0x1A  # Compare.key, field 3
+_MOD_REVISION: Final = 0x30  # Compare.mod_revision, field 6
+_REQUEST_RANGE: Final = 0x0A  # RequestOp.request_range, field 1
+_REQUEST_PUT: Final = 0x12  # RequestOp.request_put, field 2
+_SERIALIZABLE: Final = b"\x38\x01"  # RangeRequest.serializable, field 7
 _NONE: Final = -1
 
 
@@ -40,7 +50,39 @@ class PlainPut:
         return PutRequest(key=self.key, value=self.value, lease=self.lease)
 
 
-Request: TypeAlias = Message | PlainPut
+class PlainGet:
+    """A RangeRequest for the latest state of one key."""
+
+    __slots__ = ("key", "serializable")
+
+    def __init__(self, key: bytes, serializable: bool) -> None:
+        self.key = key
+        self.serializable = serializable
+
+    def message(self) -> RangeRequest:
+        return RangeRequest(key=self.key, serializable=self.serializable)
+
+
+class PlainUpdate:
+    """A TxnRequest that puts a key if it has `mod_revision`. With `else_get`, it reads the key otherwise."""
+
+    __slots__ = ("else_get", "mod_revision", "put")
+
+    def __init__(self, mod_revision: int, put: PlainPut, else_get: bool) -> None:
+        self.mod_revision = mod_revision
+        self.put = put
+        self.else_get = else_get
+
+    def message(self) -> TxnRequest:
+        key = self.put.key
+        return TxnRequest(
+            compare=[Compare(key=key, target=Compare.MOD, mod_revision=self.mod_revision)],
+            success=[RequestOp(request_put=self.put.message())],
+            failure=[RequestOp(request_range=RangeRequest(key=key))] if self.else_get else [],
+        )
+
+
+Request: TypeAlias = Message | PlainPut | PlainUpdate
 """A decoded request from the log."""
 
 
@@ -73,27 +115,78 @@ def plain_put(data: bytes, at: int, end: int) -> PlainPut | None:
     return PlainPut(key, value, lease) if at == end else None
 
 
+def plain_get(data: bytes) -> PlainGet | None:
+    end = _field_end(data, 0, len(data), _KEY)
+    start = _content(data, 0, end, _KEY)
+    if start < 0 or start == end or (end != len(data) and data[end:] != _SERIALIZABLE):
+        return None
+    return PlainGet(data[start:end], end != len(data))
+
+
+def plain_update(data: bytes, at: int, end: int) -> PlainUpdate | None:
+    """Return the TxnRequest in `data[at:end]` if it is a plain update of a key that is not empty."""
+    success = _field_end(data, at, end, _COMPARE)
+    failure = _field_end(data, success, end, _SUCCESS)
+    put_at = _content(data, _content(data, success, failure, _SUCCESS), failure, _REQUEST_PUT)
+    put = None if put_at < 0 else plain_put(data, put_at, failure)
+    if put is None or not put.key:
+        return None
+    at = _content(data, at, success, _COMPARE)
+    key_end = _field_end(data, at + 2, success, _COMPARED_KEY)
+    if data[at : at + 2] != _TARGET_MOD or not _holds(data, at + 2, key_end, _COMPARED_KEY, put.key):
+        return None
+    if data[key_end] != _MOD_REVISION or _shortest_end(data, key_end + 1, success) != success:
+        return None
+    if failure != end:
+        get_at = _content(data, _content(data, failure, end, _FAILURE), end, _REQUEST_RANGE)
+        if not _holds(data, get_at, end, _KEY, put.key):
+            return None
+    return PlainUpdate(varint_of(data, key_end + 1, success), put, failure != end)
+
+
 def plain_put_of_entry(data: bytes) -> PlainPut | None:
-    """Decode an InternalRaftRequest that holds only a plain put and a header with an ID and optional caller.
-    We write the header first and Go writes it last; both orders are accepted."""
+    at, end = _request_of_entry(data, _PUT)
+    return None if at < 0 else plain_put(data, at, end)
+
+
+def plain_update_of_entry(data: bytes) -> PlainUpdate | None:
+    at, end = _request_of_entry(data, _TXN)
+    return None if at < 0 else plain_update(data, at, end)
+
+
+def _request_of_entry(data: bytes, tag: int) -> tuple[int, int]:
+    """Return the span of the request in an InternalRaftRequest that has only this field and a plain header.
+    Our header comes first, and Go's comes last."""
     end = len(data)
-    at = 0
     if data[:2] == _HEADER:
-        at = _header_end(data, 0, end)
-    elif end > 2 and data[0] == _PUT:
-        behind = _shortest_end(data, 1, end)
-        if behind < 0:
-            return None
-        at = behind + varint_of(data, 1, behind)
-        if _header_end(data, at, end) != end:
-            return None
-        return plain_put(data, behind, at)
-    if not 0 < at < end or data[at] != _PUT:
-        return None
+        return _content(data, _header_end(data, 0, end), end, tag), end
+    stop = _field_end(data, 0, end, tag)
+    if stop < 0 or _header_end(data, stop, end) != end:
+        return _NONE, _NONE
+    return _content(data, 0, stop, tag), stop
+
+
+def _field_end(data: bytes, at: int, end: int, tag: int) -> int:
+    """Return the end of the length-delimited field `tag` at `at`; negative if there is none within `end`."""
+    if at < 0 or at >= end or data[at] != tag:
+        return _NONE
     behind = _shortest_end(data, at + 1, end)
-    if behind < 0 or behind + varint_of(data, at + 1, behind) != end:
-        return None
-    return plain_put(data, behind, end)
+    if behind < 0:
+        return _NONE
+    stop = behind + varint_of(data, at + 1, behind)
+    return stop if stop <= end else _NONE
+
+
+def _content(data: bytes, at: int, end: int, tag: int) -> int:
+    """Return where the content of the field `tag` starts; negative unless the field fills `data[at:end]`."""
+    if end < 0 or _field_end(data, at, end, tag) != end:
+        return _NONE
+    return varint_end(data, at + 1, end)
+
+
+def _holds(data: bytes, at: int, end: int, tag: int, value: bytes) -> bool:
+    start = _content(data, at, end, tag)
+    return start >= 0 and data[start:end] == value
 
 
 def _header_end(data: bytes, at: int, end: int) -> int:
