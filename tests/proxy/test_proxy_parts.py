@@ -10,9 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.proto.errors import COMPACTED
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import ENTRIES_MAX, RangeCache
-from pyetcd.proxy.namespace import prefix_end, prefixed_span
+from pyetcd.proxy.namespace import prefixed_span
 from pyetcd.proxy.remotes import Remote, Remotes
 from pyetcd.proxy.watch_line import WatchLine
 

@@ -18,7 +18,7 @@ class Kind(Enum):
 class Need(Enum):
     """What a caller needs while authentication is on, and which code checks it."""
 
-    NOBODY = auto()  # no user; a token that is sent must still be valid where etcd checks it
+    NOBODY = auto()  # no login is needed; a token that is sent must still be valid where etcd checks it
     NAMED = auto()  # any user: `PermissionInterceptor`
     ROOT = auto()  # the role root: `PermissionInterceptor`
     KEYS = auto()  # permission for every key: `auth.requests`, when a write is applied or a read is served

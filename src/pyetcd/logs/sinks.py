@@ -16,25 +16,13 @@ import select
 import stat
 from _thread import RLock
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final
 
-if TYPE_CHECKING:
-    from pyetcd.logs.thread import SinkThread
+from pyetcd.logs.thread import Sink as Sink
+from pyetcd.logs.thread import SinkThread
 
 # POSIX: a pipe that polls writable takes this much without blocking.
 _PIPE_TAKES_BYTES: Final = 4096
-
-
-class Sink(Protocol):
-    """One output. `level` ranges from 0 (debug) to 4 (fatal). `line` ends with a newline."""
-
-    def write(self, level: int, line: bytes) -> bool:
-        """Write the line, blocking as long as necessary. Return False if it was lost."""
-
-    def takes(self, line: bytes) -> bool:
-        """Return whether the line can be written without waiting for a reader. That holds for any file."""
-
-    def close(self) -> None: ...
 
 
 class Writer:
@@ -91,8 +79,6 @@ class Outlet:
         """Hand writing over to a background thread."""
         with self._lock:
             if self._thread is None:
-                from pyetcd.logs.thread import SinkThread  # short-lived programs avoid this import
-
                 self._thread = SinkThread(self.sink, self._lost)
 
     def come_back(self, timeout_seconds: float) -> None:

@@ -10,12 +10,22 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from threading import Condition, Thread
-from typing import Final
-
-from pyetcd.logs.sinks import Sink
+from typing import Final, Protocol
 
 WAITING_BYTES_MAX: Final = 16 << 20
 _WARN: Final = 2  # equals logs.WARN
+
+
+class Sink(Protocol):
+    """One output. `level` ranges from 0 (debug) to 4 (fatal). `line` ends with a newline."""
+
+    def write(self, level: int, line: bytes) -> bool:
+        """Write the line, blocking as long as necessary. Return False if it was lost."""
+
+    def takes(self, line: bytes) -> bool:
+        """Return whether the line can be written without waiting for a reader. That holds for any file."""
+
+    def close(self) -> None: ...
 
 
 class SinkThread:

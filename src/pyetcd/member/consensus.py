@@ -15,7 +15,6 @@ leadership is moving. A leader batches forwarded proposals with its own (`propos
   index. Only then is raft told, and the snapshot queued with the committed entries to replace the state.
   Nothing else is appended while its file is being written.
 * Proposals wait while `is_full` reports that the database is behind. Callers bound them by `waiting_bytes`.
-* No message is sent to a removed member.
 * A failed write or an inconsistent log is fatal: `on_failure` is called, and nothing more is proposed or
   applied.
 """

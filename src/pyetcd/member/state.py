@@ -3,6 +3,7 @@
 **Applying is pure.** The effect of an entry depends only on the entry and on the state. It does not depend on
 this member's quota, clock, memory or settings, or on the progress of its background work. Otherwise members
 would differ. `apply` calls nothing in the rest of the member; it returns what the entry caused.
+Two lease settings are exceptions, as in etcd: see docs/limits.md.
 
 * A handler refuses an entry by raising EtcdError or NoRequest before it changes anything. Every member
   refuses the same entries. Any other exception is a failure of this member alone.

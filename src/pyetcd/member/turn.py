@@ -58,7 +58,7 @@ class Turn:
         # 2. Handlers queue proposals and reads, or answer at once.
         if handle_events is not None:
             handle_events()
-        # 3. The queued linearizable reads share one question to the leader.
+        # 3. The queued linearizable reads share one ReadIndex request.
         self._reads.flush()
         # 4. Durable, committed entries are applied and answered. Queued proposals go to the log as one batch.
         self._consensus.flush()

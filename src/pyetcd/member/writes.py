@@ -84,7 +84,7 @@ class Writes:
         self._tags: dict[int, bytes] = {}
         self._raising_alarm = False
         self._waits_for_backend = False
-        # The gate PriorityRequest prefers revocations of leases, because they make room.
+        # The feature gate PriorityRequest prefers revocations of leases, because they make room.
         self._before_others = _RAFT.LEASE_REVOKE_FIELD_NUMBER if config.feature("PriorityRequest") else 0
         waiters.on_failed = self._proposal_failed
         quota.on_exceeded = self._raise_no_space

@@ -9,6 +9,9 @@ compacted one in batches of `batch_limit`, and sleeps `sleep_seconds` between ba
 `finishedCompactRev`. After a crash the scheduled and finished revisions differ, and the pass restarts from
 the beginning.
 
+All members must keep the same records, because they compare hashes (`hash.py`). `ranges.resolve` decides
+which revisions clients may still read.
+
 A compaction waits for the previous one, for large deletions to settle, and for readers at older revisions.
 While it waits, it logs the reason every minute.
 

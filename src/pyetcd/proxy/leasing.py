@@ -23,6 +23,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.proto import strict
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, INTERNAL, RESOURCE_EXHAUSTED, EtcdError
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.retries import TOO_LATE
 from pyetcd.proto.rpc_pb2 import (
     Compare,
@@ -43,7 +44,7 @@ from pyetcd.proxy.keeper import Keeper
 from pyetcd.proxy.kv import COMPACT, DELETE_RANGE, PUT, RANGE, TXN, written
 from pyetcd.proxy.leased_keys import REVOKE, Held, LeasedKeys
 from pyetcd.proxy.members import GRANT
-from pyetcd.proxy.namespace import prefix_end, prefixed_span
+from pyetcd.proxy.namespace import prefixed_span
 from pyetcd.proxy.upstream import Upstream, status_text
 
 TTL_SECONDS: Final = 60

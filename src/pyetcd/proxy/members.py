@@ -14,6 +14,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.proto.errors import UNKNOWN, EtcdError
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
@@ -29,7 +30,6 @@ from pyetcd.proxy.broadcasts import Ranges
 from pyetcd.proxy.calls import ENDED, NOBODY, Caller, Done, Handle, Kv, ask
 from pyetcd.proxy.keeper import Keeper
 from pyetcd.proxy.kv import PUT, RANGE
-from pyetcd.proxy.namespace import prefix_end
 from pyetcd.proxy.upstream import Upstream, status_text
 from pyetcd.proxy.watch_news import News
 

@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from pyetcd.proto import strict
 from pyetcd.proto.errors import EMPTY_KEY
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.rpc_pb2 import (
     Compare,
     DeleteRangeRequest,
@@ -46,12 +47,6 @@ _ANSWERS: dict[str, type[Answers]] = {
     DELETE_RANGE: DeleteRangeResponse,
     TXN: TxnResponse,
 }
-
-
-def prefix_end(prefix: bytes) -> bytes:
-    """Return the range end for all keys with this prefix, or `\\0` if there is no upper bound."""
-    kept = prefix.rstrip(b"\xff")
-    return kept[:-1] + bytes((kept[-1] + 1,)) if kept else b"\0"
 
 
 def prefixed_span(prefix: bytes, key: bytes, end: bytes) -> Span:

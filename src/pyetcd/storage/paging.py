@@ -16,9 +16,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, Future
-from typing import Final
+from typing import Final, Protocol
 
-from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt.absence import absent, absent_after
 from pyetcd.storage.bolt.database import Database, Pin
 from pyetcd.storage.bolt.tree import Pages
@@ -26,6 +25,15 @@ from pyetcd.storage.bolt.tree import Pages
 LOOK_PAGES: Final = 8192  # 0.05 ms, or 0.4 ms where none was touched yet
 ROUND_SECONDS: Final = 1.0
 LOOK_SECONDS_MIN: Final = 0.005
+
+
+class Backend(Protocol):
+    """The part of the backend that paging uses."""
+
+    paging: Paging | None
+
+    @property
+    def database(self) -> Database: ...
 
 
 class Paging:

@@ -6,8 +6,9 @@ from pyetcd.cli import gotext
 from pyetcd.cli.etcdctl import line
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
-from pyetcd.cli.etcdctl.session import prefix_end, raw
+from pyetcd.cli.etcdctl.session import raw
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, INVALID_INPUT, Exit
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False

@@ -7,9 +7,10 @@ from pyetcd.cli.etcdctl.client import CallError
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.keeper import HeldLease
 from pyetcd.cli.etcdctl.output import flush
-from pyetcd.cli.etcdctl.session import Session, prefix_end, raw
+from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.watcher import Watcher
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False

@@ -10,8 +10,9 @@ import time
 
 from pyetcd.cli import gotext
 from pyetcd.cli.etcdctl.output import emit
-from pyetcd.cli.etcdctl.session import Session, hex_id, prefix_end, raw
+from pyetcd.cli.etcdctl.session import Session, hex_id, raw
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False

@@ -12,10 +12,11 @@ from threading import Event, Thread
 from pyetcd.cli.etcdctl import line
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
-from pyetcd.cli.etcdctl.session import Session, prefix_end, raw
+from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.settings import Settings, name_and_password, tls_of
 from pyetcd.cli.etcdctl.watcher import COMPACTED, Watcher
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False

@@ -6,8 +6,8 @@ import sys
 
 from pyetcd.cli.etcdctl import rows
 from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer, emit, emit_bytes
-from pyetcd.cli.etcdctl.session import prefix_end
 from pyetcd.proto import lite
+from pyetcd.proto.key_ranges import prefix_end
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

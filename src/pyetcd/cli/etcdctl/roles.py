@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.etcdctl.session import Session, prefix_end, raw
+from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.users import arguments, auth_call
 from pyetcd.cli.exits import BAD_ARGS, Exit
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False

@@ -84,11 +84,3 @@ def hex_id(argument: str, message: str) -> int:
         return gotext.parse_int(argument, 16)
     except gotext.GoValueError as error:
         raise Exit(BAD_ARGS, message.format(error)) from None
-
-
-def prefix_end(key: bytes) -> bytes:
-    """Return the range end that covers all keys beginning with `key`."""
-    for at in range(len(key) - 1, -1, -1):
-        if key[at] < 0xFF:
-            return key[:at] + bytes((key[at] + 1,))
-    return b"\0"

@@ -11,10 +11,11 @@ import sys
 from pyetcd.cli import command, gotext
 from pyetcd.cli.etcdctl import programs
 from pyetcd.cli.etcdctl.output import WatchAnswer, emit, flush
-from pyetcd.cli.etcdctl.session import Session, prefix_end, raw
+from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.watcher import Watcher
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INTERRUPTED, INVALID_INPUT, Exit
 from pyetcd.proto import lite
+from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False

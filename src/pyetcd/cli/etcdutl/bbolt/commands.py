@@ -17,6 +17,7 @@ def later(module: str, function: str) -> Callable[[Invocation], None]:
 
 
 def bbolt() -> Command:
+    """Return the command tree. It is long because it is one table."""
     return Command(
         "bbolt",
         "Look into a database file, and mend copies of it",
