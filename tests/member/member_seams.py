@@ -296,6 +296,7 @@ class _Call(GrpcCall):
     def finish(self, code: int, message: str) -> None:
         assert code != OK, "a unary call is answered"
         self._response.set_exception(EtcdError(code, message))
+        self._response.exception()  # marks it as retrieved: a test need not await every call
 
 
 class Clients:

@@ -162,7 +162,7 @@ def test_the_arrival_of_a_snapshot(
                         await settled(learner)
                         check(steps)
                         assert learner.store.key_count == KEYS + 1
-                        assert await learner.hash_kv(0) == await leader.upkeep.hash_kv(0)
+                        assert await learner.upkeep.hash_kv(0) == await leader.upkeep.hash_kv(0)
                         network.is_open = False
                         await fall_behind(leader)
                         network.is_open = True
