@@ -17,6 +17,7 @@ from pyetcd.cluster.members import new_member
 from pyetcd.cluster.versions import Version
 from pyetcd.member.member import Member
 from pyetcd.proto.auth_pb2 import Permission, UserAddOptions
+from pyetcd.proto.plain_put import PlainPut, PlainUpdate
 from pyetcd.proto.raft_internal_pb2 import InternalAuthenticateRequest
 from pyetcd.proto.rpc_pb2 import (
     CORRUPT,
@@ -180,6 +181,10 @@ class Author:
                     made.append(RequestOp(request_put=self._put()))
             return made
 
+        if not depth and self.chance.random() < 0.2:  # members parse this shape with or without protobuf
+            put = self._put()
+            plain = PlainPut(put.key, put.value, put.lease)
+            return PlainUpdate(self.chance.choice((0, 2)), plain, self.chance.random() < 0.5).message()
         compares = [self._compare() for _ in range(self.chance.randrange(3))]
         return TxnRequest(compare=compares, success=operations(), failure=operations())
 

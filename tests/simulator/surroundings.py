@@ -27,6 +27,7 @@ from pyetcd.api import metrics_port, server
 from pyetcd.cli.etcd import run
 from pyetcd.cluster.urls import Url
 from pyetcd.listen import Sockets
+from pyetcd.logs import lines
 from pyetcd.member import loop_lag
 from pyetcd.member.member import Member
 from pyetcd.member.opening import open_member
@@ -209,7 +210,7 @@ def install(level: str = "warn") -> None:
     )
     for module in (run, server):
         module.random = chance  # type: ignore[attr-defined]
-    for module in (run, logs):
+    for module in (run, lines):
         module.time = times  # type: ignore[attr-defined]
     for module in (run, peer_wire, server, metrics_port):
         module.Wake = lambda: Wake(current())  # type: ignore[attr-defined]
