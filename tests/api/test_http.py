@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from pyetcd import logs
+from pyetcd._native import Meta
 from pyetcd.api import http
 from pyetcd.api.http import Access, HttpRoutes
 from pyetcd.api.http_health import HealthChecks
@@ -277,7 +278,7 @@ def test_hosts_that_are_malformed_or_too_many_are_refused(hosts: list[str], text
     port = Port(access=Access(host_whitelist=frozenset(("a",))))
     headers = [("host", host) for host in hosts]
     request = SimpleNamespace(method="GET", target="/version", headers=headers, body=b"")
-    port.routes.handle(1, request, SimpleNamespace(authority="a"))  # type: ignore[arg-type]
+    port.routes.handle(1, request, Meta(peer="", authority="a", headers=()))
     assert port.wire.answers[1] == (400, [("Content-Type", "text/plain; charset=utf-8")], text)
 
 
@@ -355,7 +356,7 @@ def test_the_gateway_takes_its_paths() -> None:
     async def two() -> None:
         for target in ("/v3/kv/put", "/v3beta/kv/put"):
             request = SimpleNamespace(method="POST", target=target, headers=[], body=b"")
-            port.routes.handle(1, request, SimpleNamespace(authority="a"))  # type: ignore[arg-type]
+            port.routes.handle(1, request, Meta(peer="", authority="a", headers=()))
 
     asyncio.run(two())
     assert taken == ["/v3/kv/put", "/v3/kv/put"]
@@ -423,7 +424,7 @@ def test_waiting_answers_are_bounded_and_dropped_at_the_end(monkeypatch: pytest.
 
     async def two() -> None:
         for call in (1, 2):
-            port.routes.handle(call, request, SimpleNamespace(authority="a"))  # type: ignore[arg-type]
+            port.routes.handle(call, request, Meta(peer="", authority="a", headers=()))
             await asyncio.sleep(0)
         await port.routes.close()
 

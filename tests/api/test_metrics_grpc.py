@@ -2,7 +2,6 @@
 
 from pyetcd.api.grpc_metrics import (
     BIDI_STREAM,
-    CODES,
     HANDLING_BOUNDS,
     SERVER_STREAM,
     Counts,
@@ -10,6 +9,7 @@ from pyetcd.api.grpc_metrics import (
     kinds,
 )
 from pyetcd.metrics import Registry
+from pyetcd.proto.errors import CODE_NAMES
 
 SERVED = [
     "/etcdserverpb.KV/Put",
@@ -31,7 +31,7 @@ class Wire:
     def row(
         self, started: int = 0, received: int = 0, sent: int = 0, read_to_end: int = 0, **ended: int
     ) -> Counts:
-        codes = [ended.pop(code, 0) for code in CODES]
+        codes = [ended.pop(code, 0) for code in CODE_NAMES]
         assert not ended, "a code that is none"
         durations = [0] * len(HANDLING_BOUNDS) + [sum(codes)]
         return started, received, sent, read_to_end, codes, durations, 60.0 * sum(codes)
@@ -48,7 +48,7 @@ class Wire:
 
 
 def test_every_method_etcd_registers_has_a_row_for_every_code_from_the_start() -> None:
-    assert len(Wire().lines("grpc_server_handled_total")) == 45 * len(CODES)
+    assert len(Wire().lines("grpc_server_handled_total")) == 45 * len(CODE_NAMES)
     for family in ("started", "msg_received", "msg_sent"):
         assert Wire().lines(f"grpc_server_{family}_total") == ["0"] * 45
     assert len(Wire().lines("grpc_server_handling_seconds_count", extensive=True)) == 45

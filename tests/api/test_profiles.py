@@ -52,7 +52,7 @@ def test_a_profile_shows_the_stacks_of_a_busy_member(member: Etcd) -> None:
     seen = {stack: int(times) for stack, _, times in (line.rpartition(" ") for line in text.splitlines())}
     loop = {stack: times for stack, times in seen.items() if "pyetcd.cli.etcd.main" in stack}
     assert 5 <= sum(loop.values()) == sum(seen.values()), "only the thread of the loop"
-    assert any("pyetcd.api.server._turn:" in stack for stack in loop), "it was seen at work"
+    assert any("pyetcd.api.server._on_wake:" in stack for stack in loop), "it was seen at work"
 
 
 def test_only_one_profile_is_taken_at_a_time(member: Etcd) -> None:

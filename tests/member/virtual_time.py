@@ -7,6 +7,7 @@ from collections.abc import Coroutine
 from math import inf
 from typing import Any, TypeVar, cast
 
+from member_seams import InPlace
 from simulator.world import Loop, World
 
 Result = TypeVar("Result")
@@ -16,6 +17,7 @@ def run(work: Coroutine[Any, Any, Result]) -> Result:
     """Like `asyncio.run`. The work must not use real threads or sockets."""
     world = World(0)
     loop = Loop(world, turn_seconds=0.0)
+    loop.set_default_executor(InPlace())
     task = loop.create_task(work)
     world.advance(inf, task.done)
     assert task.done(), "all tasks wait, and no timer is left"

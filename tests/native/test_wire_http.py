@@ -166,9 +166,10 @@ def test_a_slow_reader_of_a_streamed_answer_is_counted_and_freed(harness):
     raw.send(b"GET / HTTP/1.1\r\nhost: h\r\n\r\n")
     harness.wait("HTTP")
     part = bytes(200_000)
-    sent = 0
-    while harness.server.send_many([(calls[0], part)])[0] < 2 << 20:
+    sent = times_full = 0
+    while (backlog := harness.server.send_many([(calls[0], part)])[0]) < 2 << 20:
         sent += 1
+        times_full += backlog - len(part) <= 1 << 20 <= backlog
         assert sent < 500
     raw.socket.settimeout(0.05)
     while not harness.events("WRITABLE"):
@@ -180,7 +181,7 @@ def test_a_slow_reader_of_a_streamed_answer_is_counted_and_freed(harness):
     while not (data := raw.socket.recv(1 << 20)).endswith(b"0\r\n\r\n"):
         total += len(data)
     # One for each time it was full; the kernel may have taken some in between.
-    assert 1 <= len(harness.events("WRITABLE")) <= 3
+    assert 1 <= len(harness.events("WRITABLE")) <= times_full
 
 
 def test_a_failed_handler_is_a_500_with_its_text(harness, client):

@@ -7,7 +7,6 @@ It parses nothing: requests, bodies and chunks are carried over, chunks cut at r
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -47,20 +46,22 @@ class FakeResponse:
 
 
 class FakeWake:
+    """Wakes the simulated loop, as the wire's descriptor wakes a real one."""
+
     def __init__(self) -> None:
-        self._fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self._loop = asyncio.get_running_loop()
+        self._is_set = False
 
     def fileno(self) -> int:
-        return self._fd
+        return id(self)
 
     def wake(self) -> None:
-        os.eventfd_write(self._fd, 1)
+        if not self._is_set:
+            self._is_set = True
+            self._loop.readable(self.fileno())
 
     def clear(self) -> None:
-        try:
-            os.eventfd_read(self._fd)
-        except BlockingIOError:
-            pass
+        self._is_set = False
 
 
 @dataclass(eq=False)

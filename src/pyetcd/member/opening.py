@@ -334,7 +334,7 @@ class _Opening:
         )
         if unborn:
             return self._begin(unborn[0], wal, backend)
-        if storage_version(backend) is None:  # etcd 3.5 stored none
+        if (storage_version(backend) or (0, 0)) < (3, 6):
             snapshot = Snapshots(self.files, self.place.snap).load()
             warn_of_v2_keys(b"" if snapshot is None else snapshot.data, replay.entries)
         if position.index > replay.last_index:
