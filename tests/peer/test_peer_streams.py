@@ -453,7 +453,7 @@ def test_whatever_the_network_does_appends_come_in_order_and_once(seed: int) -> 
         stream = one.transport._peers[2]._appends
         sent: list[Message] = []
         index = 10
-        for _ in range(300):
+        for _ in range(600):
             step = chance.randrange(10)
             if step < 6:
                 if not stream.attached:
