@@ -15,8 +15,10 @@ settings.load_profile("pyetcd")
 
 
 def pytest_configure() -> None:
-    # A shell starts background jobs with SIGINT ignored, and the programs that we interrupt would inherit it.
+    # A shell starts background jobs with these ignored, and the programs that we signal would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGQUIT, signal.SIG_DFL)
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
     stale = runpy.run_path(str(Path(__file__).parents[1] / "scripts" / "compile.py"))["stale"]()
     if stale:
         advice = "`make setup` compiles, `make interpreted` goes without"

@@ -32,6 +32,7 @@ def twins(goetcd: Path, tmp_path: Path) -> Iterator[Twins]:
     both.close()
 
 
+@pytest.mark.alone
 def test_random_requests_get_the_same_answers(twins: Twins) -> None:
     chance = random.Random(5)
     began = time.monotonic()
