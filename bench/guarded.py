@@ -8,7 +8,6 @@ logged in as a user whose role may write the keys; a put then brings a token, an
 from __future__ import annotations
 
 import argparse
-import datetime
 import statistics
 from collections.abc import Sequence
 
@@ -55,8 +54,7 @@ def main() -> int:
     seen = {kind: measure(programs, kind, options.rounds, options.seconds) for kind in (PYETCD, GO)}
     machine = describe(programs.go_version)
     text = table(seen, f"{machine.cores} cores of {machine.cpu}, {machine.python}, {machine.go}.")
-    date = datetime.datetime.now(datetime.UTC).date().isoformat()
-    (REPOSITORY / "bench" / "results" / f"{date}-auth.md").write_text(text)
+    (REPOSITORY / "bench" / "results" / "auth.md").write_text(text)
     print(text)
     return 0 if ratio(seen[PYETCD]) <= RATIO_MAX else 1
 

@@ -7,7 +7,6 @@ The p99 of puts is told of windows of a second, the median one and the worst one
 from __future__ import annotations
 
 import argparse
-import datetime
 import os
 import statistics
 import threading
@@ -65,9 +64,8 @@ def main() -> int:
             seen[kind] = measure(programs, server, options.megabytes)
         finally:
             server.discard()
-    name = f"{datetime.datetime.now(datetime.UTC).date().isoformat()}-upkeep.md"
     text = table(seen, options.megabytes)
-    (REPOSITORY / "bench" / "results" / name).write_text(text)
+    (REPOSITORY / "bench" / "results" / "upkeep.md").write_text(text)
     print(text)
     return 0
 
