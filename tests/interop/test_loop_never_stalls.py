@@ -2,12 +2,15 @@
 
 The machine may be busy with other things, and a put that waits for a processor says nothing about the loop.
 So a metronome process runs beside: puts during which it was late are not judged, and enough must remain.
+A put that waits for a slow disk says nothing about the loop either, so the data lies in memory.
 """
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -38,6 +41,8 @@ COMMIT_EVERY = 100_000
 STALL_SECONDS = 0.1
 LATE_SECONDS = 0.02  # of the metronome: the machine was busy
 JUDGED_MIN = 5  # puts
+MEMORY = Path("/dev/shm")
+DATA_BYTES = 1 << 30
 
 PUTTER = """
 import sys, time
@@ -96,9 +101,20 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module")
-def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcd]:
-    directory = tmp_path_factory.mktemp("million")
-    member = Etcd(directory, quota_backend_bytes=8 << 30, compaction_batch_limit=10_000)
+def directory() -> Iterator[Path]:
+    has_room = MEMORY.is_dir() and shutil.disk_usage(MEMORY).free > DATA_BYTES
+    with tempfile.TemporaryDirectory(dir=MEMORY if has_room else None) as name:
+        yield Path(name)
+
+
+@pytest.fixture(scope="module")
+def etcd(directory: Path) -> Iterator[Etcd]:
+    member = Etcd(
+        directory,
+        quota_backend_bytes=8 << 30,
+        compaction_batch_limit=10_000,
+        unsafe_no_fsync=directory.parent != MEMORY,
+    )
     member.stop()
     fill(directory / "data" / "member" / "snap" / "db")
     member.ready_seconds = 120
