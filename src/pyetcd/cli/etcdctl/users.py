@@ -107,7 +107,9 @@ def _password_of(call: Invocation, user: str) -> str:
     """Prompt twice for a new password. With --interactive=false, take the first word on stdin."""
     if not call.on("interactive"):
         words = read_password().split()
-        return words[0] if words else ""
+        if not words:
+            raise Exit(BAD_ARGS, "empty password: --interactive=false found none on standard input")
+        return words[0]
     password = ask_password(f"Password of {user}: ")
     if not password:
         raise Exit(BAD_ARGS, "empty password")
