@@ -1,8 +1,12 @@
-"""Auto-compaction: `periodic` keeps a span of time, `revision` keeps a number of revisions.
+"""Auto-compaction: `periodic` keeps a span of time, `revision` a number of revisions, `size` what fits.
 
 Only the leader compacts, on etcd's schedule. In periodic mode the interval is the retention, but at most an
 hour. The revision is sampled ten times per interval, and history older than the retention is compacted once
 per interval. Revision mode checks every five minutes.
+
+Size mode, which etcd lacks, compacts the older half of the history for as long as the database is too large.
+It spares the last few seconds, which watchers and paged reads still need. If that is not enough it warns, and
+slows down, because every compaction visits all keys.
 """
 
 from __future__ import annotations
@@ -19,6 +23,10 @@ from pyetcd.proto.errors import EtcdError
 HOUR = 3600.0
 NOTES_PER_INTERVAL = 10
 REVISION_INTERVAL_SECONDS = 300.0
+SIZE_CHECK_SECONDS = 1.0
+SIZE_CHECKS_KEPT = 5  # the history of this many checks is never compacted
+SIZE_RETRY_SECONDS = 30.0  # the pause after a compaction that could not reach the size
+SIZE_RETRY_GROWTH = 1.05  # growth by this factor ends the pause
 
 _log = logs.get("compactor")
 
@@ -99,3 +107,43 @@ class Revision(_Compactor):
             kept = {"revision-compaction-retention": self._retention}
             if await self._try(target, "revision", kept, REVISION_INTERVAL_SECONDS):
                 last = target
+
+
+class Size(_Compactor):
+    """Keeps as much history as fits into `limit_bytes` of database pages in use."""
+
+    def __init__(
+        self,
+        revision: Callable[[], int],
+        compact: Compact,
+        is_leader: Callable[[], bool],
+        limit_bytes: int,
+        compact_revision: Callable[[], int],
+        used_bytes: Callable[[], Awaitable[int]],
+    ) -> None:
+        """`used_bytes` waits until earlier compactions have freed their pages."""
+        super().__init__(revision, compact, is_leader)
+        self._limit_bytes = limit_bytes
+        self._compact_revision = compact_revision
+        self._used_bytes = used_bytes
+
+    async def run(self) -> None:
+        loop = asyncio.get_running_loop()
+        setting = {"size-compaction-retention-bytes": self._limit_bytes}
+        noted: deque[int] = deque([0], maxlen=SIZE_CHECKS_KEPT)
+        excess_bytes, retry_at = 0, 0.0  # an excess that is tolerated until then
+        while True:
+            noted.append(self._revision())
+            await asyncio.sleep(SIZE_CHECK_SECONDS)
+            allowed = self._limit_bytes + (excess_bytes if loop.time() < retry_at else 0)
+            if not self._is_leader() or await self._used_bytes() <= allowed:
+                continue
+            oldest = max(self._compact_revision(), 0)
+            target = min((oldest + self._revision() + 1) // 2, noted[0])
+            if target <= oldest or not await self._try(target, "size", setting, SIZE_CHECK_SECONDS):
+                continue
+            if target == noted[0] and (used := await self._used_bytes()) > self._limit_bytes:
+                fields = {**setting, "current-db-size-in-use-bytes": used}
+                _log.warn("current values and recent history exceed the auto compaction size", fields)
+                excess_bytes = int(used * SIZE_RETRY_GROWTH) - self._limit_bytes
+                retry_at = loop.time() + SIZE_RETRY_SECONDS

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from pyetcd.member.auto_defrag import AutoDefrag
 from pyetcd.member.background import Background
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
@@ -12,6 +13,7 @@ from pyetcd.member.opening import Opened
 from pyetcd.member.snapshot_out import PinnedDatabase
 from pyetcd.mvcc.hash import KeyValueHash, hash_database
 from pyetcd.mvcc.store import Store
+from pyetcd.peer.defrag import DefragState
 from pyetcd.proto import errors
 from pyetcd.storage.defrag import Defragmentation
 
@@ -31,6 +33,7 @@ class Upkeep:
         self.defragmentation = Defragmentation(
             opened.files, opened.backend, opened.executor, sync=not config.unsafe_no_fsync
         )
+        self.auto_defrag = AutoDefrag(opened.backend, store.compacted, self.defragment)
         self.hash_seconds: list[float] = []
         self.hash_revision_seconds: list[float] = []
         self.snapshot_seconds: list[float] = []
@@ -49,6 +52,17 @@ class Upkeep:
         await self._store.compacted()
         await self._backend.commit()
         run()
+
+    async def used_bytes(self) -> int:
+        """Return the size of the pages in use, once all accepted compactions have freed theirs."""
+        await self._store.compacted()
+        await self._backend.commit()
+        return self._backend.size_in_use_bytes
+
+    @property
+    def defrag_state(self) -> DefragState:
+        """The state that peers see. They also wait for a defragmentation that an operator has started."""
+        return DefragState.RUNNING if self.defragmentation.under_way else self.auto_defrag.state
 
     async def open_database(self) -> PinnedDatabase:
         """Commit the database and pin it for reading in pieces. The caller must close it."""
