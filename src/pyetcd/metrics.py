@@ -15,6 +15,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from typing import Final
 
 from pyetcd import logs
@@ -231,9 +232,12 @@ class HistogramVec(Family):
         self._bounds = tuple(bounds)
         self._labels = tuple(labels)
         self._hide_empty = hide_empty
-        self._bound_texts = [*map(go_number, self._bounds), "+Inf"]
         self._cells: dict[tuple[str, ...], Histogram] = {}
         self.only = self.cell() if not labels else Histogram(self._bounds)
+
+    @cached_property
+    def _bound_texts(self) -> list[str]:
+        return [*map(go_number, self._bounds), "+Inf"]
 
     def cell(self, *values: str) -> Histogram:
         found = self._cells.get(values)

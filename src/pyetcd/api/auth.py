@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from google.protobuf.message import Message
 
@@ -18,7 +18,6 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import AsyncUnary, Body
 from pyetcd.auth.access import ROOT
 from pyetcd.auth.passwords import Passwords, check_length
-from pyetcd.auth.remembered import Remembered
 from pyetcd.auth.store import NO_PASSWORD_USER
 from pyetcd.member.member import Member
 from pyetcd.proto import errors, strict
@@ -43,6 +42,9 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserListRequest,
     AuthUserRevokeRoleRequest,
 )
+
+if TYPE_CHECKING:
+    from pyetcd.auth.remembered import Remembered
 
 _RAFT: Final = InternalRaftRequest
 AUTHENTICATE: Final = _RAFT.AUTHENTICATE_FIELD_NUMBER

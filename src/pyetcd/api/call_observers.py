@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
-from pyetcd.api.audit import Audit, Lines
 from pyetcd.api.dispatch import (
     Body,
     Event,
@@ -15,6 +15,9 @@ from pyetcd.api.request_stats import EVERY_CALL_SECONDS, RequestStats
 from pyetcd.api.rpcs import METHODS
 from pyetcd.api.tracing import StreamCalls, Tracing, UnaryCalls
 from pyetcd.member.member import Member
+
+if TYPE_CHECKING:
+    from pyetcd.api.audit import Audit, Lines
 
 
 class CallObservers:
@@ -37,7 +40,9 @@ class CallObservers:
             self.recent = RecentRequests(METHODS)
             self._unary.append(self.recent.note)
         if audit_lines is not None:
-            self.audit = Audit(METHODS, audit_lines, clock)
+            from pyetcd.api import audit
+
+            self.audit = audit.Audit(METHODS, audit_lines, clock)
             member.identity.on_named = self.audit.names.note
             self.slow_seconds = EVERY_CALL_SECONDS
             self._unary.append(self.audit.note)

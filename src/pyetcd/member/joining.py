@@ -26,11 +26,8 @@ from pyetcd.cluster.members import Member
 from pyetcd.cluster.same_urls import address_text, duplicate
 from pyetcd.cluster.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
 from pyetcd.cluster.versions import LOWEST, SERVER, Version
-from pyetcd.member import dns_members
 from pyetcd.member.config import ServerConfig
-from pyetcd.member.discovery import Discovery, DiscoveryFailed, RegistryError
 from pyetcd.member.initial import Comparison, Initial, check_existing, check_new, discovers, from_flags, texts
-from pyetcd.member.registry import EtcdRegistry
 from pyetcd.peer.calls import (
     MEMBERS,
     BadClusterId,
@@ -96,6 +93,8 @@ async def find_initial(config: ServerConfig, executor: Executor) -> Initial:
 
 
 async def _ask_dns(config: ServerConfig, executor: Executor) -> Sequence[str]:
+    from pyetcd.member import dns_members
+
     loop = asyncio.get_running_loop()
     found = await loop.run_in_executor(
         executor,
@@ -166,6 +165,9 @@ class _Joining:
 
     async def _discover(self, member_id: int, own: str) -> Mapping[str, Sequence[Url]]:
         """Run discovery and return the members found. Raises BadCluster."""
+        from pyetcd.member.discovery import Discovery, DiscoveryFailed, RegistryError
+        from pyetcd.member.registry import EtcdRegistry
+
         _log.info("Bootstrapping cluster using v3 discovery.")
         discovery = self._config.discovery
         registry = EtcdRegistry(discovery, self._files, self._executor)

@@ -146,7 +146,7 @@ def open_member(
     return opened
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False, repr=False)
 class _Opening:
     """One attempt to open a directory."""
 

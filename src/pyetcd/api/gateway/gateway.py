@@ -22,7 +22,6 @@ class Gateway:
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
-        self._rpcs = rpcs()
 
     def handle(self, call: int, request: HttpRequest, meta: Meta, path: str, headers: Headers) -> None:
         """Serve a request. `path` is already unescaped; `headers` go on every response of this port."""
@@ -33,7 +32,7 @@ class Gateway:
         override = header(request, "x-http-method-override")
         if override and method == "POST" and header(request, "content-type") == _FORM:
             method, body = override.upper(), b""  # Go has consumed the body as a form
-        rpc = self._rpcs.get(path)
+        rpc = rpcs().get(path)
         if rpc is None or method != "POST":
             error = NO_SUCH_PATH if rpc is None else NO_SUCH_METHOD
             send_error(self._parts.server, call, error, headers)
@@ -57,7 +56,7 @@ class Gateway:
         if reply is not None:
             self._parts.server.http_reply(call, reply.status, (*headers, *reply.headers), reply.body)
             return
-        rpc = self._rpcs.get(path)
+        rpc = rpcs().get(path)
         try:
             if rpc is None:
                 raise NO_SUCH_PATH
