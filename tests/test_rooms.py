@@ -26,9 +26,10 @@ MAY_IMPORT: dict[str, set[str]] = {
     "api": {*STATE, "listen", "peer", "member", "_native", "logs", "metrics"},
     "proxy": {"cluster", "listen", "proto", "api", "_native", "logs", "metrics"},
     "cli": {*STATE, "listen", "peer", "member", "api", "proxy", "loop", "_native", "logs", "metrics"},
-    "embed": {"storage", "member", "cli", "launching", "loop", "logs"},
-    "testing": {"launching"},
-    "launching": set(),
+    "embed": {"storage", "member", "cli", "forks", "launching", "loop", "logs"},
+    "testing": {"launching", "client", "cli", "loop", "member", "peer", "proto"},
+    "launching": {"client"},
+    "forks": {"cluster", "member"},
     "loop": set(),
     "former_names": set(),
 }

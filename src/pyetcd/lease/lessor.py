@@ -333,6 +333,21 @@ class Lessor:
         self.renewed += 1
         return lease.ttl_seconds
 
+    def age(self, seconds: float) -> list[int]:
+        """Take `seconds` off every lease, and return the IDs of those that have run out.
+
+        This is one long step. Only the test fixtures call it.
+        """
+        assert self.is_primary, "only the primary keeps deadlines"
+        now = self._clock()
+        expired: list[int] = []
+        for leases in self._in_slices():
+            for lease in leases:
+                self._live_until(lease, max(now, self._expiry(lease) - seconds))
+                if lease.expiry <= now:
+                    expired.append(lease.id)
+        return expired
+
     def when_ended(self, lease_id: int, run: Callable[[], object]) -> None:
         """Call `run` when an expired lease is revoked or this member is demoted.
 

@@ -13,7 +13,7 @@ here:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, Protocol
 
 from pyetcd import logs
@@ -101,7 +101,8 @@ class PeerWire:
         self._tls = tls
         self._dial_timeout_seconds = dial_timeout_seconds
         self._owners: dict[int, CallOwner] = {}
-        self._dialled: dict[int, bool] = {}  # calls we made: whether their response is a stream
+        self._dialled: dict[int, tuple[bool, str]] = {}  # calls we made: is it a stream, and to which URL
+        self._cut_off: Collection[str] = ()
         self._failures = 0
         self._closed = False
         self.on_request: OnRequest = self._not_ready
@@ -114,6 +115,14 @@ class PeerWire:
     def use_tls(self, tls: ClientTls) -> None:
         """Use these TLS settings for future connections. Open ones are kept."""
         self._tls = tls
+
+    def cut_off(self, urls: Collection[str]) -> None:
+        """Fail open and future requests to exactly these URLs. The test fixtures partition members so."""
+        self._cut_off = urls
+        for call, (_, url) in list(self._dialled.items()):
+            if url in urls:
+                self.server.hang_up(call)
+                self._hand_over(FAILED, call, b"read: network is unreachable")
 
     async def request(
         self,
@@ -153,6 +162,8 @@ class PeerWire:
         With `stream`, the response arrives in pieces. With `upload`, the caller sends the body through
         `server.send_many` and ends it with `server.finish_many`.
         """
+        if url.text in self._cut_off:
+            return self._fail_soon(owner, f"dial tcp {url.host}: connect: network is unreachable")
         try:
             if url.is_secure and self._tls is None:
                 self._tls = ClientTls()  # as Go does without a flag: the system's authorities
@@ -172,7 +183,7 @@ class PeerWire:
         except (ValueError, RuntimeError) as error:  # an invalid request, or the wire is closed
             return self._fail_soon(owner, str(error))
         self._owners[call] = owner
-        self._dialled[call] = stream
+        self._dialled[call] = stream, url.text
         return call
 
     def hang_up(self, call: int) -> None:
@@ -230,7 +241,7 @@ class PeerWire:
         owner = self._owners.get(call)
         if owner is None:
             return
-        streams = self._dialled.get(call)
+        streams, _ = self._dialled.get(call, (None, ""))
         if (
             kind in (FAILED, CANCEL)
             or (kind == RESPONSE and streams is False)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from pyetcd import logs
 from pyetcd.cli.etcd.assemble import from_settings, with_defaults
@@ -32,6 +33,9 @@ from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import ConfigError, UnsetAdvertiseClientUrls, check_start, validate
 
+if TYPE_CHECKING:
+    from pyetcd.cli.etcd.host import Host
+
 _DEPRECATED = {
     "max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
     "v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. "
@@ -41,7 +45,11 @@ _DEPRECATED = {
 _log = logs.get("etcdmain")
 
 
-def main(arguments: Sequence[str] | None = None, environment: Mapping[str, str] | None = None) -> int:
+def main(
+    arguments: Sequence[str] | None = None,
+    environment: Mapping[str, str] | None = None,
+    process: Host | None = None,
+) -> int:
     """Run `etcd` with these arguments (the program's name first) until it ends; returns the exit code."""
     argv = list(sys.argv if arguments is None else arguments)
     variables = os.environ if environment is None else environment
@@ -64,7 +72,7 @@ def main(arguments: Sequence[str] | None = None, environment: Mapping[str, str] 
     if isinstance(config, int):
         logs.flush()
         return config
-    return _run(config)
+    return _run(config, process)
 
 
 def _print_help() -> int:
@@ -161,7 +169,7 @@ def _without_secrets(argv: Sequence[str]) -> list[str]:
     return shown
 
 
-def _run(config: ServerConfig) -> int:
+def _run(config: ServerConfig, process: Host | None) -> int:
     import faulthandler
     import signal
 
@@ -186,7 +194,7 @@ def _run(config: ServerConfig) -> int:
     try:
         look_at_data_dir(OsFiles(), config.data_dir)
         check_start(config)
-        code = run_loop(run(config, OwnProcess()))
+        code = run_loop(run(config, process or OwnProcess()))
     except DataDirError as error:
         _log.fatal(error.message, error.fields)
         return 1
