@@ -16,6 +16,7 @@ from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.config import DEFAULT_QUOTA_BYTES, ServerConfig
 from pyetcd.member.config_check import compaction_retention_ns
 from pyetcd.member.initial import Initial, from_flags
+from pyetcd.member.process_metrics import usable_processors
 from pyetcd.version import OS, PROCESSOR, PYTHON_VERSION, SERVER_VERSION
 
 RECOMMENDED_REQUEST_BYTES: Final = 10 << 20
@@ -77,7 +78,7 @@ def start_fields(
         "python-version": PYTHON_VERSION,
         "go-os": OS,
         "go-arch": PROCESSOR,
-        "max-cpu-set": len(os.sched_getaffinity(0)),
+        "max-cpu-set": usable_processors(),
         "max-cpu-available": os.cpu_count() or 1,
         "member-initialized": member_initialized,
         "name": config.name,

@@ -3,7 +3,7 @@
 The names are those of Prometheus' process collector and of Go's runtime, because etcd's dashboards use both.
 Go's metrics report the nearest equivalent, as their HELP texts explain: goroutines are asyncio tasks, the
 heap is anonymous memory, and the collector is Python's cycle collector. Metrics without an equivalent are 0.
-/proc is read at each scrape, which takes about 200 us.
+/proc is read at each scrape, which takes about 200 us. On macOS, the figures from there are 0.
 """
 
 from __future__ import annotations
@@ -84,9 +84,10 @@ class ProcessMetrics:
         self._network: list[list[bytes]] = []
         self._allocations = 0
         self._refresh()
-        # The boot time is also in /proc/stat, but hardened services cannot read that.
-        booted = unix() - time.clock_gettime(time.CLOCK_BOOTTIME)
-        self._started = booted + self._of_stat(21) / _TICKS
+        self._started = unix()
+        if self._stat:
+            # The boot time is also in /proc/stat, but hardened services cannot read that.
+            self._started += self._of_stat(21) / _TICKS - time.clock_gettime(time.CLOCK_BOOTTIME)
         self.pauses = Pauses(
             "go_gc_duration_seconds", "Time the cycle collector stopped the process.", clock, unix
         )
@@ -117,7 +118,7 @@ class ProcessMetrics:
             "process_start_time_seconds": ("Unix time of the start.", lambda: self._started),
             "go_threads": ("Threads of the process.", lambda: self._of_stat(19)),
             "go_goroutines": ("Tasks on the event loop, the nearest there is to goroutines.", _tasks),
-            "go_sched_gomaxprocs_threads": ("Processors usable.", lambda: len(os.sched_getaffinity(0))),
+            "go_sched_gomaxprocs_threads": ("Processors usable.", usable_processors),
         }
 
     def _memory(self) -> dict[str, tuple[str, Callable[[], Number]]]:
@@ -165,6 +166,8 @@ class ProcessMetrics:
     # /proc
 
     def _refresh(self) -> None:
+        if sys.platform != "linux":
+            return
         # Field 3 follows the program's name, which may contain spaces and parentheses.
         self._stat = self._read("/proc/self/stat").rpartition(b") ")[2].split()
         lines = (line.split() for line in self._read("/proc/self/status").splitlines())
@@ -181,7 +184,7 @@ class ProcessMetrics:
             self._files.close(fd)
 
     def _of_stat(self, field: int) -> int:
-        return int(self._stat[field + 1 - 3])
+        return int(self._stat[field + 1 - 3]) if self._stat else 0
 
     def _of_status(self, name: bytes) -> int:
         return self._status.get(name, 0)
@@ -190,7 +193,8 @@ class ProcessMetrics:
         return sum(int(numbers[column]) for numbers in self._network)
 
     def _descriptors(self) -> int:
-        return len(self._files.listdir("/proc/self/fd")) - 1  # minus the one used for the listing
+        directory = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
+        return len(self._files.listdir(directory)) - 1  # minus the one used for the listing
 
     # Memory
 
@@ -212,6 +216,10 @@ class ProcessMetrics:
 
     def _last_collection(self) -> float:
         return self.pauses.last_at
+
+
+def usable_processors() -> int:
+    return len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
 
 
 def _cpu_seconds() -> float:
