@@ -1,4 +1,4 @@
-"""Full databases, `--auto-disarm` and `--auto-promote-learners`.
+"""Full databases, and the `--auto-…` flags that etcd lacks.
 
 When a database is full, all members refuse writes with etcd's error but still serve reads and deletions. This
 lasts across restarts, until there is room and an operator or `--auto-disarm` clears the alarm.
@@ -7,6 +7,7 @@ lasts across restarts, until there is room and an operator or `--auto-disarm` cl
 from __future__ import annotations
 
 from itertools import count
+from urllib.request import urlopen
 
 import grpc
 import pytest
@@ -26,6 +27,8 @@ from pyetcd.proto.rpc_pb2 import (
     DefragmentResponse,
     DeleteRangeRequest,
     DeleteRangeResponse,
+    RangeRequest,
+    RangeResponse,
 )
 
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
@@ -151,3 +154,25 @@ def test_learners_stay_learners_unless_the_operator_wants_it(start: Start) -> No
     learner = cluster.add(OURS, learner=True)
     assert not learner.output.wait("promoted", 3)
     assert learner.client.status().isLearner
+
+
+def test_members_compact_by_size_and_defragment_beside_a_go_member(start: Start) -> None:
+    cluster = start([OURS, OURS, GO], 3)
+    ours = cluster.members[:2]
+    for _ in range(40):
+        cluster.leader().client.put(b"a", VALUE)
+    for member in ours:
+        member.stop()
+        member.flags.update(
+            {"auto-defrag": "true", "auto-compaction-mode": "size", "auto-compaction-retention": "2MB"}
+        )
+        cluster.restart(member)
+    cluster.move_leader(ours[0])
+    for member in ours:
+        assert member.output.wait("completed auto defragmentation", 3 * UNASKED_SECONDS)
+        assert member.client.status().dbSize < 25 * len(VALUE)
+        with urlopen(f"{member.peer_url}/pyetcd/defrag") as answer:
+            assert answer.read() == b"idle"
+    until(lambda: ours[0].client.status().dbSizeInUse <= 2_000_000, "the history fits", UNASKED_SECONDS)
+    revision = ours[0].client.range(b"a").header.revision
+    assert ours[0].client.ask("KV/Range", RangeRequest(key=b"a", revision=revision - 1), RangeResponse).kvs

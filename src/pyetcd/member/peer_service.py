@@ -9,6 +9,7 @@ from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import PeerHash, Versions
+from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.proto import errors
 from pyetcd.version import SERVER_VERSION
@@ -72,6 +73,9 @@ class PeerService:
     async def downgrade_enabled(self) -> bool:
         await self._member.current()
         return self._member.cluster.downgrade.enabled
+
+    def defrag_state(self) -> DefragState:
+        return self._member.upkeep.defrag_state
 
 
 class _Renewal:

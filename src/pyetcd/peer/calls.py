@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -23,6 +24,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster.members import BadMember, Member, from_fields
 from pyetcd.cluster.urls import Url, UrlError, parse_url
+from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors, strict
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -324,6 +326,20 @@ class Calls:
                 fields = {"remote-member-id": member.hex_id, "error": str(error)}
                 _log.warn("failed to get downgrade enabled status", fields)
         return False
+
+    async def defrag_states(
+        self, members: Iterable[Member], timeout_seconds: float
+    ) -> Mapping[int, DefragState]:
+        """Return the states by member ID. Go members and members that do not respond are left out."""
+        found: dict[int, DefragState] = {}
+        for member in members:
+            for text in member.peer_urls or ():
+                with suppress(CallFailed, UrlError, ValueError):
+                    url = parse_url(text)
+                    response = await self._ask(url, "GET", DEFRAG_STATE, timeout_seconds=timeout_seconds)
+                    found[member.id] = DefragState(response.body)
+                    break
+        return found
 
     async def _anywhere(self, member: Member, path: str, ask: Callable[[Url], Awaitable[T]]) -> T:
         failure = CallFailed(f"member {member.hex_id} has no peer URLs")

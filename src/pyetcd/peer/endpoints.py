@@ -38,6 +38,7 @@ from pyetcd.peer.calls import (
     PeerHash,
     Versions,
 )
+from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -115,6 +116,9 @@ class Serving(Protocol):
     async def downgrade_enabled(self) -> bool:
         """Return the downgrade state after a linearizable read. Raises EtcdError."""
 
+    def defrag_state(self) -> DefragState:
+        """Return whether this member defragments, or waits for its turn."""
+
 
 class Endpoints:
     """Answers requests of other members for a `Serving`."""
@@ -128,6 +132,7 @@ class Endpoints:
             LEASES: self.renew,
             LEASES_INTERNAL: self.time_to_live,
             DOWNGRADE_ENABLED: self.downgrade_enabled,
+            DEFRAG_STATE: self.defrag_state,
         }
 
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
@@ -158,6 +163,11 @@ class Endpoints:
             ("storage", versions.storage),
         )
         return 200, (_JSON,), gojson.fields((name, gojson.string(text)) for name, text in pairs).encode()
+
+    async def defrag_state(self, request: HttpRequest, meta: Meta) -> Response:
+        if request.method != "GET":
+            return _not_allowed("GET")
+        return 200, _TEXT, self._serving.defrag_state().value
 
     async def promote(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":
