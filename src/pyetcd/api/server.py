@@ -7,10 +7,10 @@ import os
 import random
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
+from typing import TYPE_CHECKING
 
 from pyetcd import logs
 from pyetcd._native import Limits, Meta, Server, Wake
-from pyetcd.api.audit import Lines
 from pyetcd.api.auth import Auth
 from pyetcd.api.call_observers import CallObservers
 from pyetcd.api.certificates import describe
@@ -51,13 +51,15 @@ from pyetcd.api.watch import Watch
 from pyetcd.api.wire_metrics import bind_wire
 from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
-from pyetcd.auth.remembered import Remembered
 from pyetcd.listen import Entrance
 from pyetcd.member.config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch_hub import WatchHub
+
+if TYPE_CHECKING:
+    from pyetcd.api.audit import Lines
 
 STOP_GRACE_SECONDS = 1.0
 GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call may never end
@@ -139,6 +141,8 @@ class ClientServer:
         passwords = Passwords(hashing, max(1, (os.cpu_count() or 1) // 2), member.bcrypt_cost)
         remembered = None
         if (seconds := member.config.password_cache_ttl_seconds) > 0:
+            from pyetcd.auth.remembered import Remembered
+
             remembered = Remembered(seconds, loop.time, loop.call_later, random.SystemRandom())
         client, places = LocalClient(member, self.hub, outbox.local), Places()
         return [
