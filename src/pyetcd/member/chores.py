@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 
 from pyetcd.member.automatic import Disarming, promote_learners
-from pyetcd.member.compactor import Periodic, Revision
+from pyetcd.member.compactor import Periodic, Revision, Size
 from pyetcd.member.config import ServerConfig
-from pyetcd.member.config_check import compaction_retention_ns
+from pyetcd.member.config_check import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.member.corruption import Corruption
 from pyetcd.member.reconfigure import Reconfiguration
 from pyetcd.member.retention import Retention
@@ -18,6 +18,8 @@ from pyetcd.member.upkeep import Upkeep
 from pyetcd.member.version_keeper import VersionKeeper
 from pyetcd.member.writes import Writes
 from pyetcd.mvcc.store import Store
+from pyetcd.peer.calls import Calls
+from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest
 from pyetcd.raft import Node
@@ -33,6 +35,7 @@ def chores(
     retention: Retention,
     reconfiguration: Reconfiguration,
     corruption: Corruption,
+    calls: Calls,
     clock: Callable[[], float],
 ) -> Iterator[Coroutine[None, None, None]]:
     yield versions.follow()
@@ -44,6 +47,14 @@ def chores(
         yield Disarming(
             node.id, quota, state.alarms, state.backend, upkeep.defragment, writes.send_alarm, clock
         ).for_ever()
+    if config.auto_defrag:
+
+        async def ask_peers() -> Mapping[int, DefragState]:
+            peers = [member for member in state.cluster.list() if member.id != node.id]
+            return await calls.defrag_states(peers, config.request_timeout_seconds)
+
+        percent = config.auto_defrag_free_percent
+        yield upkeep.auto_defrag.for_ever(percent, node.id, lambda: node.lead, ask_peers)
     if config.auto_promote_learners:
         yield promote_learners(reconfiguration.ready_learners, reconfiguration.promote_here)
     yield corruption.check_late()
@@ -51,19 +62,24 @@ def chores(
         yield corruption.check_for_ever(config.corrupt_check_time_seconds)
     if config.feature("CompactHashCheck"):
         yield corruption.check_compactions_for_ever(config.compact_hash_check_time_seconds)
-    if compaction_retention_ns(config):
-        yield _compactor(config, state.store, node, writes).run()
+    if config.auto_compaction_mode == "size" or compaction_retention_ns(config):
+        yield _compactor(config, state.store, node, writes, upkeep).run()
 
 
-def _compactor(config: ServerConfig, store: Store, node: Node, writes: Writes) -> Periodic | Revision:
+def _compactor(
+    config: ServerConfig, store: Store, node: Node, writes: Writes, upkeep: Upkeep
+) -> Periodic | Revision | Size:
     async def compact(revision: int) -> None:
         request = CompactionRequest(revision=revision)
         await writes.request(
             InternalRaftRequest.COMPACTION_FIELD_NUMBER, request.SerializeToString(), request
         )
 
-    kept = compaction_retention_ns(config)
     arguments = (lambda: store.revision, compact, lambda: node.is_leader)
+    if config.auto_compaction_mode == "size":
+        limit = compaction_retention_bytes(config)
+        return Size(*arguments, limit, lambda: store.compact_revision, upkeep.used_bytes)
+    kept = compaction_retention_ns(config)
     if config.auto_compaction_mode == "revision":
         return Revision(*arguments, kept)
     return Periodic(*arguments, kept / 1e9)

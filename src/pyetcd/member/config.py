@@ -175,6 +175,8 @@ class ServerConfig:
     warning_unary_request_duration_seconds: float = 0.3
     downgrade_check_time_seconds: float = 5.0
     auto_disarm: bool = False
+    auto_defrag: bool = False
+    auto_defrag_free_percent: int = 50
     auto_promote_learners: bool = False
     enable_grpc_gateway: bool = True
     enable_pprof: bool = False

@@ -17,6 +17,8 @@ from pyetcd.member.config import DEFAULT_NAME, ServerConfig
 from pyetcd.member.tls_choice import VERSIONS
 
 ELECTION_MS_MAX: Final = 50_000
+_BYTE_UNITS = {"": 1, "b": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 2**10, "mib": 2**20, "gib": 2**30}
+_RETENTION_BYTES_MIN = 200_000
 _NS_AN_HOUR: Final = 3_600_000_000_000
 
 _log = logs.get("embed")
@@ -41,6 +43,9 @@ def validate(config: ServerConfig) -> None:
     if config.listen_client_urls and not config.advertise_client_urls:
         raise UnsetAdvertiseClientUrls
     _check_compaction_mode(config.auto_compaction_mode)
+    if not 0 < config.auto_defrag_free_percent < 100:
+        percent = config.auto_defrag_free_percent
+        raise ConfigError(f"--auto-defrag-free-percent must be between 1 and 99 (set to {percent})")
     _check_tracing(config)
     _check_features(config)
     if config.compact_hash_check_time_seconds <= 0:
@@ -77,6 +82,29 @@ def check_start(config: ServerConfig) -> None:
                 "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
             )
     compaction_retention_ns(config)
+    if config.auto_compaction_mode == "size":
+        compaction_retention_bytes(config)
+
+
+def compaction_retention_bytes(config: ServerConfig) -> int:
+    """`--auto-compaction-retention` in `size` mode. It defaults to half the quota. Raises ConfigError."""
+    given, quota = config.auto_compaction_retention, config.quota_limit_bytes
+    flag = f"--auto-compaction-retention {logs.quote(given)}"
+    size = "50%" if given in ("", "0") else given.lower()
+    match = re.fullmatch(r"([0-9]{1,18}(?:\.[0-9]+)?) ?(%|[a-z]*)", size)
+    if match is None or match[2] not in ("%", *_BYTE_UNITS):
+        raise ConfigError(f"{flag} is not a size, such as 500MB, 2GiB or 50% (of the quota)")
+    if match[2] != "%":
+        limit = int(float(match[1]) * _BYTE_UNITS[match[2]])
+    elif quota is not None:
+        limit = int(float(match[1]) * quota / 100)
+    else:
+        raise ConfigError(f"{flag} must be a size such as 2GiB, because the quota is disabled")
+    if limit < _RETENTION_BYTES_MIN:  # probably hours or revisions, left over from another mode
+        raise ConfigError(f"{flag} is {limit} bytes, but size mode needs at least {_RETENTION_BYTES_MIN}")
+    if quota is not None and limit >= quota:
+        raise ConfigError(f"{flag} must be less than --quota-backend-bytes ({quota})")
+    return limit
 
 
 def compaction_retention_ns(config: ServerConfig) -> int:
@@ -84,6 +112,8 @@ def compaction_retention_ns(config: ServerConfig) -> int:
 
     A bare number means hours, or revisions. Raises ConfigError unless it is a number or a Go duration.
     """
+    if config.auto_compaction_mode == "size":
+        return 0
     retention = config.auto_compaction_retention or "0"
     if re.fullmatch(r"\+?[0-9]+", retention) and int(retention) < 2**63:
         return int(retention) * (1 if config.auto_compaction_mode == "revision" else _NS_AN_HOUR)
@@ -153,7 +183,7 @@ def _check_timing(config: ServerConfig) -> None:
 def _check_compaction_mode(mode: str) -> None:
     if mode == "":
         raise ConfigError("undefined auto-compaction-mode")
-    if mode not in ("periodic", "revision"):
+    if mode not in ("periodic", "revision", "size"):
         raise ConfigError(f"unknown auto-compaction-mode {logs.quote(mode)}")
 
 

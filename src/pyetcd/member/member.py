@@ -555,6 +555,7 @@ class Member:
             self.retention,
             self.reconfiguration,
             self.corruption,
+            self.calls,
             self._loop.time,
         ):
             self.background.spawn(chore)

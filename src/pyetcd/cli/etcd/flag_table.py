@@ -363,14 +363,16 @@ _CLUSTERING_FLAGS: Final = (
         _S,
         "auto_compaction_retention",
         "0",
-        "History to keep: a time, in hours where no unit is given, or a number of revisions. 0 keeps all.",
+        "History to keep: a time, in hours where no unit is given, or a number of revisions. 0 keeps all. "
+        "In size mode: a size such as 500MB or a share of the quota, by default 50%.",
     ),
     (
         "auto-compaction-mode",
         _S,
         "auto_compaction_mode",
         "periodic",
-        "What --auto-compaction-retention counts: 'periodic' for time, 'revision' for revisions.",
+        "What --auto-compaction-retention counts: 'periodic' for time, 'revision' for revisions, "
+        "'size' (not in etcd) for bytes of the database in use.",
     ),
     (
         "v2-deprecation",
@@ -699,6 +701,20 @@ _FEATURE_FLAGS: Final = (
         "downgrade_check_time_seconds",
         None,
         "Time between two looks at a downgrade under way.",
+    ),
+    (
+        "auto-defrag",
+        _B,
+        "auto_defrag",
+        "false",
+        "Defragment when much of the database is free, one member at a time, the leader last. Not in etcd.",
+    ),
+    (
+        "auto-defrag-free-percent",
+        _U,
+        "auto_defrag_free_percent",
+        "50",
+        "Share of the database that must be free for --auto-defrag. Not in etcd.",
     ),
     (
         "auto-disarm",
