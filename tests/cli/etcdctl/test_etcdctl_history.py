@@ -16,7 +16,7 @@ from scripted import scripted
 from servers import Etcd, GoEtcd, Server
 
 from pyetcd.cli.etcdctl import history, main
-from pyetcd.cli.etcdctl.differences import COMPARED_LINES_MAX, change, forms, plain
+from pyetcd.decoding.differences import COMPARED_LINES_MAX, change, forms, plain
 from pyetcd.proto.rpc_pb2 import RangeResponse, ResponseHeader
 
 PLAIN = forms("")

@@ -17,11 +17,11 @@ from ctl_runner import Etcdctl
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.cli.etcdctl import kubernetes
-from pyetcd.cli.etcdctl.kubernetes import NoObject, decode
-from pyetcd.cli.etcdctl.kubernetes_tables import KINDS, MESSAGES
 from pyetcd.cli.etcdctl.output_json import dumps
-from pyetcd.cli.etcdctl.output_yaml import document
+from pyetcd.decoding import kubernetes
+from pyetcd.decoding.kubernetes import NoObject, decode
+from pyetcd.decoding.kubernetes_tables import KINDS, MESSAGES
+from pyetcd.decoding.yaml_text import document
 
 
 def varint(n: int) -> bytes:

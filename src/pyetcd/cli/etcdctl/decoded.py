@@ -7,18 +7,19 @@ yaml`, the object replaces the base64 value. A value that is not an object stays
 from __future__ import annotations
 
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl import kubernetes
 from pyetcd.cli.etcdctl.output import emit
-from pyetcd.cli.etcdctl.output_json import JsonPrinter, as_object
+from pyetcd.cli.etcdctl.output_json import JsonPrinter
 from pyetcd.cli.etcdctl.output_simple import SimplePrinter, hex_bytes
 from pyetcd.cli.exits import BAD_FEATURE, Exit
+from pyetcd.decoding import kubernetes
+from pyetcd.decoding.json_text import as_object
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pyetcd.cli.etcdctl.output import Printer
-    from pyetcd.cli.etcdctl.output_json import Json
+    from pyetcd.decoding.json_text import Json
     from pyetcd.proto.lite import Message
 
     Show = Callable[[Message], None]  # prints a RangeResponse
@@ -69,10 +70,10 @@ def _comment(key: bytes, hexadecimal: bool) -> str:
 
 def _document(value: bytes) -> str:
     """Return the value's object as YAML. Fall back to text or base64, with the reason in a comment."""
-    from pyetcd.cli.etcdctl import output_yaml
+    from pyetcd.decoding import yaml_text
 
     try:
-        return output_yaml.document(kubernetes.decode(value))
+        return yaml_text.document(kubernetes.decode(value))
     except kubernetes.NoObject as reason:
         shown: Json = kubernetes.printable(value)
-        return f"# {reason}\n{output_yaml.document({'base64': value} if shown is None else shown)}"
+        return f"# {reason}\n{yaml_text.document({'base64': value} if shown is None else shown)}"

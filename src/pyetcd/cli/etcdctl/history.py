@@ -16,13 +16,14 @@ from __future__ import annotations
 from collections import deque
 
 from pyetcd._native import RpcError
-from pyetcd.cli.etcdctl import differences
 from pyetcd.cli.etcdctl.client import CallError, Deadline
 from pyetcd.cli.etcdctl.output import emit
-from pyetcd.cli.etcdctl.output_json import JsonPrinter, as_object
+from pyetcd.cli.etcdctl.output_json import JsonPrinter
 from pyetcd.cli.etcdctl.output_simple import SimplePrinter, lease_id
 from pyetcd.cli.etcdctl.watcher import COMPACTED, WATCH
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
+from pyetcd.decoding import differences
+from pyetcd.decoding.json_text import as_object
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import TOO_LATE, UNAVAILABLE
@@ -33,8 +34,8 @@ if TYPE_CHECKING:
 
     from pyetcd.cli.command import Invocation
     from pyetcd.cli.etcdctl.output import Printer
-    from pyetcd.cli.etcdctl.output_json import Json
     from pyetcd.cli.etcdctl.session import Session
+    from pyetcd.decoding.json_text import Json
 
 GOES_WITH = frozenset({"history", "decode", "consistency"})
 NO_PUTS = 0  # a WatchCreateRequest.FilterType

@@ -15,14 +15,9 @@ import os
 import stat
 
 from pyetcd.cli.exits import INVALID_INPUT, Exit
+from pyetcd.decoding.charsets import encoding_of
 
 CHUNK_BYTES = 1 << 16
-_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins with the mark of UTF-16, so it comes first
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
 
 
 class LineReader:
@@ -66,7 +61,7 @@ class LineReader:
         if self._decoder is None:
             while 0 < len(data) < 4 and b"\n" not in data and (more := os.read(self._fd, CHUNK_BYTES)):
                 data += more
-            encoding = _encoding(data)
+            encoding = encoding_of(data)
             errors = "surrogateescape" if encoding == "utf-8" else "strict"
             self._decoder = codecs.getincrementaldecoder(encoding)(errors)
         try:
@@ -75,15 +70,6 @@ class LineReader:
             problem = f"standard input begins as {error.encoding.upper()} but is damaged ({error.reason})"
             raise Exit(INVALID_INPUT, f"{problem}: save it as UTF-8") from None
         return bool(data)
-
-
-def _encoding(start: bytes) -> str:
-    for mark, encoding in _MARKS:
-        if start.startswith(mark):
-            return encoding
-    if len(start) >= 2 and start[:2].count(0) == 1:
-        return "utf-16-le" if start[0] else "utf-16-be"
-    return "utf-8"
 
 
 STDIN = LineReader(0)  # shared, because a password and a transaction may come from the same input

@@ -12,7 +12,7 @@ import json
 from difflib import SequenceMatcher
 from itertools import islice
 
-from pyetcd.cli import gotext
+from pyetcd.logs import gotext
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,7 +30,8 @@ DUMPED_BYTES = 16  # per line
 
 def forms(decoding: str) -> Forms:
     """Return the forms to try for this value of `--decode`."""
-    return (_object, _json, _text, _dump) if decoding else (_json, _text, _dump)
+    general = (json_lines, text_lines, dump_lines)
+    return (object_lines, *general) if decoding else general
 
 
 def plain(value: bytes, in_forms: Forms) -> Iterator[str]:
@@ -65,7 +66,7 @@ def _in_one_form(values: list[bytes], in_forms: Forms) -> tuple[list[list[str]],
     for form in in_forms:
         texts = [text for text in map(form, values) if text is not None]
         if len(texts) == len(values) and (len(texts) < 2 or texts[0] != texts[1]):
-            return texts, form is _dump
+            return texts, form is dump_lines
     raise AssertionError("a dump tells any two values apart")
 
 
@@ -100,17 +101,17 @@ def _common(old: list[str], new: list[str]) -> int:
     return count
 
 
-def _object(value: bytes) -> list[str] | None:
-    from pyetcd.cli.etcdctl import kubernetes, output_yaml
+def object_lines(value: bytes) -> list[str] | None:
+    from pyetcd.decoding import kubernetes, yaml_text
 
     try:
         shown = kubernetes.decode(value)
     except kubernetes.NoObject:
         return None
-    return _escaped(output_yaml.document(shown).removesuffix("\n"))
+    return _escaped(yaml_text.document(shown).removesuffix("\n"))
 
 
-def _json(value: bytes) -> list[str] | None:
+def json_lines(value: bytes) -> list[str] | None:
     if not value.startswith((b"{", b"[")):
         return None
     try:
@@ -119,7 +120,7 @@ def _json(value: bytes) -> list[str] | None:
         return None
 
 
-def _text(value: bytes) -> list[str] | None:
+def text_lines(value: bytes) -> list[str] | None:
     try:
         text = value.decode()
     except UnicodeDecodeError:
@@ -138,7 +139,7 @@ def _rune(rune: str) -> str:
     return rune if rune in "\t\n" or rune.isprintable() else gotext.quote(rune)[1:-1]
 
 
-def _dump(value: bytes) -> list[str]:
+def dump_lines(value: bytes) -> list[str]:
     """Return a hex dump with offsets and an ASCII column."""
     shown = []
     for at in range(0, len(value), DUMPED_BYTES):

@@ -19,8 +19,8 @@ import json
 import struct
 import time
 
-from pyetcd.cli.etcdctl.kubernetes_tables import KINDS, MESSAGES
-from pyetcd.cli.etcdctl.output_json import Number
+from pyetcd.decoding.json_text import Number
+from pyetcd.decoding.kubernetes_tables import KINDS, MESSAGES
 from pyetcd.proto.lite import BYTES, FIXED32, FIXED64, VARINT, Malformed, scan, signed
 
 TYPE_CHECKING = False
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import TypeAlias
 
-    from pyetcd.cli.etcdctl.output_json import Json
+    from pyetcd.decoding.json_text import Json
 
     Object: TypeAlias = "dict[str, Json]"
 
