@@ -28,7 +28,8 @@ from pyetcd.api.gateway.json_values import BadJson, value_end
 from pyetcd.api.gateway.paths import rpcs
 from pyetcd.auth.signed_tokens import signed_tokens
 from pyetcd.auth.simple_tokens import SimpleTokens
-from pyetcd.cli.etcdctl import kubernetes, output_json, output_yaml
+from pyetcd.cli.etcdctl import output_json, output_yaml
+from pyetcd.decoding import kubernetes
 from pyetcd.peer.frames import BadStream, MessageDecoder
 from pyetcd.peer.msgappv2 import MsgAppV2Decoder
 from pyetcd.proto import deep, rpc_pb2, strict
