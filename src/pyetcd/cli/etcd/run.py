@@ -9,7 +9,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
 
 from google.protobuf.message import DecodeError
 
@@ -65,6 +65,14 @@ FAILED = 1
 PAGE_THREADS = 16  # disks are quickest when they have several reads to choose from
 REMOVED_SECONDS = 1.0  # a removed member waits this long before exiting, to send its last responses
 REMOVED = "the member has been permanently removed from the cluster"
+
+
+@runtime_checkable
+class Controller(Protocol):
+    """A host that also steers its member, as the test fixtures do."""
+
+    def opened(self, member: Member, wire: PeerWire) -> None:
+        """Receive the member before it contacts its peers."""
 
 
 async def run(config: ServerConfig, host: Host) -> int:
@@ -263,6 +271,8 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
         config, initial, outside, ending
     )
     host.started(loop, ending.end)
+    if isinstance(host, Controller):
+        host.opened(member, peer_wire)
     undo.enter_context(logs.aside())
     published = asyncio.Event()
     paging = Paging(member.backend, loop, undo.enter_context(ThreadPoolExecutor(PAGE_THREADS, "etcd-pages")))
