@@ -299,6 +299,13 @@ def test_versions_decide_whether_a_member_may_join(
         find(joining(tmp_path), running.wire())
 
 
+def test_a_cluster_of_etcd_3_4_is_not_joined(tmp_path: Path) -> None:
+    running = Running()
+    running.version = json.dumps({"etcdserver": "3.4.23", "etcdcluster": "3.4.0"})
+    with pytest.raises(BadCluster, match="incompatible with current running cluster"):
+        find(joining(tmp_path), running.wire())
+
+
 def test_one_member_that_says_its_version_is_enough(tmp_path: Path) -> None:
     running = Running()
     running.down.add(URLS["b"])

@@ -166,3 +166,16 @@ def test_the_leader_ends_a_downgrade_once_all_members_have_made_it() -> None:
     assert not made.cluster.downgrade.enabled
     half = seen(enabled("3.6.0", "3.6.4"), CHECK_SECONDS + 1)
     assert half.cluster.downgrade.enabled
+
+
+def test_a_member_proposes_nothing_while_another_runs_etcd_3_4() -> None:
+    async def run() -> None:
+        kept = Kept()
+        kept.cluster.version, kept.other = Version(3, 4), "3.4.23"
+        waiting = asyncio.create_task(kept.keeper.until_understood())
+        await asyncio.sleep(30)
+        assert not waiting.done()
+        kept.other = SERVER_VERSION
+        await asyncio.wait_for(waiting, 2)
+
+    virtual_time.run(run())

@@ -149,6 +149,11 @@ def lowest_server_version(members: Mapping[int, str | None]) -> Version | None:
     return lowest
 
 
+def is_too_old(version: Version | None) -> bool:
+    """Whether this is etcd 3.1 to 3.4, which crashes on our entries. `LOWEST` is only an initial guess."""
+    return version is not None and LOWEST < version.of_cluster < Version(3, 5)
+
+
 def decide_cluster_version(
     cluster: Version | None, members: Mapping[int, str | None], downgrade: Downgrade
 ) -> Version | None:

@@ -25,7 +25,7 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.same_urls import address_text, duplicate
 from pyetcd.cluster.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
-from pyetcd.cluster.versions import LOWEST, SERVER, Version
+from pyetcd.cluster.versions import LOWEST, SERVER, Version, is_too_old
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.initial import Comparison, Initial, check_existing, check_new, discovers, from_flags, texts
 from pyetcd.peer.calls import (
@@ -316,6 +316,9 @@ def _are_compatible(versions: Mapping[int, Versions | None], lowest: Version, hi
             )
             continue
         remote["remote-member-cluster-version"] = str(cluster)
+        if is_too_old(cluster):
+            _log.warn("members before etcd 3.5 cannot share a cluster with this one", remote)
+            return False
         if cluster < lowest:
             _log.warn(
                 "cluster version of remote member is not compatible; too low",

@@ -567,6 +567,7 @@ class Member:
         an entry has been applied, which proves that part of the log is on disk.
         """
         await self._has_applied.wait()
+        await self.versions.until_understood()
         await self.writes.publish()
         fields = {"local-member-id": f"{self.id:x}", "cluster-id": f"{self.cluster_id:x}"}
         _log.info("published local member to cluster through raft", fields)

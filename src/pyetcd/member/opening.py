@@ -49,7 +49,7 @@ from pyetcd.cluster.datadir import (
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
 from pyetcd.cluster.urls import parse_cluster
-from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
+from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version, is_too_old
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.amnesia import Amnesia
 from pyetcd.member.config import ServerConfig
@@ -337,6 +337,8 @@ class _Opening:
         if (storage_version(backend) or (0, 0)) < (3, 6):
             snapshot = Snapshots(self.files, self.place.snap).load()
             warn_of_v2_keys(b"" if snapshot is None else snapshot.data, replay.entries)
+        if is_too_old(cluster.version):  # such a database lacks the configuration
+            position.conf_state = _conf_state(cluster)
         if position.index > replay.last_index:
             members = encode_conf_state(_conf_state(cluster))
             begin_anew(wal, replay, Snapshots(self.files, self.place.snap), cluster, position, members)

@@ -26,6 +26,8 @@ from pyetcd.cluster.versions import (
     decide_cluster_version,
     decide_storage_version,
     is_downgraded,
+    is_too_old,
+    lowest_server_version,
     parse_target,
 )
 from pyetcd.member.position import Position
@@ -37,6 +39,7 @@ from pyetcd.raft import Entry, Node
 from pyetcd.version import SERVER_VERSION
 
 INTERVAL_SECONDS = 5.0
+OLD_MEMBERS_SECONDS = 1.0
 SLICE_ENTRIES = 20
 CLUSTER_VERSION_SET = InternalRaftRequest.CLUSTER_VERSION_SET_FIELD_NUMBER
 DOWNGRADE_INFO_SET = InternalRaftRequest.DOWNGRADE_INFO_SET_FIELD_NUMBER
@@ -84,6 +87,19 @@ class VersionKeeper:
     def leads(self) -> None:
         """Wake `settle` once this member has committed an entry in its term as leader."""
         self._leads.set()
+
+    async def until_understood(self) -> None:
+        """On data from before etcd 3.5, wait until a majority answers and none of them is that old."""
+        while is_too_old(self._cluster.version):
+            servers = await self._servers()
+            known = {id: version for id, version in servers.items() if version is not None}
+            if 2 * len(known) > len(servers) and not is_too_old(lowest_server_version(known)):
+                return
+            _log.warn(
+                "waiting for the other members to be upgraded: etcd before 3.5 would crash on our entries",
+                {"member-versions": {f"{id:x}": version or "unknown" for id, version in servers.items()}},
+            )
+            await asyncio.sleep(OLD_MEMBERS_SECONDS)
 
     # Background tasks
 
