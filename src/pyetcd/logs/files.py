@@ -5,13 +5,14 @@ file is created for its owner only. Rotation preserves a mode or owner that was 
 
 Rotation follows lumberjack, the library that etcd uses. Before a line would exceed the size limit, the file
 is renamed to `name-2026-11-24T00-00-00.000.ext`. Backups beyond a number or an age are removed. With
-`compress`, a gzip process turns a backup into `….gz` in the background. A full or missing disk loses lines
+`compress`, a subprocess turns a backup into `….gz` in the background. A full or missing disk loses lines
 but never ends the process.
 """
 
 from __future__ import annotations
 
 import os
+import sys
 import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -23,6 +24,18 @@ _FOR_ITS_OWNER: Final = 0o600
 _DAY_SECONDS: Final = 86_400
 _STAMP: Final = "%Y-%m-%dT%H-%M-%S"
 _STAMP_LENGTH: Final = len("2026-11-24T00-00-00.000")
+# A bare system has no gzip program.
+_GZIP: Final = """
+import gzip, os, shutil, sys
+path = sys.argv[1]
+os.umask(0o077)
+with open(path, "rb") as plain, gzip.open(f"{path}.gz", "wb", 6) as packed:
+    shutil.copyfileobj(plain, packed)
+    status = os.fstat(plain.fileno())
+shutil.copystat(path, f"{path}.gz")
+os.unlink(path)
+os.chown(f"{path}.gz", status.st_uid, status.st_gid)
+"""
 
 
 class Rotation(NamedTuple):
@@ -125,7 +138,7 @@ class File:
         import subprocess
 
         self._gzip = subprocess.Popen(
-            ["gzip", "-f", "--", path],
+            [sys.executable, "-ISc", _GZIP, path],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,

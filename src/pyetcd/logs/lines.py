@@ -32,8 +32,9 @@ _ALIASES: Final = {"panic": "fatal", "dpanic": "fatal", "warning": "warn"}
 FORMATS: Final = ("json", "console")
 
 _LOGGERS: Final = ("raft",)  # rooms whose lines have a `logger` field in etcd
-_PACKAGE: Final = os.path.dirname(os.path.dirname(__file__))
-_PYTHON: Final = os.path.dirname(os.__file__)
+# Frames name these folders. In the tarball, which has only bytecode, `__file__` names others.
+_PACKAGE: Final = os.path.dirname(os.path.dirname(duration.__code__.co_filename))
+_PYTHON: Final = os.path.dirname(contextmanager.__code__.co_filename)
 _SAMPLE_FIRST: Final = 100
 _SAMPLE_EVERY: Final = 100
 _SAMPLE_MESSAGES_MAX: Final = 4096
