@@ -55,7 +55,16 @@ Check = Callable[[], Awaitable[str]]  # returns the reason for a failure, or "" 
 class HealthChecks:
     """Answers the health paths and counts their outcomes. All ports of a member share one instance."""
 
-    def __init__(self, member: HealthSource, registry: Registry, passed: Counter, failed: Counter) -> None:
+    def __init__(
+        self,
+        member: HealthSource,
+        registry: Registry,
+        passed: Counter,
+        failed: Counter,
+        archive: Callable[[], object] | None = None,
+    ) -> None:
+        """`archive` reports for `/health?verbose`. A failing archive does not make a member unhealthy."""
+        self._archive = archive
         self._member = member
         self._passed = passed
         self._failed = failed
@@ -107,7 +116,9 @@ class HealthChecks:
         excluded = {value for key, value in parameters if key == "exclude"}
         flags = [value for key, value in parameters if key == "serializable"]
         reason = await self._sickness(excluded, flags[:1] == ["true"])
-        health = {"health": "false" if reason else "true", "reason": reason}
+        health: dict[str, object] = {"health": "false" if reason else "true", "reason": reason}
+        if self._archive is not None and any(key == "verbose" for key, _ in parameters):
+            health["archive"] = self._archive()
         text = json.dumps(health, separators=(",", ":"), ensure_ascii=False)
         if reason:
             self._failed.value += 1

@@ -210,6 +210,7 @@ class ClientServer:
             registry,
             metrics.counter("etcd_server_health_success"),
             metrics.counter("etcd_server_health_failures"),
+            None if member.archive is None else member.archive.report,
         )
         scrapes = Scrapes(registry)
         if config.listen_metrics_urls:

@@ -80,6 +80,19 @@ class AuditConfig:
 
 
 @dataclass(frozen=True, slots=True)
+class ArchiveConfig:
+    """Settings of the continuous archive. An empty place disables it."""
+
+    place: str = ""
+    interval_seconds: float = 10.0
+    base_interval_seconds: float = 24 * 3600.0
+    retention_seconds: float = 7 * 24 * 3600.0  # 0: for ever
+    max_pending_bytes: int = 256 << 20
+    key_file: str = ""
+    source: str = "leader"  # or "follower"
+
+
+@dataclass(frozen=True, slots=True)
 class DiscoveryConfig:
     """How to find the other first members: through an etcd cluster (`endpoints`, `token`) or DNS (`srv`)."""
 
@@ -204,6 +217,7 @@ class ServerConfig:
     audit: AuditConfig = AuditConfig()
     tracing: TracingConfig = TracingConfig()
     features: FeatureGates = DEFAULT_FEATURES
+    archive: ArchiveConfig = ArchiveConfig()
     v2_deprecation: str = "write-only"
     # names of the settings that were given, by flag, environment or file
     explicit: frozenset[str] = frozenset()

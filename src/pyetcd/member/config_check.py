@@ -13,10 +13,12 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.cluster.urls import UrlError, check_bindable, check_has_host, join_urls
 from pyetcd.logs.gotext import GoValueError, parse_duration_ns
-from pyetcd.member.config import DEFAULT_NAME, ServerConfig
+from pyetcd.member.config import DEFAULT_NAME, ArchiveConfig, ServerConfig
 from pyetcd.member.tls_choice import VERSIONS
 
 ELECTION_MS_MAX: Final = 50_000
+ARCHIVE_INTERVAL_SECONDS_MIN: Final = 0.01
+ARCHIVE_PENDING_BYTES_MIN: Final = 1024
 _BYTE_UNITS = {"": 1, "b": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 2**10, "mib": 2**20, "gib": 2**30}
 _RETENTION_BYTES_MIN = 200_000
 _NS_AN_HOUR: Final = 3_600_000_000_000
@@ -58,6 +60,7 @@ def validate(config: ServerConfig) -> None:
             {"name": config.name},
         )
     _check_tls_versions(config)
+    _check_archive(config.archive)
 
 
 def check_start(config: ServerConfig) -> None:
@@ -178,6 +181,27 @@ def _check_timing(config: ServerConfig) -> None:
         raise ConfigError(
             f"--election-timeout[{election}ms] is too long, and should be set less than {ELECTION_MS_MAX}ms"
         )
+
+
+def _check_archive(archive: ArchiveConfig) -> None:
+    if not archive.place and archive != ArchiveConfig():
+        _log.warn("the --archive-* flags have no effect without --archive")
+    for name, seconds, least in (
+        ("interval", archive.interval_seconds, ARCHIVE_INTERVAL_SECONDS_MIN),
+        ("base-interval", archive.base_interval_seconds, archive.interval_seconds),
+        (
+            "retention",
+            archive.retention_seconds,
+            archive.interval_seconds if archive.retention_seconds else 0,
+        ),
+    ):
+        if seconds < least:
+            given = logs.duration(seconds)
+            raise ConfigError(f"--archive-{name} must be at least {logs.duration(least)} (set to {given})")
+    if archive.max_pending_bytes < ARCHIVE_PENDING_BYTES_MIN:
+        raise ConfigError(f"--archive-max-pending-bytes must be at least {ARCHIVE_PENDING_BYTES_MIN}")
+    if archive.source not in ("leader", "follower"):
+        raise ConfigError(f"--archive-from must be leader or follower (set to {logs.quote(archive.source)})")
 
 
 def _check_compaction_mode(mode: str) -> None:

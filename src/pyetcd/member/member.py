@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Sequence
+from typing import Protocol
 
 from pyetcd import logs
 from pyetcd.auth.passwords import effective_cost
@@ -79,6 +80,16 @@ _log = logs.get("member")
 _HEALTH = RangeRequest(limit=1, keys_only=True, serializable=True)
 
 
+class Archive(Protocol):
+    """The continuous archive (`archive/archiver.py`)."""
+
+    def applied(self, index: int, revision: int) -> None: ...
+    def leader_changed(self) -> None: ...
+    def report(self) -> dict[str, object]: ...
+    async def run(self) -> None: ...
+    async def close(self) -> None: ...
+
+
 class Member:
     """A running member. `start` it; `stop` it."""
 
@@ -99,6 +110,7 @@ class Member:
         self.cluster_id = opened.cluster_id
         self.bcrypt_cost = effective_cost(config.bcrypt_cost)
         self.leader_changes = 0
+        self.archive: Archive | None = None  # set before `start`
         self._last_leader = 0
         self._opened = opened
         self._loop = loop
@@ -463,6 +475,8 @@ class Member:
         self.leases.applied()
         if self.token_waits.waiting:
             self.token_waits.applied()
+        if self.archive is not None:  # before retention drops the entries
+            self.archive.applied(self.state.applied_index, self.store.revision)
         self.retention.after_apply()
 
     def _adopt(self, database: Database, snapshot: Snapshot) -> None:
@@ -520,6 +534,8 @@ class Member:
     def _new_term(self) -> None:
         self._immediate_reads.decide()
         self.reads.first_commit_in_term()
+        if self.archive is not None:
+            self.archive.leader_changed()
         node = self.consensus.node
         if node.is_leader and self._position.term == node.term:
             self.leases.promote(node.term)
@@ -559,6 +575,8 @@ class Member:
             self._loop.time,
         ):
             self.background.spawn(chore)
+        if self.archive is not None:
+            self.background.spawn(self.archive.run())
 
     async def publish(self) -> None:
         """Publish this member's name and client URLs, retrying until that is applied.
@@ -593,3 +611,5 @@ class Member:
         await self.store.close()
         await self.backend.close()
         await in_thread(self._opened.executor, self._opened.wal.close)
+        if self.archive is not None:
+            await self.archive.close()

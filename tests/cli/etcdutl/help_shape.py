@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 
-OURS = {"bbolt", "check"}  # commands that etcdutl 3.7.4 lacks
+OURS = {"archive", "bbolt", "check"}  # commands that etcdutl 3.7.4 lacks
+OUR_FLAGS = {"archive-key-file", "timeline", "to-revision", "to-time"}
 _FLAG = re.compile(r"^  (?:-(?P<letter>\w), |    )--(?P<name>[\w-]+)(?: (?P<kind>\w+))?   +(?P<text>.*)$")
 _DEFAULT = re.compile(r" \(default ([^()]*)\)$")
 _SUBCOMMAND = re.compile(r"^  (?P<name>\w+) +\S")
@@ -21,7 +22,8 @@ def shape(text: str) -> list[str]:
         if flag is not None:
             default = _DEFAULT.search(flag["text"])
             stated = default[1] if default is not None and not default[1].startswith(":") else ""
-            lines.append(f"-{flag['letter']} --{flag['name']} {flag['kind']} {stated}")
+            if flag["name"] not in OUR_FLAGS:
+                lines.append(f"-{flag['letter']} --{flag['name']} {flag['kind']} {stated}")
         elif section == "Available Commands:" and subcommand is not None:
             if subcommand["name"] not in OURS:
                 lines.append(subcommand["name"])

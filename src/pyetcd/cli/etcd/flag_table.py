@@ -64,9 +64,10 @@ PROFILING: Final = "Profiling and Monitoring"
 LOGGING: Final = "Logging"
 TRACING: Final = "Distributed tracing"
 FEATURES: Final = "Features"
+ARCHIVE: Final = "Continuous archive (not in etcd)"
 UNSAFE: Final = "Unsafe feature"
 
-SECTIONS: Final = (MEMBER, CLUSTERING, SECURITY, AUTH, PROFILING, LOGGING, TRACING, FEATURES, UNSAFE)
+SECTIONS: Final = (MEMBER, CLUSTERING, SECURITY, AUTH, PROFILING, LOGGING, TRACING, FEATURES, ARCHIVE, UNSAFE)
 V2_STAGES: Final = ("write-only", "write-only-skip-check", "write-only-drop-data", "gone")
 _ROTATION: Final = '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'
 _PEER: Final = "http://localhost:2380"
@@ -740,6 +741,16 @@ _FEATURE_FLAGS: Final = (
     ),
 )
 
+_ARCHIVE_FLAGS: Final = (
+    ("archive", _S, "archive.place", "", "Archive all changes in this directory, or in s3://BUCKET/PREFIX."),
+    ("archive-interval", _D, "archive.interval_seconds", "10s", "Time between writes to the archive."),
+    ("archive-base-interval", _D, "archive.base_interval_seconds", "24h", "Time between full copies."),
+    ("archive-retention", _D, "archive.retention_seconds", "168h", "History to keep. 0 keeps all."),
+    ("archive-max-pending-bytes", _U, "archive.max_pending_bytes", "268435456", "Memory for unsent changes."),
+    ("archive-key-file", _S, "archive.key_file", "", "Encrypt with the 256-bit key in this file."),
+    ("archive-from", _S, "archive.source", "leader", "Who should write: 'leader' or 'follower'."),
+)
+
 _UNSAFE_FLAGS: Final = (
     (
         "force-new-cluster",
@@ -787,6 +798,7 @@ def _build() -> tuple[Flag, ...]:
         _LOGGING_FLAGS,
         _TRACING_FLAGS,
         _FEATURE_FLAGS,
+        _ARCHIVE_FLAGS,
         _UNSAFE_FLAGS,
     )
     flags: list[Flag] = []

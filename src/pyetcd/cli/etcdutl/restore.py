@@ -12,8 +12,9 @@ hash and pages are verified before the log is created.
 
 from __future__ import annotations
 
+import glob
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -88,6 +89,11 @@ def restore(call: Invocation) -> None:
         bump,
     )
     log_setup.to_console()
+    rebuild = None
+    if _names_archive(call):
+        from pyetcd.cli.etcdutl.archive import rebuilder
+
+        rebuild = rebuilder(call)
     try:
         new = new_member(
             call.text("name"),
@@ -95,11 +101,17 @@ def restore(call: Invocation) -> None:
             call.text("initial-cluster"),
             call.text("initial-cluster-token"),
         )
-        Restoration(OsFiles(), wanted, new).run()
+        Restoration(OsFiles(), wanted, new, rebuild).run()
     except (BadStart, Refused, WalError) as error:
         raise Exit(ERROR, str(error)) from None
     except OSError as error:
         raise Exit(ERROR, said("open", error.filename or wanted.data_dir, error)) from None
+
+
+def _names_archive(call: Invocation) -> bool:
+    if any(call.flags[name].changed for name in ("to-revision", "to-time", "timeline", "archive-key-file")):
+        return True
+    return call.args[0].startswith("s3://") or bool(glob.glob("*/bases", root_dir=call.args[0]))
 
 
 class Refused(Exception):
@@ -107,9 +119,12 @@ class Refused(Exception):
 
 
 class Restoration:
-    """One restore. `run` it once."""
+    """One restore. `run` it once. `rebuild` writes the database to a path, in place of a snapshot's copy."""
 
-    def __init__(self, files: Files, wanted: Wanted, new: NewMember) -> None:
+    def __init__(
+        self, files: Files, wanted: Wanted, new: NewMember, rebuild: Callable[[str], None] | None = None
+    ) -> None:
+        self._rebuild = rebuild
         self._files = files
         self._wanted = wanted
         self._new = new
@@ -125,7 +140,11 @@ class Restoration:
         _log.info("restoring snapshot", wanted.fields())
         database = database_in(wanted.data_dir)
         try:
-            self._copy(database)
+            if self._rebuild is None:
+                self._copy(database)
+            else:
+                self._make_directory(wanted.snap_dir)
+                self._rebuild(database)
             self._change(database)
         except BaseException as error:
             self._undo(database)

@@ -8,12 +8,13 @@ from pyetcd.cli import program
 from pyetcd.cli.command import Command, Invocation, exactly_one
 from pyetcd.cli.completion import completion_command
 from pyetcd.cli.etcdutl.bbolt.commands import bbolt
-from pyetcd.cli.flag import needed, number, span, switch, text, unsigned
+from pyetcd.cli.flag import Flag, needed, number, span, switch, text, unsigned
 
 DEFAULT_NAME = "default"
 DEFAULT_PEER_URL = "http://localhost:2380"
 DEFAULT_CLUSTER = f"{DEFAULT_NAME}={DEFAULT_PEER_URL}"
 DEFAULT_TOKEN = "etcd-cluster"
+DEFAULT_RETENTION_SECONDS = 7 * 24 * 3600
 DEFAULT_MAP_BYTES = 10 << 30  # etcd's default; pyetcd sizes its mapping by the file
 
 
@@ -44,6 +45,7 @@ def root() -> Command:
                 flags=[needed("data-dir", "data directory of the member (required)")],
             ),
             _snapshot(),
+            _archive(),
             Command(
                 "hashkv <filename>",
                 "Show the hash of the key history in a database file",
@@ -78,6 +80,38 @@ def root() -> Command:
     )
 
 
+def _archive_flags() -> list[Flag]:
+    return [
+        text("archive-key-file", "", "file with the key of an encrypted archive"),
+        text("timeline", "", "use only this timeline of the archive"),
+    ]
+
+
+def _archive() -> Command:
+    def command(name: str, summary: str, *flags: Flag) -> Command:
+        run = later("archive", name)
+        return Command(f"{name} <place>", summary, run, flags=[*flags, *_archive_flags()], check=exactly_one)
+
+    return Command(
+        "archive <subcommand>",
+        "Inspect and maintain the archive that etcd --archive writes",
+        commands=[
+            command("info", "Show the moments that can be restored, gaps and sizes"),
+            command(
+                "verify",
+                "Read every object and report damage",
+                switch("restore", "also rebuild the newest state, and compare hashes with the members'"),
+            ),
+            command(
+                "expire",
+                "Remove the objects that the retention does not need",
+                span("retention", DEFAULT_RETENTION_SECONDS, "how far back restores must remain possible"),
+                switch("dry-run", "list the objects, and remove nothing"),
+            ),
+        ],
+    )
+
+
 def _snapshot() -> Command:
     return Command(
         "snapshot <subcommand>",
@@ -85,7 +119,7 @@ def _snapshot() -> Command:
         commands=[
             Command(
                 "restore <filename> --data-dir {output dir} [options]",
-                "Make a data directory for a new member from a snapshot",
+                "Make a data directory for a new member from a snapshot or an archive",
                 later("restore", "restore"),
                 flags=[
                     text("data-dir", "", "directory to make (default: <name>.etcd)"),
@@ -98,6 +132,9 @@ def _snapshot() -> Command:
                     unsigned("initial-memory-map-size", DEFAULT_MAP_BYTES, "accepted, and not needed here"),
                     unsigned("bump-revision", 0, "by how much to raise the latest revision"),
                     switch("mark-compacted", "call the raised revision compacted; with --bump-revision"),
+                    number("to-revision", "restore this revision from the archive in <filename>"),
+                    text("to-time", "", "restore this time from the archive, as '14:05 UTC' or 'latest'"),
+                    *_archive_flags(),
                 ],
             ),
             Command(

@@ -1,0 +1,336 @@
+"""Continues the archive from a running member, in one round per interval.
+
+Safety does not depend on who leads, or on clocks:
+
+* Only applied entries are archived, and they are the same on all members.
+* Segments are numbered, and the store gives each number to one writer. The loser reads the winner's segment.
+* A member joins a timeline only if its own log has the entry at the tip (see `Backlog.fingerprint`). It
+  leaves a timeline whose tip contradicts its log. So a restored cluster starts a new one, whatever its ID.
+* A base is completed only after the timeline's log has reached it.
+* A segment claims that nothing else happened up to some time only after a linearizable read.
+
+The choice of the writer merely avoids duplicate work. The preferred member takes over at once. Any other does
+when the tip has stood still for a while, for example under a leader that does not archive. A member that
+would leave a gap waits longest, because another may still have the entries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Final
+
+from pyetcd import logs
+from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog
+from pyetcd.archive.bases import BaseCopy
+from pyetcd.archive.calls import aside
+from pyetcd.archive.errors import Taken
+from pyetcd.archive.expiry import expire_cluster
+from pyetcd.archive.layout import Base, Batch, Moment, Segment, Timeline
+from pyetcd.archive.objects import Objects
+from pyetcd.archive.status import Status
+from pyetcd.archive.tips import Tip, find_tips, follow
+from pyetcd.member.member import Member
+from pyetcd.member.opening import Opened
+from pyetcd.metrics import Registry
+from pyetcd.proto.errors import EtcdError
+
+TAKE_OVER_INTERVALS: Final = 2
+GAP_INTERVALS: Final = 4
+QUORUM_SECONDS: Final = 1.0  # without a quorum, applied entries are archived after this wait
+STOP_SECONDS: Final = 5.0
+BASE_RETRY_SECONDS_MAX: Final = 3600.0
+HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
+
+_log = logs.get("archive")
+
+
+class Archiver:
+    """The `Member.archive` of a member with `--archive`. `unix` returns the seconds since 1970."""
+
+    def __init__(
+        self, member: Member, opened: Opened, objects: Objects, registry: Registry, unix: Callable[[], float]
+    ) -> None:
+        self._member = member
+        self._id = f"{member.id:x}"
+        self._node = opened.node
+        self._executor = opened.executor
+        self._config = member.config.archive
+        self._objects = objects
+        self._unix = unix
+        self._clock = asyncio.get_running_loop().time
+        self._backlog = Backlog(opened.storage, self._config.max_pending_bytes)
+        self._status = Status(member, self._backlog, registry, self._clock, unix)
+        self._tip: Tip | None = None
+        self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
+        self._wake = asyncio.Event()
+        self._wake_at_bytes = 0
+        self._is_stopping = False
+        self._is_copying = False
+        self._is_expiring = False
+        self._uploaded: Base | None = None  # it waits for the log to reach it
+        self._completed: Base | None = None  # the next segment tells the other members of it
+        self._base_retry_at = 0.0
+        self._base_retry_seconds = self._config.interval_seconds
+        self._hash: Sequence[int] = ()  # for the next segment
+        self._hashed_revision = 0
+        self._hashed_at = self._clock()
+
+    def applied(self, index: int, revision: int) -> None:
+        self._backlog.record(index, revision, int(self._unix() * 1000))
+        if self._backlog.size_bytes > self._wake_at_bytes:
+            self._wake.set()
+
+    def leader_changed(self) -> None:
+        self._wake.set()
+
+    def report(self) -> dict[str, object]:
+        return self._status.report()
+
+    async def run(self) -> None:
+        interval = self._config.interval_seconds
+        early_bytes = min(SEGMENT_BYTES, self._config.max_pending_bytes // 4)
+        while True:
+            due = self._clock() + interval
+            self._wake.clear()
+            self._wake_at_bytes = self._backlog.size_bytes + early_bytes if self._backlog.newest else 0
+            if not await self._try_round():
+                await asyncio.sleep(min(interval, 1.0))
+                self._quiet_since = self._clock()
+            self._wake_at_bytes = min(self._wake_at_bytes, self._backlog.size_bytes + early_bytes)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(due - self._clock()):
+                    await self._wake.wait()
+
+    async def close(self) -> None:
+        """Archive the remaining entries, unless the store is slow. Call this after `run` was cancelled."""
+        self._is_stopping = True
+        try:
+            async with asyncio.timeout(STOP_SECONDS):
+                await self._try_round()
+        except TimeoutError:
+            _log.warn("stopping before the archive has the last entries; the store is too slow")
+
+    async def _try_round(self) -> bool:
+        while True:
+            try:
+                await self._round()
+            except Taken:
+                await asyncio.sleep(min(self._config.interval_seconds, 0.1))
+            except Exception as error:  # no failure of the archive may end the member, or the archiving
+                self._status.failed("log", error)
+                return False
+            else:
+                self._status.succeeded("log")
+                return True
+
+    async def _round(self) -> None:
+        unused = None
+        if self._tip is not None and (followed := await aside(follow, self._tip)) is not None:
+            tips = [followed]
+        else:
+            tips, unused = await aside(find_tips, self._objects, self._member.cluster_id)
+        current_ms = await self._catch_up()
+        if not current_ms and any(tip.segment.end.entry > self._backlog.recorded for tip in tips):
+            self._quiet_since = self._clock()
+            return  # this member may simply be behind
+        tip = next(filter(self._is_ours, tips), None)
+        self._move_to(tip)
+        if tip is None:
+            in_doubt = any(not self._backlog.reaches(each.segment.end.entry - 1) for each in tips)
+            if unused is not None and current_ms and self._may_begin(in_doubt):
+                await self._begin(unused, None, current_ms)
+        elif not self._backlog.reaches(tip.segment.end.entry):
+            if current_ms and self._may_begin(in_doubt=True):
+                await self._begin(tip.timeline, tip, current_ms)
+        elif self._may_continue(tip.segment):
+            await self._continue(tip, current_ms)
+        await self._complete_base()
+        if current_ms and self._tip is not None and self._tip.segment.member == self._id:
+            await self._start_base(self._tip)
+            self._start_hash()
+
+    async def _catch_up(self) -> int:
+        """Return a time before which all acknowledged writes are applied here, or 0 without a quorum."""
+        now_ms = int(self._unix() * 1000)
+        if not self._is_stopping:
+            with suppress(EtcdError, TimeoutError):
+                async with asyncio.timeout(QUORUM_SECONDS):
+                    await self._member.current()
+                if self._backlog.recorded == self._member.applied_index:  # no batch is partly applied
+                    return now_ms
+        return 0
+
+    # Which timeline, and whose turn
+
+    def _is_ours(self, tip: Tip) -> bool:
+        segment = tip.segment
+        if self._backlog.reaches(segment.end.entry - 1):
+            return self._backlog.fingerprint(segment.end.entry) == segment.fingerprint
+        return self._tip is not None and self._tip.segment.origin == segment.origin
+
+    def _move_to(self, tip: Tip | None) -> None:
+        if (tip and tip.segment) != (self._tip and self._tip.segment):
+            self._quiet_since = self._clock()
+            self._status.moved(tip)
+        self._tip = tip
+        if tip is not None:
+            self._backlog.release(tip.segment.end.entry)
+
+    @property
+    def _preferred_term(self) -> int:
+        """The raft term if this member has the role that `--archive-from` names, otherwise 0."""
+        has_role = self._node.is_leader == (self._config.source == "leader")
+        return self._node.term if has_role and not self._is_stopping else 0
+
+    def _has_waited(self, intervals: int) -> bool:
+        is_alone = len(self._member.cluster.members) == 1
+        return is_alone or self._clock() - self._quiet_since >= intervals * self._config.interval_seconds
+
+    def _may_begin(self, in_doubt: bool) -> bool:
+        """`in_doubt` says that another member might be able to continue without a gap."""
+        return (bool(self._preferred_term) and not in_doubt) or self._has_waited(GAP_INTERVALS)
+
+    def _may_continue(self, last: Segment) -> bool:
+        return (
+            last.member == self._id
+            or self._preferred_term > last.term
+            or self._has_waited(TAKE_OVER_INTERVALS)
+            or self._backlog.size_bytes > self._config.max_pending_bytes // 2
+            or self._is_stopping
+        )
+
+    # Segments
+
+    async def _begin(self, timeline: Timeline, before: Tip | None, now_ms: int) -> None:
+        """Start a timeline, or resume one after a gap, with an empty segment that calls for a base."""
+        newest = self._backlog.newest
+        if newest is None:
+            return
+        moment, fingerprint = newest._replace(unix_ms=now_ms), self._fingerprint(newest)
+        number, origin = (before.free, before.segment.origin) if before else (1, f"{fingerprint}-{now_ms}")
+        await self._write(timeline, Segment(number, origin, number, moment, moment, fingerprint, 0), ())
+        fields = {"timeline": timeline.name, "revision": moment.revision}
+        if before is None:
+            _log.info("started a new timeline in the archive", fields)
+        else:
+            self._status.gaps += 1
+            fields["last-archived-revision"] = before.segment.end.revision
+            _log.warn("the archive has a gap, because it fell too far behind; starting a new base", fields)
+
+    async def _continue(self, tip: Tip, current_ms: int) -> None:
+        """Archive everything that is applied now. An empty segment records that nothing has changed."""
+        goal = (self._backlog.newest or tip.segment.end).entry
+        while self._backlog.reaches(tip.segment.end.entry):
+            last = tip.segment
+            batches = self._backlog.next_segment(last.end)
+            if not batches and not current_ms:
+                return
+            start, run = last.end, last.run
+            first_ms = batches[0].end.unix_ms if batches else current_ms
+            if first_ms < start.unix_ms - SKEW_MS:
+                _log.warn("the clock is behind the archive's", {"milliseconds": start.unix_ms - first_ms})
+                start, run = start._replace(unix_ms=first_ms), tip.free
+            end = batches[-1].end if batches else start
+            if end.entry >= goal:
+                end = end._replace(unix_ms=max(end.unix_ms, current_ms))
+            fingerprint = self._fingerprint(end) if batches else last.fingerprint
+            segment = Segment(tip.free, last.origin, run, start, end, fingerprint, self._base_ms(last))
+            tip = await self._write(tip.timeline, segment, batches)
+            self._completed = None
+            if end.entry >= goal:
+                return
+
+    def _fingerprint(self, moment: Moment) -> str:
+        fingerprint = self._backlog.fingerprint(moment.entry)
+        assert fingerprint is not None, "the moment has just come from the backlog"
+        return fingerprint
+
+    async def _write(self, timeline: Timeline, segment: Segment, batches: Sequence[Batch]) -> Tip:
+        segment = segment._replace(member=self._id, term=self._preferred_term, hash=self._hash)
+        await aside(timeline.write_segment, segment, batches)
+        if self._hash is segment.hash:
+            self._hash = ()
+        tip = Tip(timeline, segment, segment.number + 1)
+        self._move_to(tip)
+        return tip
+
+    # Bases
+
+    def _base_ms(self, last: Segment) -> int:
+        base = self._completed
+        if base is not None and base.origin == last.origin and base.segment >= last.run:
+            return base.moment.unix_ms
+        return last.base_ms
+
+    async def _start_base(self, tip: Tip) -> None:
+        if self._is_copying or self._uploaded or self._completed or self._clock() < self._base_retry_at:
+            return
+        base_ms = tip.segment.base_ms
+        if base_ms and abs(self._unix() - base_ms / 1000) < self._config.base_interval_seconds:
+            return
+        await self._member.backend.commit()
+        copy = BaseCopy(self._member, self._executor, tip)
+        moment = self._backlog.moment_at(copy.index, tip.segment.end)
+        if moment is None:
+            copy.close()
+            return
+        moment = moment._replace(unix_ms=max(moment.unix_ms, tip.segment.end.unix_ms))
+        self._is_copying = True
+        self._member.background.spawn(self._upload(copy, moment))
+
+    async def _upload(self, copy: BaseCopy, moment: Moment) -> None:
+        try:
+            self._uploaded = await copy.upload(moment)
+        except Exception as error:
+            self._status.failed("base", error)
+            self._base_retry_at = self._clock() + self._base_retry_seconds
+            self._base_retry_seconds = min(2 * self._base_retry_seconds, BASE_RETRY_SECONDS_MAX)
+            await copy.discard()
+        else:
+            self._base_retry_seconds = self._config.interval_seconds
+            self._wake.set()
+        finally:
+            copy.close()
+            self._is_copying = False
+
+    async def _complete_base(self) -> None:
+        base, tip = self._uploaded, self._tip
+        if base is None or tip is None or base.origin != tip.segment.origin:
+            self._uploaded = None
+        elif base.moment.entry <= tip.segment.end.entry:
+            with suppress(Taken):  # by an earlier attempt whose answer was lost
+                await aside(tip.timeline.write_base, base)
+            self._uploaded, self._completed = None, base
+            self._wake.set()
+            _log.info("archived a base", {"name": base.name, "revision": base.moment.revision})
+            if self._config.retention_seconds and not self._is_expiring and not self._is_stopping:
+                self._is_expiring = True
+                self._member.background.spawn(self._expire())
+
+    async def _expire(self) -> None:
+        try:
+            await aside(expire_cluster, self._objects, self._member.cluster_id, self._config, self._unix())
+        except Exception as error:
+            self._status.failed("expiry", error)
+        else:
+            self._status.succeeded("expiry")
+        finally:
+            self._is_expiring = False
+
+    # Hashes, for `etcdutl archive verify --restore`
+
+    def _start_hash(self) -> None:
+        member = self._member
+        pause_seconds = member.backend.size_in_use_bytes / HASH_BYTES_PER_SECOND
+        is_due = self._clock() >= self._hashed_at + pause_seconds
+        if is_due and member.store.revision != self._hashed_revision:
+            self._hashed_at, self._hashed_revision = self._clock(), member.store.revision
+            member.background.spawn(self._take_hash())
+
+    async def _take_hash(self) -> None:
+        with suppress(EtcdError):  # a snapshot has replaced the database
+            result = await self._member.jobs.run(self._member.store.hash_kv(0))
+            if result.certain:
+                self._hash = (result.hash, result.compact_revision, result.revision)

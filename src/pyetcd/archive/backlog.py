@@ -1,0 +1,114 @@
+"""Keeps applied entries in memory until some member has archived them.
+
+Every member with `--archive` has a backlog, so any of them can continue where another stopped. The backlog
+has no holes. Beyond its bound it drops its oldest entries.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections import deque
+from typing import Final
+
+from pyetcd.archive.layout import Batch, Moment
+from pyetcd.raft import Compacted, MemoryStorage
+
+BATCH_OVERHEAD_BYTES: Final = 320  # the memory that a batch's objects take
+SEGMENT_BYTES: Final = 4 << 20
+SKEW_MS: Final = 2000  # a clock that is behind by at most this much counts as standing still
+
+
+def _size(batch: Batch) -> int:
+    return len(batch.data) + len(batch.lengths) + BATCH_OVERHEAD_BYTES
+
+
+class Backlog:
+    """Begins with what raft's `log` still holds, which lets a restarted member continue its timeline."""
+
+    def __init__(self, log: MemoryStorage, bytes_max: int) -> None:
+        self.size_bytes = 0
+        self._log = log
+        self._bytes_max = bytes_max
+        self._batches: deque[Batch] = deque()
+        self.recorded = log.first_index() - 1
+        self._trailing: list[bytes] = []  # entries without a request wait here, because no batch ends in one
+
+    def record(self, index: int, revision: int, unix_ms: int) -> None:
+        """Add the entries up to `index`, which have just been applied."""
+        if not self.recorded < index <= self._log.last_index():
+            return
+        first, self.recorded = self.recorded + 1, index
+        try:
+            entries = [b"" if entry.type else entry.data for entry in self._log.entries(first, index + 1)]
+        except Compacted:  # a leader's snapshot has replaced them
+            self._batches.clear()
+            self._trailing, self.size_bytes = [], 0
+            return
+        if self._trailing:
+            entries, self._trailing = self._trailing + entries, []
+        while entries and not entries[-1]:
+            self._trailing.append(entries.pop())
+        if entries:
+            batch = Batch.of(Moment(index - len(self._trailing), revision, unix_ms), entries)
+            self._batches.append(batch)
+            self.size_bytes += _size(batch)
+            while self.size_bytes > self._bytes_max and len(self._batches) > 1:
+                self.size_bytes -= _size(self._batches.popleft())
+
+    @property
+    def newest(self) -> Moment | None:
+        return self._batches[-1].end if self._batches else None
+
+    def reaches(self, index: int) -> bool:
+        """Return whether all entries that were applied after `index` are here."""
+        return (self._batches[0].previous if self._batches else self.recorded - len(self._trailing)) <= index
+
+    def fingerprint(self, index: int) -> str | None:
+        """Identify the entry at `index`, or return None if it is not here.
+
+        A request carries an ID made of its member's ID and start time. Two logs with the same request at the
+        same index therefore have the same history up to it.
+        """
+        for batch in self._batches:
+            if batch.previous < index <= batch.end.entry:
+                return hashlib.sha256(batch.entries_after(index - 1)[0]).hexdigest()[:32]
+            if batch.previous >= index:
+                break
+        return None
+
+    def moment_at(self, index: int, archived: Moment) -> Moment | None:
+        """Return the moment of a database that has applied `index`, or None if that is not known here."""
+        if not self.reaches(archived.entry) or not archived.entry <= index <= self.recorded:
+            return None
+        for batch in reversed(self._batches):
+            if batch.end.entry <= index:
+                return batch.end
+            if any(batch.entries_after(0)[: max(index - batch.previous, 0)]):
+                return None  # the revision is known only at the end of a batch
+        return archived
+
+    def release(self, index: int) -> None:
+        """Forget the batches that end before `index`. The entry at `index` stays for its fingerprint."""
+        while self._batches and self._batches[0].end.entry < index:
+            self.size_bytes -= _size(self._batches.popleft())
+
+    def next_segment(self, start: Moment) -> list[Batch]:
+        """Return the batches for one segment after `start`, in order of time.
+
+        A segment ends where the clock was set back, so only its first batch can be older than `start`.
+        """
+        taken: list[Batch] = []
+        size, latest_ms = 0, start.unix_ms
+        for batch in self._batches:
+            end = batch.end
+            if end.entry <= start.entry:
+                continue
+            if size >= SEGMENT_BYTES or (taken and end.unix_ms < latest_ms - SKEW_MS):
+                break
+            if not taken:  # another member's segment may end within this batch
+                batch = Batch.of(end, batch.entries_after(start.entry))
+            if latest_ms - SKEW_MS <= end.unix_ms < latest_ms:
+                batch = batch._replace(end=end._replace(unix_ms=latest_ms))
+            taken.append(batch)
+            size, latest_ms = size + _size(batch), batch.end.unix_ms
+        return taken

@@ -1,0 +1,84 @@
+"""Copies a member's database into the archive.
+
+The copy reads a pinned transaction, so it needs no local space. But the database cannot reuse pages while it
+is pinned. If a slow store makes the file grow too far, the copy is abandoned.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from concurrent.futures import Executor
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from pyetcd.archive.calls import aside
+from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.layout import PART_BYTES, Base, Moment, part_names
+from pyetcd.archive.tips import Tip
+from pyetcd.member.member import Member
+from pyetcd.storage import schema
+from pyetcd.storage.threads import in_thread
+
+GROWTH_CHECK_SECONDS: Final = 0.2
+
+
+class BaseCopy:
+    """Pins the committed state, which has applied `index`. The owner must call `close`."""
+
+    def __init__(self, member: Member, executor: Executor, tip: Tip) -> None:
+        self._tip = tip
+        self._parts: list[str] = []
+        self._member = member
+        self._executor = executor
+        self._pinned = member.backend.pin()
+        self.index, _ = schema.position(self._pinned)
+
+    def close(self) -> None:
+        self._pinned.close()
+
+    async def discard(self) -> None:
+        """Try to remove the parts of a failed upload, whose space the log may need."""
+        self.close()
+        with suppress(ArchiveError):
+            for name in self._parts:
+                await aside(self._tip.timeline.store.delete, name)
+
+    async def upload(self, moment: Moment) -> Base:
+        """Store the parts, and return the description that completes the base."""
+        config, tip = self._member.config, self._tip
+        base = Base(
+            tip.timeline.base_name(tip.segment.number, self._member.id, moment.unix_ms),
+            tip.segment.origin,
+            tip.segment.number,
+            moment,
+            self._pinned.size,
+            config.heartbeat_interval_ms,
+            config.election_timeout_ms,
+            config.feature("LeaseCheckpointPersist"),
+        )
+        for offset, name in zip(range(0, base.size, PART_BYTES), part_names(base), strict=True):
+            data = await in_thread(self._executor, partial(self._pinned.read, offset, PART_BYTES))
+            writing = aside(tip.timeline.write_part, name, data)
+            is_last = offset + PART_BYTES >= base.size
+            gives_up = not is_last and not await self._has_room_during(writing)
+            if is_last or gives_up:
+                self.close()
+            await writing
+            self._parts.append(name)
+            if gives_up:
+                raise ArchiveError("a base was abandoned: the database grew while it waited for the store")
+        return base
+
+    async def _has_room_during(self, writing: asyncio.Future[None]) -> bool:
+        backend, config = self._member.backend, self._member.config
+        while not writing.done():
+            await asyncio.wait([writing], timeout=GROWTH_CHECK_SECONDS)
+            database = backend.database
+            in_use = database.size_in_use_bytes - database.free.pending_count * database.pages.page_size
+            unused_max = max(config.archive.max_pending_bytes, in_use)
+            if config.quota_limit_bytes is not None:
+                unused_max = min(unused_max, (config.quota_limit_bytes - in_use) // 2)
+            if backend.size_bytes > max(self._pinned.size, in_use + unused_max):
+                return False
+        return True

@@ -1,0 +1,31 @@
+"""Runs a member's calls to the store outside its loop."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TypeVar
+
+Result = TypeVar("Result")
+
+
+def start_thread(work: Callable[[], Result]) -> Future[Result]:
+    """Run `work` in a daemon thread. A pool's thread would block the exit while a mount hangs."""
+    future: Future[Result] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="etcd-archive", daemon=True).start()
+    return future
+
+
+def aside(work: Callable[..., Result], *arguments: object) -> asyncio.Future[Result]:
+    """Start a blocking call. There is no timeout, because retries against a hung store would pile up."""
+    return asyncio.wrap_future(start_thread(lambda: work(*arguments)))

@@ -1,0 +1,245 @@
+"""Works out which moments an archive can restore, and what a restore must read.
+
+A week has about 60,000 segments, so the catalog lists their names and reads only a few headers. Within a run,
+entries and times ascend, and a binary search finds any of them. A segment found damaged counts as absent.
+That makes a gap only if no later segment repeats its entries.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+from typing import NamedTuple
+
+from pyetcd.archive.errors import ArchiveError, Damaged, Missing
+from pyetcd.archive.layout import (
+    Base,
+    Batch,
+    Moment,
+    Segment,
+    Timeline,
+    part_names,
+    segment_numbers,
+    timelines,
+)
+from pyetcd.archive.objects import Objects
+from pyetcd.archive.times import shown
+
+
+class Run(NamedTuple):
+    """Consecutive segments in which no entry is missing and time does not go back."""
+
+    numbers: range
+    start: Moment
+    end: Moment
+
+
+class Window(NamedTuple):
+    """Moments that can all be restored: a base, and the runs that follow it without a gap."""
+
+    catalog: Catalog
+    bases: list[Base]
+    runs: list[Run]
+
+    @property
+    def start(self) -> Moment:
+        return self.bases[0].moment
+
+    @property
+    def end(self) -> Moment:
+        return max([self.start, *(run.end for run in self.runs)][::-1], key=lambda moment: moment.entry)
+
+
+class Target(NamedTuple):
+    """The last state in a window that is beyond neither `entry` nor `revision`."""
+
+    window: Window
+    entry: int
+    revision: int
+
+    @property
+    def base(self) -> Base:
+        return next(
+            base
+            for base in reversed(self.window.bases)
+            if base.moment.entry <= self.entry and base.moment.revision <= self.revision
+        )
+
+
+def described(moment: Moment) -> str:
+    return f"revision {moment.revision} at {shown(moment.unix_ms)}"
+
+
+class Catalog:
+    """The contents of one timeline. Its reads note `damage`, and `windows` then leaves those objects out."""
+
+    def __init__(self, timeline: Timeline) -> None:
+        self.timeline = timeline
+        self.damage: list[str] = []
+        self.base_sizes = timeline.base_sizes()  # first, so that the listed log reaches every listed base
+        self.log_sizes = timeline.log_sizes()
+        self.numbers = segment_numbers(self.log_sizes)
+        self.bases: list[Base] = []
+        self._headers: dict[int, Segment] = {}
+        for name in sorted(name for name in self.base_sizes if name.endswith(".base")):
+            try:
+                base = timeline.base(name)
+                if missing := set(part_names(base)).difference(self.base_sizes):
+                    raise Missing(f"{min(missing)} is missing")
+                self.bases.append(base)
+            except Damaged as error:
+                self.damage.append(str(error))
+
+    def header(self, number: int) -> Segment:
+        if number not in self._headers:
+            try:
+                self._headers[number] = self.timeline.header(number)
+            except Damaged as error:
+                self._lose(number, error)
+                raise
+        return self._headers[number]
+
+    def segment(self, number: int) -> tuple[Segment, list[Batch]]:
+        try:
+            return self.timeline.segment(number)
+        except Damaged as error:
+            self._lose(number, error)
+            raise
+
+    def _lose(self, number: int, error: Damaged) -> None:
+        self.numbers.remove(number)
+        self.damage.append(str(error))
+
+    def database(self, base: Base) -> Iterator[bytes]:
+        try:
+            yield from self.timeline.database(base)
+        except Damaged as error:
+            self.bases.remove(base)
+            self.damage.append(str(error))
+            raise
+
+    def is_sound(self, base: Base) -> bool:
+        try:
+            return sum(map(len, self.database(base))) == base.size
+        except Damaged:
+            return False
+
+    def runs(self) -> list[Run]:
+        while True:
+            try:
+                return list(self._runs())
+            except Damaged:
+                continue
+
+    def _runs(self) -> Iterator[Run]:
+        for _, group in groupby(enumerate(self.numbers), lambda pair: pair[1] - pair[0]):
+            numbers = [number for _, number in group]
+            while numbers:
+                first = self.header(numbers[0])
+                count = bisect_right(numbers, first.run, lo=1, key=lambda number: self.header(number).run)
+                last = self.header(numbers[count - 1])
+                yield Run(range(first.number, last.number + 1), first.start, last.end)
+                del numbers[:count]
+
+    def windows(self) -> list[Window]:
+        """Return the windows in log order. Between two of them lies a gap."""
+        runs = self.runs()
+        windows: list[Window] = []
+        for base in self.bases:
+            if runs and base.origin != self.header(runs[0].numbers[0]).origin:
+                continue  # it is left from an earlier timeline of this name
+            if windows and windows[-1].start.entry <= base.moment.entry <= windows[-1].end.entry:
+                windows[-1].bases.append(base)
+                continue
+            window = Window(self, [base], [])
+            for run in runs:
+                is_needed = run.numbers[-1] >= base.segment and run.end.entry >= base.moment.entry
+                if is_needed and run.start.entry <= window.end.entry:
+                    window.runs.append(run)
+            windows.append(window)
+        return windows
+
+
+def read_catalogs(objects: Objects, only: str = "") -> list[Catalog]:
+    """Return the catalogs of all timelines, or of the one that `only` names."""
+    found = timelines(objects)
+    catalogs = [Catalog(timeline) for timeline in found if only in ("", timeline.name)]
+    if found and not catalogs:
+        names = ", ".join(timeline.name for timeline in found)
+        raise ArchiveError(f'the archive has no timeline "{only}", only {names}')
+    catalogs = [catalog for catalog in catalogs if catalog.log_sizes or catalog.base_sizes]
+    if not catalogs:
+        raise ArchiveError("there is no archive in this place; give the value of the members' --archive")
+    return catalogs
+
+
+def find(catalogs: Sequence[Catalog], revision: int | None = None, unix_ms: int | None = None) -> Target:
+    """Find a revision, a time, or else the newest state. If this raises Damaged, it can be called again."""
+    windows = [window for catalog in catalogs for window in catalog.windows()]
+    if not windows:
+        raise ArchiveError("the archive has no complete base, so nothing can be restored")
+    if revision is not None:
+        wanted = f"revision {revision}"
+        holding = [each for each in windows if each.start.revision <= revision <= each.end.revision]
+        targets = [Target(each, each.end.entry, revision) for each in _last_of_each_timeline(holding)]
+        if not targets:
+            raise _refusal(windows, wanted, lambda moment: moment.revision - revision)
+    elif unix_ms is not None:
+        wanted = shown(unix_ms)
+        targets = [target for window in windows for target in _at_time(window, unix_ms)]
+        if not targets:
+            raise _refusal(windows, wanted, lambda moment: moment.unix_ms - unix_ms)
+    else:
+        wanted = "a newest state"
+        targets = [Target(each, *each.end[:2]) for each in _last_of_each_timeline(windows)]
+    if len({target.window.catalog for target in targets}) > 1:
+        listed = _listed([target.window for target in targets])
+        raise ArchiveError(f"several timelines have {wanted}; choose one with --timeline:{listed}")
+    if len(targets) > 1:
+        revisions = " and ".join(str(target.revision) for target in targets)
+        raise ArchiveError(
+            f"a clock was set back, so it showed {wanted} at revisions {revisions}; use --to-revision"
+        )
+    return targets[0]
+
+
+def _last_of_each_timeline(windows: Sequence[Window]) -> list[Window]:
+    return list({window.catalog: window for window in windows}.values())
+
+
+def _at_time(window: Window, unix_ms: int) -> list[Target]:
+    """Return the states that were current at a time. There are several if a clock showed it repeatedly."""
+    catalog = window.catalog
+    moments = [window.start] if unix_ms == window.start.unix_ms else []
+    previous = window.start
+    for run in window.runs:
+        if previous.unix_ms < unix_ms < run.start.unix_ms:  # the lost segments in between were empty
+            moments.append(previous)
+        elif run.start.unix_ms <= unix_ms <= run.end.unix_ms:
+            count = bisect_left(run.numbers, unix_ms + 1, key=lambda at: catalog.header(at).start.unix_ms)
+            segment, batches = catalog.segment(run.numbers[count - 1])
+            passed = [batch.end for batch in batches if batch.end.unix_ms <= unix_ms]
+            if run is not window.runs[0]:
+                moments.append(max([segment.start, *passed]))
+            elif unix_ms >= window.start.unix_ms:
+                moments = [max([window.start, segment.start, *passed])]
+        previous = run.end
+    states = sorted({moment[:2] for moment in moments if moment.entry >= window.start.entry})
+    return [Target(window, *state) for state in states]
+
+
+def _refusal(windows: Sequence[Window], wanted: str, distance: Callable[[Moment], int]) -> ArchiveError:
+    before = [window.end for window in windows if distance(window.end) < 0]
+    after = [window.start for window in windows if distance(window.start) > 0]
+    if before and after:
+        nearest = f"{described(max(before, key=distance))} and {described(min(after, key=distance))}"
+        return ArchiveError(f"{wanted} lies in a gap of the archive; the nearest moments are {nearest}")
+    return ArchiveError(f"{wanted} is outside the archive's window:{_listed(windows)}")
+
+
+def _listed(windows: Sequence[Window]) -> str:
+    return "".join(
+        f"\n  {each.catalog.timeline.name}: from {described(each.start)} to {described(each.end)}"
+        for each in windows
+    )

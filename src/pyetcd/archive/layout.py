@@ -1,0 +1,174 @@
+"""The names and contents of a timeline's objects: segments of the log, bases, and the parts of bases.
+
+Only entries with a request matter, because a restore replaces the membership. All others are stored as empty,
+and every moment names an entry with a request.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import struct
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate, pairwise
+from typing import Final, NamedTuple
+
+from pyetcd.archive.objects import Objects
+
+PART_BYTES: Final = 4 << 20  # of the database, before compression
+TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
+
+_SEGMENT_NAME: Final = re.compile(r"/log/[0-9]{12}\.segment$")
+_BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
+_LENGTH_BYTES: Final = 4
+
+
+class Moment(NamedTuple):
+    """The state after the log entry with the index `entry`."""
+
+    entry: int
+    revision: int
+    unix_ms: int
+
+
+class Batch(NamedTuple):
+    """Consecutive entries that were applied together. `lengths` says how `data` divides into them."""
+
+    end: Moment
+    lengths: bytes
+    data: bytes
+
+    @classmethod
+    def of(cls, end: Moment, entries: Sequence[bytes]) -> Batch:
+        return cls(end, struct.pack(f"<{len(entries)}I", *map(len, entries)), b"".join(entries))
+
+    @property
+    def previous(self) -> int:
+        """The index of the entry before the first."""
+        return self.end.entry - len(self.lengths) // _LENGTH_BYTES
+
+    def entries_after(self, index: int) -> list[bytes]:
+        lengths = struct.unpack(f"<{self.end.entry - self.previous}I", self.lengths)
+        offsets = list(accumulate(lengths, initial=0))[max(index - self.previous, 0) :]
+        return [self.data[start:end] for start, end in pairwise(offsets)]
+
+
+class Segment(NamedTuple):
+    """The header of a segment, which holds the entries after `start` up to `end`. There may be none."""
+
+    number: int
+    origin: str  # the timeline's first fingerprint; it tells timelines apart if a name is used again
+    run: int  # the number of the segment since which no entry is missing and time has not gone back
+    start: Moment
+    end: Moment
+    fingerprint: str  # of the entry at `end`
+    base_ms: int  # the time of the newest base that leads here, or 0 if there is none
+    member: str = ""  # the writer's ID
+    term: int = 0  # the writer's raft term if it was the preferred writer, otherwise 0
+    hash: Sequence[int] = ()  # a HashKV of the writer: hash, compacted revision, revision
+
+
+class Base(NamedTuple):
+    """The description of a copy of the database. It is written last, so it marks the copy as complete."""
+
+    name: str
+    origin: str
+    segment: int  # this segment ends at or before `moment`, so a replay needs only later ones
+    moment: Moment
+    size: int
+    heartbeat_ms: int  # these three settings affect how leases are stored
+    election_ms: int
+    persists_checkpoints: bool
+
+
+class Timeline:
+    """Reads and writes the objects of one timeline. All calls block."""
+
+    def __init__(self, objects: Objects, name: str) -> None:
+        self.name = name
+        self.store = objects.store
+        self._objects = objects
+
+    @property
+    def cluster_id(self) -> int:
+        return int(self.name.partition("-")[0], 16)
+
+    @property
+    def serial(self) -> int:
+        return int(self.name.partition("-")[2])
+
+    def log_sizes(self) -> dict[str, int]:
+        return self.store.sizes(f"{self.name}/log")
+
+    def base_sizes(self) -> dict[str, int]:
+        return self.store.sizes(f"{self.name}/bases")
+
+    def segment_name(self, number: int) -> str:
+        return f"{self.name}/log/{number:012d}.segment"
+
+    def base_name(self, segment: int, member_id: int, unix_ms: int) -> str:
+        return f"{self.name}/bases/{segment:012d}-{member_id:x}-{unix_ms}"
+
+    def write_segment(self, segment: Segment, batches: Iterable[Batch]) -> None:
+        parts: list[bytes] = []
+        for end, lengths, data in batches:
+            parts += (_BATCH.pack(*end, len(lengths), len(data)), lengths, data)
+        header = json.dumps(segment._asdict()).encode()
+        self._objects.create(self.segment_name(segment.number), header, b"".join(parts))
+
+    def header(self, number: int) -> Segment:
+        return _segment(self._objects.read(self.segment_name(number), with_body=False)[0])
+
+    def segment(self, number: int) -> tuple[Segment, list[Batch]]:
+        header, body = self._objects.read(self.segment_name(number))
+        batches, at = [], 0
+        while at < len(body):
+            *moment, lengths_bytes, data_bytes = _BATCH.unpack_from(body, at)
+            middle = at + _BATCH.size + lengths_bytes
+            at = middle + data_bytes
+            batches.append(Batch(Moment(*moment), body[middle - lengths_bytes : middle], body[middle:at]))
+        return _segment(header), batches
+
+    def write_part(self, name: str, data: bytes) -> None:
+        self._objects.create(name, b"", zlib.compress(data, 1))
+
+    def write_base(self, base: Base) -> None:
+        self._objects.create(f"{base.name}.base", json.dumps(base._asdict()).encode())
+
+    def base(self, name: str) -> Base:
+        base = Base(**json.loads(self._objects.read(name)[0]))
+        return base._replace(moment=Moment(*base.moment))
+
+    def database(self, base: Base) -> Iterator[bytes]:
+        """Yield a base's database file in pieces."""
+        for name in part_names(base):
+            yield zlib.decompress(self._objects.read(name)[1])
+
+
+def timelines(objects: Objects) -> list[Timeline]:
+    names = sorted(filter(TIMELINE_NAME.fullmatch, objects.store.folders()))
+    return [Timeline(objects, name) for name in names]
+
+
+def timeline_name(cluster_id: int, serial: int) -> str:
+    return f"{cluster_id:016x}-{serial:04d}"
+
+
+def number_in(name: str) -> int:
+    """Return the segment number with which an object's name begins, or 0 for a foreign file."""
+    match = re.search(r"/([0-9]{12})[.-][^/]*$", name)
+    return int(match[1]) if match else 0
+
+
+def segment_numbers(names: Iterable[str]) -> list[int]:
+    return sorted({number_in(name) for name in names if _SEGMENT_NAME.search(name)})
+
+
+def part_names(base: Base) -> list[str]:
+    return [f"{base.name}.{at // PART_BYTES:06d}.part" for at in range(0, base.size, PART_BYTES)]
+
+
+def _segment(header: bytes) -> Segment:
+    read = Segment(**json.loads(header))
+    return read._replace(start=Moment(*read.start), end=Moment(*read.end), hash=tuple(read.hash))

@@ -1,0 +1,123 @@
+"""Protects the archive's objects with checksums or, given a key, with authenticated encryption.
+
+An object is a preamble, a short header and a body. The header can be read and verified alone. Both are bound
+to the object's name, so an object that was copied to another name counts as damaged.
+"""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import hmac
+import os
+import struct
+from contextlib import suppress
+from typing import Final
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from pyetcd._native import crc32c
+from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.stores import Store, open_store
+
+MAGIC: Final = b"pyetcdar"
+VERSION: Final = 1
+KEY_BYTES: Final = 32
+KEY_FILE_BYTES_MAX: Final = 1024
+HEAD_BYTES: Final = 2048  # the preamble and the header fit into this
+
+_PREAMBLE: Final = struct.Struct("<8sI8s16sIQ")  # magic, version, key ID, salt, lengths of header and body
+_CRC_BYTES: Final = 4
+_TAG_BYTES: Final = 16
+_NO_KEY: Final = bytes(8)
+_HEADER_NONCE: Final = bytes(12)  # each object has its own key, so the nonces can be constant
+_BODY_NONCE: Final = bytes(11) + b"\1"
+
+
+def read_key(path: str) -> bytes:
+    """Read a 256-bit key that is stored in hexadecimal, in base64 or as 32 bytes."""
+    try:
+        with open(path, "rb") as file:
+            data = file.read(KEY_FILE_BYTES_MAX)
+    except OSError as error:
+        raise ArchiveError(f"cannot read the archive's key file {path}: {error.strerror}") from None
+    if len(data) == KEY_BYTES:
+        return data
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    with suppress(ValueError):
+        text = "".join(data.decode("utf-16" if is_wide else "utf-8-sig").split())
+        key = bytes.fromhex(text) if len(text) == 2 * KEY_BYTES else base64.b64decode(text, validate=True)
+        if len(key) == KEY_BYTES:
+            return key
+    raise ArchiveError(f"{path} does not hold a 256-bit key; `openssl rand -hex 32` makes one")
+
+
+def open_objects(place: str, key_file: str = "", *, may_create: bool = False) -> Objects:
+    """Check the place's form and read the key. This does not access the store."""
+    return Objects(open_store(place, may_create=may_create), read_key(key_file) if key_file else b"")
+
+
+def _checksum(data: bytes, context: bytes = b"") -> bytes:
+    return crc32c(data, crc32c(context)).to_bytes(_CRC_BYTES, "little")
+
+
+class Objects:
+    """Reads raise Damaged for damage, and a plain ArchiveError for a wrong key or an unknown version."""
+
+    def __init__(self, store: Store, key: bytes = b"") -> None:
+        self.store = store
+        self._key = key
+        self._key_id = hmac.digest(key, b"id", "sha256")[:8] if key else _NO_KEY
+
+    def create(self, name: str, header: bytes, body: bytes = b"") -> None:
+        salt, added = os.urandom(16), _TAG_BYTES if self._key else _CRC_BYTES
+        preamble = _PREAMBLE.pack(MAGIC, VERSION, self._key_id, salt, len(header) + added, len(body) + added)
+        context = preamble + name.encode()
+        parts = [preamble, _checksum(preamble)]
+        for nonce, data in ((_HEADER_NONCE, header), (_BODY_NONCE, body)):
+            if self._key:
+                parts.append(self._cipher(salt).encrypt(nonce, data, context))
+            else:
+                parts += [data, _checksum(data, context)]
+        self.store.create(name, parts)
+
+    def read(self, name: str, *, with_body: bool = True) -> tuple[bytes, bytes]:
+        """Return the header and the body. Without `with_body`, only the body's length is checked."""
+        data, size = self.store.read(name, None if with_body else HEAD_BYTES)
+        preamble, start = data[: _PREAMBLE.size], _PREAMBLE.size + _CRC_BYTES
+        if len(data) < start:
+            raise Damaged(f"{name} is incomplete: it has only {size} bytes")
+        magic, version, key_id, salt, header_bytes, body_bytes = _PREAMBLE.unpack(preamble)
+        if magic != MAGIC or data[_PREAMBLE.size : start] != _checksum(preamble):
+            raise Damaged(f"{name} is damaged: it does not begin like an object of an archive")
+        if version != VERSION:
+            raise ArchiveError(f"{name} has format version {version}; this program reads version {VERSION}")
+        self._check_key(name, key_id)
+        middle, end = start + header_bytes, start + header_bytes + body_bytes
+        if size != end:
+            raise Damaged(f"{name} is {'incomplete' if size < end else 'damaged'}: {size} bytes, not {end}")
+        context = preamble + name.encode()
+
+        def opened(nonce: bytes, block: bytes) -> bytes:
+            if self._key:
+                with suppress(InvalidTag):
+                    return self._cipher(salt).decrypt(nonce, block, context)
+            elif block[-_CRC_BYTES:] == _checksum(plain := block[:-_CRC_BYTES], context):
+                return plain
+            raise Damaged(f"{name} is damaged: its checksum does not match")
+
+        header = opened(_HEADER_NONCE, data[start:middle])
+        return header, opened(_BODY_NONCE, data[middle:]) if with_body else b""
+
+    def _cipher(self, salt: bytes) -> AESGCM:
+        return AESGCM(hmac.digest(self._key, salt, "sha256"))
+
+    def _check_key(self, name: str, key_id: bytes) -> None:
+        if key_id == self._key_id:
+            return
+        if not self._key:
+            raise ArchiveError(f"{name} is encrypted: give its key with --archive-key-file")
+        if key_id == _NO_KEY:
+            raise ArchiveError(f"{name} is not encrypted, but --archive-key-file is set")
+        raise ArchiveError(f"wrong key: {name} needs the key {key_id.hex()}, not {self._key_id.hex()}")

@@ -1,0 +1,141 @@
+"""The interface to an archive's storage, and its implementation for a directory.
+
+All calls block, possibly for ever, so a member makes them in threads. The simulator replaces this seam.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import secrets
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Final, Protocol
+
+from pyetcd.archive.errors import ArchiveError, Missing, Taken
+from pyetcd.storage.files import OsFiles
+
+_NO_HARD_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
+
+
+class Store(Protocol):
+    """Immutable objects whose names are paths. Every failure is an ArchiveError."""
+
+    def create(self, name: str, parts: Sequence[bytes]) -> None:
+        """Store an object durably. Of several callers with one name, all but one get Taken."""
+
+    def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
+        """Return an object, or its first `limit` bytes, and its whole size. Raises Missing."""
+
+    def folders(self) -> list[str]:
+        """Return the names of the top-level folders."""
+
+    def sizes(self, folder: str) -> dict[str, int]:
+        """Return the size of each object in a folder, by its full name."""
+
+    def delete(self, name: str) -> None:
+        """Remove an object if it exists."""
+
+
+def open_store(place: str, *, may_create: bool = False) -> Store:
+    """Return the store for a directory or an `s3://` address, without accessing it."""
+    if place.startswith("s3://"):
+        try:
+            from pyetcd.archive.s3 import Bucket
+        except ImportError as error:
+            raise ArchiveError(f"an archive in S3 needs pyetcd's extra `s3`: {error}") from None
+        return Bucket(place)
+    if not place or "://" in place:
+        raise ArchiveError("an archive's place must be the path of a directory, or s3://BUCKET/PREFIX")
+    return Directory(place, may_create)
+
+
+class Directory:
+    """A store in a directory.
+
+    With `may_create`, the first use creates the directory. If it disappears later, it is not created again:
+    its file system was probably unmounted, and the archive would fill the disk below.
+    """
+
+    def __init__(self, path: str, may_create: bool = False) -> None:
+        self._root = os.path.abspath(path)
+        self._may_create = may_create
+        self._files = OsFiles()
+
+    @contextmanager
+    def _access(self, verb: str, name: str) -> Iterator[str]:
+        path = os.path.join(self._root, name).rstrip("/")
+        try:
+            if self._may_create and not os.path.exists(self._root):
+                self._files.mkdir(self._root, parents=True)
+                self._files.fsync_dir(os.path.dirname(self._root))
+            self._may_create = False
+            os.stat(self._root)
+            yield path
+        except OSError as error:
+            raise ArchiveError(f"cannot {verb} {path}: {error.strerror}") from None
+
+    def create(self, name: str, parts: Sequence[bytes]) -> None:
+        with self._access("write", name) as path:
+            folder = os.path.dirname(path)
+            self._make(folder)
+            try:
+                self._publish(path, parts)
+            except FileExistsError:
+                raise Taken(f"{name} exists") from None
+            self._files.fsync_dir(folder)
+
+    def _make(self, folder: str) -> None:
+        if folder != self._root and not os.path.isdir(folder):
+            self._make(os.path.dirname(folder))
+            with suppress(FileExistsError):
+                self._files.mkdir(folder)
+            self._files.fsync_dir(os.path.dirname(folder))
+
+    def _publish(self, path: str, parts: Sequence[bytes]) -> None:
+        """Name a complete file with a hard link, which unlike a rename never replaces another file."""
+        temporary = f"{path}.{secrets.token_hex(8)}.tmp"
+        self._write(temporary, parts)
+        try:
+            os.link(temporary, path)
+        except OSError as error:
+            if error.errno not in _NO_HARD_LINKS:
+                raise
+            self._write(path, parts)  # readers recognise an incomplete object by its length
+        finally:
+            os.unlink(temporary)
+
+    def _write(self, path: str, parts: Sequence[bytes]) -> None:
+        fd = self._files.open(path, create=True, exclusive=True)
+        try:
+            self._files.pwritev(fd, parts, 0)
+            self._files.fsync(fd)
+        except OSError:
+            os.unlink(path)
+            raise
+        finally:
+            self._files.close(fd)
+
+    def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
+        with self._access("read", name) as path:
+            try:
+                with open(path, "rb") as file:
+                    return file.read(limit), os.fstat(file.fileno()).st_size
+            except FileNotFoundError:
+                raise Missing(f"{name} is missing") from None
+
+    def folders(self) -> list[str]:
+        with self._access("list", ""), os.scandir(self._root) as entries:
+            return [entry.name for entry in entries if entry.is_dir()]
+
+    def sizes(self, folder: str) -> dict[str, int]:
+        found = {}
+        with self._access("list", folder) as path, suppress(FileNotFoundError), os.scandir(path) as entries:
+            for entry in entries:
+                with suppress(FileNotFoundError):
+                    found[f"{folder}/{entry.name}"] = entry.stat().st_size
+        return found
+
+    def delete(self, name: str) -> None:
+        with self._access("remove", name) as path, suppress(FileNotFoundError):
+            os.unlink(path)

@@ -1,0 +1,86 @@
+"""Reads times as people type them, and prints them in a form that can be typed again."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from typing import Final
+from zoneinfo import ZoneInfo
+
+from pyetcd.archive.errors import ArchiveError
+
+TEXT_MAX: Final = 100
+_EXAMPLES: Final = '"2026-03-01 14:05:30 +01:00", "yesterday 14:05 Europe/Berlin", "14:05 UTC" or "10m ago"'
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+_MILLISECOND: Final = timedelta(milliseconds=1)
+_AMOUNT: Final = r"(\d+(?:\.\d+)?) ?(s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?)(?![a-z]) ?"
+_UNIT_SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+_ABSOLUTE: Final = re.compile(
+    r"(?:(?P<day>\d{4}[-/]\d\d[-/]\d\d|today|yesterday)[ T])?"
+    r"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(?:(?P<half>[ap]m)\b)? ?(?P<zone>.*)",
+    re.IGNORECASE,
+)
+_OFFSET: Final = re.compile(r"(?:UTC|GMT)?([+-])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]+)?")
+
+
+def shown(unix_ms: int) -> str:
+    return (_EPOCH + unix_ms * _MILLISECOND).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def parse_time(text: str, now: float) -> tuple[int, str]:
+    """Return the milliseconds since 1970, and the zone that was assumed if the text names none."""
+    text = " ".join(text.split())
+    reason = ""
+    try:
+        if len(text) > TEXT_MAX:
+            raise ValueError("it is too long")
+        if re.fullmatch(r"@\d+(\.\d+)?", text):
+            return _unix_ms(datetime.fromtimestamp(float(text[1:]), UTC)), ""
+        if re.fullmatch(f"(?:{_AMOUNT})+ago", text.lower()):
+            amounts = re.findall(_AMOUNT, text.lower())
+            seconds = sum(float(number) * _UNIT_SECONDS[unit[0]] for number, unit in amounts)
+            return _unix_ms(datetime.fromtimestamp(now - seconds, UTC)), ""
+        if match := _ABSOLUTE.fullmatch(text):
+            return _absolute(match, now)
+    except (ValueError, OverflowError, OSError) as error:
+        reason = f": {error}"
+    raise ArchiveError(f'cannot read the time "{text[:TEXT_MAX]}"{reason}; write it like {_EXAMPLES}')
+
+
+def _unix_ms(moment: datetime) -> int:
+    return (moment.astimezone(UTC) - _EPOCH) // _MILLISECOND
+
+
+def _absolute(match: re.Match[str], now: float) -> tuple[int, str]:
+    zone = _zone(match["zone"], now)
+    today = datetime.fromtimestamp(now, zone).date()
+    word = (match["day"] or "today").lower().replace("/", "-")
+    day = {"today": today, "yesterday": today - timedelta(days=1)}.get(word) or date.fromisoformat(word)
+    hour = int(match["hour"])
+    if match["half"]:
+        if not 1 <= hour <= 12:
+            raise ValueError("with am or pm, the hour must be in 1..12")
+        hour = hour % 12 + (12 if match["half"].lower() == "pm" else 0)
+    moment = datetime.combine(day, time.fromisoformat(f"{hour:02d}{match['rest']}"), zone)
+    if moment.timestamp() != moment.replace(fold=1).timestamp():
+        raise ValueError("daylight saving time skips or repeats it, so it needs an offset")
+    return _unix_ms(moment), "" if zone else moment.astimezone().strftime("%Z (%z)")
+
+
+def _zone(name: str, now: float) -> tzinfo | None:
+    """Return None for the local zone. Abbreviations are ambiguous, so only the local one is accepted."""
+    if not name:
+        return None
+    if name.upper() in ("Z", "UTC", "GMT"):
+        return UTC
+    if match := _OFFSET.fullmatch(name.upper()):
+        offset = timedelta(hours=int(match[2]), minutes=int(match[3] or 0))
+        return timezone(offset if match[1] == "+" else -offset)
+    local = datetime.fromtimestamp(now).astimezone()
+    if name.upper() == local.tzname():
+        return local.tzinfo
+    if "/" in name:
+        with suppress(KeyError, ValueError, OSError):
+            return ZoneInfo(name)
+    raise ValueError(f'the zone "{name}" is unknown or ambiguous')

@@ -1,0 +1,55 @@
+"""Finds the ends of a cluster's timelines. These calls block."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from pyetcd.archive.errors import Damaged, Missing
+from pyetcd.archive.layout import Segment, Timeline, segment_numbers, timeline_name, timelines
+from pyetcd.archive.objects import Objects
+
+PROBES_MAX: Final = 100  # beyond this many new segments, a listing is quicker
+
+
+class Tip(NamedTuple):
+    """A timeline's last sound segment, and the first number after it that is free."""
+
+    timeline: Timeline
+    segment: Segment
+    free: int
+
+
+def find_tips(objects: Objects, cluster_id: int) -> tuple[list[Tip], Timeline]:
+    """Return the tips of a cluster's timelines, newest first, and the timeline to start if none fits.
+
+    Members that search at the same time choose the same new timeline, and only one of them can start it.
+    """
+    tips: list[Tip] = []
+    serial = 0
+    for timeline in reversed(timelines(objects)):
+        numbers = segment_numbers(timeline.log_sizes()) if timeline.cluster_id == cluster_id else []
+        for number in reversed(numbers):
+            serial = max(serial, timeline.serial)
+            with suppress(Damaged):
+                tips.append(Tip(timeline, timeline.header(number), numbers[-1] + 1))
+                break
+    return tips, Timeline(objects, timeline_name(cluster_id, serial + 1))
+
+
+def follow(tip: Tip) -> Tip | None:
+    """Return the timeline's present tip without listing it, or None if that takes `find_tips`."""
+    timeline, segment, free = tip
+    try:
+        if timeline.header(segment.number) != segment:
+            return None
+    except Damaged:  # the segments after it may have expired too, and their numbers must not be used again
+        return None
+    for number in range(free, free + PROBES_MAX):
+        try:
+            segment = timeline.header(number)
+        except Missing:
+            return Tip(timeline, segment, number)
+        except Damaged:
+            continue
+    return None

@@ -1,0 +1,214 @@
+"""`archive info`, `archive verify` and `archive expire`, and the part of a restore that reads an archive."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import pairwise
+
+from pyetcd import logs
+from pyetcd.archive.catalog import Catalog, described, read_catalogs
+from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.expiry import expired
+from pyetcd.archive.layout import Moment, part_names
+from pyetcd.archive.objects import open_objects
+from pyetcd.archive.replay import Replay, Wish, rebuild, scratch_database
+from pyetcd.archive.times import parse_time, shown
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdutl import log_setup
+from pyetcd.cli.etcdutl.progress import Progress
+from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
+from pyetcd.logs.gotext import decimal_size
+from pyetcd.mvcc.answer import finish
+
+_log = logs.get("etcdutl")
+
+
+@contextmanager
+def _exit_on_error(code: int = ERROR) -> Iterator[None]:
+    try:
+        yield
+    except ArchiveError as error:
+        raise Exit(code, str(error)) from None
+
+
+def _catalogs(call: Invocation) -> list[Catalog]:
+    return read_catalogs(open_objects(call.args[0], call.text("archive-key-file")), call.text("timeline"))
+
+
+def _output_format(call: Invocation, *supported: str) -> str:
+    name = call.text("write-out")
+    if name not in supported:
+        raise Exit(BAD_FEATURE, f"{name} not supported as output format; use {' or '.join(supported)}")
+    return name
+
+
+@_exit_on_error()
+def info(call: Invocation) -> None:
+    if _output_format(call, "simple", "json") == "json":
+        print(json.dumps([_as_json(catalog) for catalog in _catalogs(call)], separators=(",", ":")))
+        return
+    for catalog in _catalogs(call):
+        _describe(catalog)
+
+
+def _gaps(catalog: Catalog) -> list[tuple[Moment, Moment]]:
+    """Return the moments around each gap. The last gap is open if the log goes on without a base."""
+    windows, runs = catalog.windows(), catalog.runs()
+    gaps = [(before.end, after.start) for before, after in pairwise(windows)]
+    if windows and runs and runs[-1].end.entry > windows[-1].end.entry:
+        gaps.append((windows[-1].end, runs[-1].end))
+    return gaps
+
+
+def _unfinished(catalog: Catalog) -> int:
+    """Count the objects of writes that were interrupted, or are still under way."""
+    others = set(catalog.log_sizes | catalog.base_sizes).difference(*map(part_names, catalog.bases))
+    return sum(name.endswith((".tmp", ".part")) for name in others)
+
+
+def _describe(catalog: Catalog) -> None:
+    windows, gaps = catalog.windows(), _gaps(catalog)
+    rows = [] if windows else [("restorable", "nothing, because no base is complete")]
+    for at, window in enumerate(windows):
+        rows.append(("restorable", f"from {described(window.start)} to {described(window.end)}"))
+        rows += [("gap", f"between {described(start)} and {described(end)}") for start, end in gaps[at:][:1]]
+    rows.append(("bases", f"{len(catalog.bases)}, {decimal_size(sum(catalog.base_sizes.values()))}"))
+    rows.append(("segments", f"{len(catalog.numbers)}, {decimal_size(sum(catalog.log_sizes.values()))}"))
+    if unfinished := _unfinished(catalog):
+        rows.append(("unfinished", f"{unfinished}, which no restore uses"))
+    rows += [("damage", line) for line in catalog.damage]
+    print(f"timeline {catalog.timeline.name}")
+    for label, text in rows:
+        print(f"  {label:<10}  {text}")
+
+
+def _as_json(catalog: Catalog) -> dict[str, object]:
+    def point(moment: Moment) -> dict[str, object]:
+        return {"revision": moment.revision, "time": shown(moment.unix_ms)}
+
+    return {
+        "timeline": catalog.timeline.name,
+        "windows": [{"from": point(each.start), "to": point(each.end)} for each in catalog.windows()],
+        "gaps": [{"from": point(start), "to": point(end)} for start, end in _gaps(catalog)],
+        "bases": [{**point(base.moment), "database_bytes": base.size} for base in catalog.bases],
+        "base_bytes": sum(catalog.base_sizes.values()),
+        "segments": len(catalog.numbers),
+        "segment_bytes": sum(catalog.log_sizes.values()),
+        "unfinished": _unfinished(catalog),
+        "damage": catalog.damage,
+    }
+
+
+@_exit_on_error()
+def verify(call: Invocation) -> None:
+    _output_format(call, "simple")
+    catalogs = _catalogs(call)
+    for catalog in catalogs:
+        log_setup.to_console()
+        _read_all(catalog)
+        _describe(catalog)
+        if call.on("restore") and catalog.windows():
+            log_setup.to_nowhere()
+            with scratch_database() as path:
+                rebuild([catalog], Wish(compares_hashes=True), path, _describe_rebuilt)
+    if any(catalog.damage for catalog in catalogs):
+        raise Exit(ERROR, "the archive is damaged; the moments listed as restorable are not affected")
+    if not any(catalog.windows() for catalog in catalogs):
+        raise Exit(ERROR, "the archive has no complete base, so nothing can be restored")
+    print("The archive is sound.")
+
+
+def _read_all(catalog: Catalog) -> None:
+    """Read every object, so that the catalog knows all damage."""
+    name_of, numbers, bases = catalog.timeline.segment_name, list(catalog.numbers), list(catalog.bases)
+    first_needed = bases[0].segment if bases else 0
+    for before, after in pairwise([first_needed - 1, *(each for each in numbers if each >= first_needed)]):
+        if bases and after > before + 1:
+            rest = f", and the {after - before - 2} after it" if after > before + 2 else ""
+            catalog.damage.append(f"{name_of(before + 1)} is missing{rest}")
+    if bases and bases[-1].segment > max(numbers, default=0):
+        catalog.damage.append(f"{name_of(bases[-1].segment)} is missing")
+    done = 0
+    progress = Progress("verifying", sum(catalog.log_sizes.values()) + sum(base.size for base in bases))
+    for base in bases:
+        catalog.is_sound(base)
+        progress.reached(done := done + base.size)
+    for number in numbers:
+        with suppress(Damaged):
+            catalog.segment(number)
+        progress.reached(done := done + catalog.log_sizes[name_of(number)])
+    progress.close()
+
+
+def _describe_rebuilt(replay: Replay) -> None:
+    store, compared = replay.store, replay.compared
+    print(f"  rebuilt     revision {store.revision}, hash {finish(store.hash_kv(0)).hash}")
+    if compared:
+        print(f"  hashes      {len(compared)} compared and equal, the last at revision {compared[-1]}")
+    else:
+        print("  hashes      none compared, because no member has recorded one since the last base")
+
+
+@_exit_on_error()
+def expire(call: Invocation) -> None:
+    _output_format(call, "simple")
+    seconds = call.number("retention") / 1e9
+    if seconds <= 0:
+        raise Exit(BAD_ARGS, "--retention must be positive")
+    catalogs = _catalogs(call)
+    sizes = expired(catalogs, time.time(), seconds)
+    for name in sizes:
+        if call.on("dry-run"):
+            print(name)
+        else:
+            catalogs[0].timeline.store.delete(name)
+    verb = "Would remove" if call.on("dry-run") else "Removed"
+    print(f"{verb} {len(sizes)} objects, {decimal_size(sum(sizes.values()))}.")
+
+
+@_exit_on_error(BAD_ARGS)
+def _wish(call: Invocation) -> Wish:
+    if call.flags["to-revision"].changed:
+        if call.flags["to-time"].changed:
+            raise ArchiveError("give either --to-revision or --to-time, not both")
+        if call.number("to-revision") < 1:
+            raise ArchiveError("--to-revision must be at least 1")
+        return Wish(revision=call.number("to-revision"))
+    if not call.flags["to-time"].changed:
+        raise ArchiveError(
+            "a restore from an archive needs --to-revision N, --to-time TIME or --to-time latest"
+        )
+    if call.text("to-time") == "latest":
+        return Wish()
+    unix_ms, zone = parse_time(call.text("to-time"), time.time())
+    if zone:
+        _log.warn("--to-time names no zone; taking the local one", {"zone": zone, "time": shown(unix_ms)})
+    return Wish(unix_ms=unix_ms)
+
+
+def rebuilder(call: Invocation) -> Callable[[str], None]:
+    """Check the flags of `snapshot restore`. Return a function that writes their database to a path."""
+    wish = _wish(call)
+
+    @_exit_on_error()
+    def write(path: str) -> None:
+        catalogs = _catalogs(call)
+        log_setup.to_nowhere()  # the replayed entries would log as if they happened now
+        try:
+            window, reached = rebuild(catalogs, wish, path, lambda done: (done.target.window, done.reached))
+        finally:
+            log_setup.to_console()
+        for line in (line for catalog in catalogs for line in catalog.damage):
+            _log.warn("left out a damaged object", {"error": line})
+        fields = {
+            "timeline": window.catalog.timeline.name,
+            "revision": reached.revision,
+            "entry": reached.entry,
+            "last-change": shown(reached.unix_ms),
+        }
+        _log.info("rebuilt the database from the archive", fields)
+
+    return write
