@@ -12,11 +12,12 @@ handshake. Without the check, a write would be lost with such a connection.
 from __future__ import annotations
 
 import os
-import time
 
 from pyetcd._native import Channel, RpcError
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
+from pyetcd.client.dialing import Deadline as Deadline
+from pyetcd.client.dialing import open_channel
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto import lite, retries
 from pyetcd.proto.retries import INTERNAL, UNAVAILABLE
@@ -60,26 +61,6 @@ class CallError(Exception):
     def as_grpc(self) -> str:
         """Return the text with its status code, as gRPC prints it."""
         return retries.grpc_text(self.code, self.message)
-
-
-class Deadline:
-    """The time by which an operation must finish. Without `seconds`, it never passes."""
-
-    __slots__ = ("_end",)
-
-    def __init__(self, seconds: float | None = None) -> None:
-        self._end = None if seconds is None else time.monotonic() + seconds
-
-    def left(self) -> float | None:
-        """Return the remaining seconds (at least 0), or None if there is no limit."""
-        return None if self._end is None else max(0.0, self._end - time.monotonic())
-
-    def passed(self) -> bool:
-        return self._end is not None and time.monotonic() >= self._end
-
-    def sleep(self, seconds: float) -> None:
-        left = self.left()
-        time.sleep(seconds if left is None else min(seconds, left))
 
 
 class Client:
@@ -220,8 +201,7 @@ class Client:
         channel = self._channels[self._current]
         if channel is None:
             channel = self._dial(self._targets[self._current])
-            seconds, left = self._patience or self._dial_seconds, deadline.left()
-            why = _silence(channel, seconds if left is None else min(seconds, left))
+            why = _silence(channel, deadline.cap(self._patience or self._dial_seconds))
             if why is not None:
                 channel.close()
                 self._note_silence()
@@ -239,19 +219,8 @@ class Client:
         if target.problem:
             desc = f"transport: Error while dialing: {target.problem}"
             raise CallError(UNAVAILABLE, f'{NOT_CONNECTED}desc = "{desc}"', unsent=True)
-        tls = self.settings.tls
         try:
-            return Channel(
-                target.address,
-                authority=target.authority,
-                tls=target.speaks_tls(tls is not None),
-                ca=tls.ca if tls else None,
-                cert=tls.cert if tls else None,
-                key=tls.key if tls else None,
-                server_name=(tls.server_name if tls else "") or target.server_name,
-                insecure_skip_verify=tls.skip_verify if tls else False,
-                connect_timeout=self._patience or self._dial_seconds,
-            )
+            return open_channel(target, self.settings.tls, self._patience or self._dial_seconds)
         except ValueError as error:
             raise Exit(BAD_ARGS, str(error)) from None
 

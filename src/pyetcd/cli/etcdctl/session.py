@@ -13,6 +13,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyetcd.cli.command import Invocation
     from pyetcd.cli.etcdctl.output import Printer
+    from pyetcd.client.blocking.client import Client as TypedClient
+    from pyetcd.client.config import Options
     from pyetcd.proto.lite import Message
 
 
@@ -44,6 +46,31 @@ class Session:
             return self.client.call(path, request, answer_type, deadline or self.deadline, reads=reads)
         except CallError as error:
             raise Exit(code, failure.format(error)) from None
+
+
+def client_options(settings: Settings) -> Options:
+    """Translate the global flags into options for `pyetcd.connect`."""
+    options: Options = {
+        "token": settings.token,
+        "timeout": settings.command_timeout if settings.command_timeout > 0 else None,
+        "dial_timeout": settings.dial_timeout if settings.dial_timeout > 0 else None,
+    }
+    if settings.username and settings.password:
+        options |= {"user": settings.username, "password": settings.password}
+    if tls := settings.tls:
+        options |= {"tls": True, "cacert": tls.ca, "cert": tls.cert, "key": tls.key}
+        options |= {"server_name": tls.server_name, "insecure_skip_tls_verify": tls.skip_verify}
+    return options
+
+
+def typed_client(settings: Settings) -> TypedClient:
+    """Return the package's client, for commands that need not mimic the retries and logs of Go's etcdctl."""
+    from pyetcd.client.blocking.client import connect
+
+    try:
+        return connect(settings.endpoints, **client_options(settings))
+    except ValueError as error:
+        raise Exit(BAD_ARGS, str(error)) from None
 
 
 def printer_for(settings: Settings) -> Printer:

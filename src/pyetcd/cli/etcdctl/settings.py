@@ -19,6 +19,8 @@ from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.tree import FORMATS
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, BAD_FEATURE, CANCELED_PROMPT, ERROR, Exit
+from pyetcd.client.dialing import AROUND_TOKEN
+from pyetcd.client.dialing import Tls as Tls
 from pyetcd.logs.gotext import os_error
 
 TYPE_CHECKING = False
@@ -28,28 +30,8 @@ if TYPE_CHECKING:
 
 PREFIX = "ETCDCTL_"
 VERBATIM = ("ETCDCTL_USER", "ETCDCTL_PASSWORD", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
-# `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
-AROUND_TOKEN = "\ufeff\udcff\udcfe \t\r\n"
 DEFAULT_SEND_BYTES = 2 * 1024 * 1024
 NS = 1e-9
-
-
-class Tls:
-    """TLS settings. Certificates and key are PEM texts.
-
-    `server_name`, if set, replaces the endpoint's host name when the server's certificate is verified.
-    """
-
-    __slots__ = ("ca", "cert", "key", "server_name", "skip_verify")
-
-    def __init__(
-        self, ca: bytes | None, cert: bytes | None, key: bytes | None, skip_verify: bool, server_name: str
-    ) -> None:
-        self.server_name = server_name
-        self.ca = ca
-        self.cert = cert
-        self.key = key
-        self.skip_verify = skip_verify
 
 
 class Settings:

@@ -1,0 +1,8 @@
+"""A typed client for etcd 3.4 and later. Programs import it from `pyetcd`, starting with `pyetcd.connect`.
+
+`aio` holds the asyncio client, and `scripts/unasync.py` generates `blocking` from it. Only their `runtime`
+modules are written twice. The modules at this level never wait for the network, and serve both.
+
+To keep the import quick, the blocking client loads neither protobuf, asyncio, dataclasses nor logging. This
+file stays empty because etcdctl imports `dialing` on every run.
+"""

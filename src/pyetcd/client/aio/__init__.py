@@ -1,0 +1,1 @@
+"""The asyncio client. After a change here, run `scripts/unasync.py` to regenerate the blocking client."""

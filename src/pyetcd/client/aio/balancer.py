@@ -1,0 +1,129 @@
+"""Chooses the endpoint for each call, and detects members that have stopped serving.
+
+All calls use one endpoint until it fails. A broken connection shows at once, but a frozen or partitioned
+member is merely silent, and so is one that works on a large request. Probes tell them apart, in three steps
+that each take a third of `failover_timeout`:
+
+1. A call waits without a reply, and reports a suspicion.
+2. A background check probes the member.
+3. The check probes the other members too. If one responds and the suspect still has not, it has failed.
+
+Threads share this state without locks. A race costs at most one more probe or connection.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack, closing
+from time import monotonic
+
+from pyetcd._native import Channel
+from pyetcd.client.aio import runtime
+from pyetcd.client.config import Config
+from pyetcd.client.dialing import Deadline, open_channel
+from pyetcd.client.log import logger
+from pyetcd.client.policy import Probe, is_healthy
+from pyetcd.cluster.endpoints import Target
+from pyetcd.proto import retries
+
+NEVER = float("-inf")
+PING_SECONDS = 10.0  # by default, etcd disconnects clients that ping more often than every 5 s
+
+
+class Endpoint:
+    """One address, its channel, and what the client has seen of it. Times are monotonic."""
+
+    def __init__(self, target: Target, config: Config) -> None:
+        self.url = target.endpoint
+        self._target = target
+        self._config = config
+        self._channel: Channel | None = open_channel(target, config.tls, config.dial_timeout, PING_SECONDS)
+        self.replied_at = NEVER
+        self.failed_at: dict[Probe, float] = {}
+        self.next_check_at: dict[Probe, float] = {}
+
+    def channel(self) -> Channel:
+        channel, config = self._channel, self._config
+        if channel is None:
+            channel = open_channel(self._target, config.reload_tls(), config.dial_timeout, PING_SECONDS)
+            self._channel = channel
+        return channel
+
+    def reset(self) -> None:
+        """Make the next call use a new connection. Calls in flight keep the old one."""
+        self._channel, self.replied_at = None, NEVER
+
+    def close(self) -> None:
+        if channel := self._channel:
+            channel.close()
+        self.reset()
+
+
+class Balancer:
+    """The endpoints of one client. `current` receives new calls."""
+
+    def __init__(self, config: Config) -> None:
+        self.endpoints = [Endpoint(target, config) for target in config.targets]
+        self.current = self.endpoints[int.from_bytes(os.urandom(2)) % len(self.endpoints)]  # spreads the load
+        self.can_fail_over = len(self.endpoints) > 1
+        self.step_seconds = config.failover_timeout / 3
+        self._check_seconds = config.failover_timeout + config.dial_timeout
+
+    def leave(self, endpoint: Endpoint, reason: str) -> None:
+        """Move on to the next endpoint after a failure, unless another call has done so."""
+        if not reason.startswith("etcdserver: "):  # otherwise the connection itself works
+            endpoint.reset()
+        if self.current is endpoint:
+            self.current = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
+            logger().debug("%s failed: %s", endpoint.url, reason)
+
+    def suspect(self, endpoint: Endpoint, probe: Probe, interval: float) -> None:
+        """Check a silent endpoint in the background, at most once per `interval`. See its `failed_at`."""
+        now = monotonic()
+        if not self.can_fail_over or now < endpoint.next_check_at.get(probe, NEVER):
+            return
+        endpoint.next_check_at[probe] = now + self._check_seconds
+
+        async def check() -> None:
+            try:
+                better = await self._find_better(endpoint, probe)
+            finally:
+                endpoint.next_check_at[probe] = now + interval
+            if better is not None:
+                if self.current is endpoint:
+                    self.current = better
+                endpoint.failed_at[probe] = monotonic()
+                logger().info("%s has stopped serving; failing over to %s", endpoint.url, better.url)
+
+        runtime.spawn(check, "pyetcd-probe")
+
+    async def _find_better(self, suspect: Endpoint, probe: Probe) -> Endpoint | None:
+        """Return an endpoint that passes the probe while `suspect` does not."""
+        deadline = Deadline(self._check_seconds)
+        metadata = retries.metadata("", has_leader=probe.needs_leader)
+        with ExitStack() as calls:
+
+            def send(endpoint: Endpoint) -> runtime.Call:
+                call = runtime.Call(endpoint.channel(), probe.path, probe.request, metadata, deadline.left())
+                return calls.enter_context(closing(call))
+
+            own = send(suspect)
+            if is_healthy(await own.wait(self.step_seconds)) or not self.can_fail_over:
+                return None
+            others = {endpoint: send(endpoint) for endpoint in self.endpoints if endpoint is not suspect}
+            while others:
+                await runtime.sleep(self.step_seconds)
+                replies = {endpoint: await call.wait(0) for endpoint, call in others.items()}
+                if is_healthy(await own.wait(0)):
+                    break
+                for endpoint, reply in replies.items():
+                    if is_healthy(reply):
+                        return endpoint
+                    if reply is not None:
+                        del others[endpoint]
+        return None
+
+    def close(self) -> None:
+        self.can_fail_over = False
+        for endpoint in self.endpoints:
+            endpoint.close()

@@ -1,0 +1,389 @@
+"""The client object. It imports leases, locks and administration on first use."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Literal, Self, TypeVar, Unpack
+
+from pyetcd.client import codec, errors, txn
+from pyetcd.client.aio import runtime
+from pyetcd.client.aio.connection import Connection
+from pyetcd.client.aio.transaction import AsyncTransaction, SnapshotCompacted
+from pyetcd.client.aio.watch import RANGE, AsyncWatch
+from pyetcd.client.arguments import (
+    Data,
+    HasLeaseId,
+    PageOptions,
+    RangeOptions,
+    to_bytes,
+    to_integer,
+    to_key,
+    to_span,
+)
+from pyetcd.client.config import Config, Options
+from pyetcd.client.policy import HAS_QUORUM, RESPONDS, Rpc, backoff
+from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
+from pyetcd.client.txn import Operation, Txn, TxnResult
+from pyetcd.proto.errors import ABORTED
+
+if TYPE_CHECKING:
+    from pyetcd.client.aio.admin import AsyncAuth, AsyncCluster, AsyncMaintenance
+    from pyetcd.client.aio.leases import AsyncLease, AsyncLeases, OnLost
+    from pyetcd.client.aio.locks import AsyncElection, AsyncLock
+
+T = TypeVar("T")
+
+LOCAL_RANGE = Rpc("KV/Range", RESPONDS, repeatable=True)
+PUT = Rpc("KV/Put")
+DELETE = Rpc("KV/DeleteRange")
+TXN = Rpc("KV/Txn")
+READ_ONLY_TXN = Rpc("KV/Txn", HAS_QUORUM, repeatable=True)
+COMPACT = Rpc("KV/Compact")
+PAGE_SIZE = 1000
+LOCK_TTL = 10
+CONFLICT_PAUSE_SHARE = 0.1  # of the usual back-off, because a conflict is over within a commit
+
+
+def connect_async(endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> AsyncClient:
+    """Return a client for the cluster at `endpoints`. It connects on first use.
+
+    Endpoints look like `host:2379`, `https://host:2379` or `unix://path`, in a list or separated by commas.
+    Without them, the client takes its settings from etcdctl's `ETCDCTL_*` variables, and defaults to
+    `127.0.0.1:2379`.
+    """
+    return AsyncClient(endpoints, **options)
+
+
+class AsyncClient:
+    """A client for one etcd cluster. Create one and share it; it also works after a fork.
+
+    Keys and values are bytes, and text is encoded as UTF-8. These arguments recur:
+
+    * `prefix=True` selects all keys that start with `key`, and `end` selects the range `[key, end)`.
+    * `revision` reads a past state, and raises Compacted if that is gone.
+    * `serializable=True` reads from one member. That works without a quorum, but may be out of date.
+    * `timeout` replaces the client's limit for a request and its retries, in seconds.
+
+    A call that reaches no member raises Unavailable. An unconfirmed write raises OutcomeUnknown.
+    """
+
+    def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
+        self.config = Config(endpoints, options)
+        self._connection = Connection(self.config)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {','.join(self.endpoints)}>"
+
+    @property
+    def endpoints(self) -> builtins.list[str]:
+        return [target.endpoint for target in self.config.targets]
+
+    def at(self, endpoints: str | Sequence[str], **options: Unpack[Options]) -> Self:
+        """Return a separate client for other endpoints, with this one's options as defaults."""
+        return type(self)(endpoints, **(self.config.options | options))
+
+    async def close(self) -> None:
+        """End all watches, release all locks, revoke the leases that are kept alive, and disconnect."""
+        await self._connection.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+    # Reading
+
+    async def get(
+        self, key: Data, *, revision: int = 0, serializable: bool = False, timeout: float | None = None
+    ) -> KeyValue | None:
+        """Return a key with its value and revisions, or None if it does not exist."""
+        if revision or serializable:
+            request = txn.get(key, revision=revision, serializable=serializable).request
+        else:
+            request = codec.span(to_key(key), b"")
+        rpc, connection = LOCAL_RANGE if serializable else RANGE, self._connection
+        return codec.first_key_value(await connection.call(rpc, request, connection.deadline(timeout)))
+
+    async def get_text(self, key: Data, default: T, *, timeout: float | None = None) -> str | T:
+        """Return a key's value as text, or `default` if the key does not exist."""
+        item = await self.get(key, timeout=timeout)
+        return default if item is None else item.text
+
+    async def exists(self, key: Data, *, timeout: float | None = None) -> bool:
+        return (await self.range(key, count_only=True, timeout=timeout)).total > 0
+
+    async def count(self, prefix: Data = "", *, revision: int = 0, timeout: float | None = None) -> int:
+        """Count the keys that start with `prefix`."""
+        result = await self.range(prefix, prefix=True, revision=revision, count_only=True, timeout=timeout)
+        return result.total
+
+    async def range(
+        self,
+        key: Data,
+        *,
+        prefix: bool = False,
+        end: Data | None = None,
+        timeout: float | None = None,
+        **options: Unpack[RangeOptions],
+    ) -> RangeResult:
+        """Send one Range request. The result has the cluster's current revision."""
+        rpc = LOCAL_RANGE if options.get("serializable") else RANGE
+        return await self._run(rpc, txn.get(key, prefix=prefix, end=end, **options), timeout)
+
+    async def pages(
+        self,
+        prefix: Data = "",
+        *,
+        start: Data | None = None,
+        end: Data | None = None,
+        page_size: int = PAGE_SIZE,
+        revision: int = 0,
+        keys_only: bool = False,
+        serializable: bool = False,
+        timeout: float | None = None,
+    ) -> AsyncIterator[RangeResult]:
+        """Yield the keys that start with `prefix` and lie in `[start, end)`, in order, a page at a time.
+
+        There is at least one page. All have the same `revision`, whatever is written meanwhile.
+        """
+        key, stop = to_span(prefix, True, None)
+        if start is not None:
+            key = max(key, to_bytes(start, "start"))
+        if end is not None and (bound := to_key(end, "end")) != b"\0":
+            stop = bound if stop == b"\0" else min(stop, bound)
+        while True:
+            page = await self.range(
+                key,
+                end=stop,
+                limit=to_integer(page_size, "page_size", 1),
+                revision=revision,
+                keys_only=keys_only,
+                serializable=serializable,
+                timeout=timeout,
+            )
+            revision = revision or page.revision
+            if page.more:
+                key = page.items[-1].key + b"\0"
+            yield page._replace(revision=revision)
+            if not page.more:
+                return
+
+    async def scan(self, prefix: Data = "", **options: Unpack[PageOptions]) -> AsyncIterator[KeyValue]:
+        """Like `pages`, but yield one key at a time."""
+        async for page in self.pages(prefix, **options):
+            for item in page.items:
+                yield item
+
+    async def list(self, prefix: Data = "", **options: Unpack[PageOptions]) -> builtins.list[KeyValue]:
+        """Return all keys that start with `prefix`, as of one revision. The options are those of `pages`."""
+        return [item async for page in self.pages(prefix, **options) for item in page.items]
+
+    async def history(
+        self, key: Data, *, revision: int = 0, timeout: float | None = None
+    ) -> AsyncIterator[KeyValue]:
+        """Yield the versions of a key, newest first, back to its creation or to the last compaction.
+
+        For a key that has been deleted, pass a `revision` at which it existed.
+        """
+        item = await self.get(key, revision=revision, timeout=timeout)
+        while item is not None:
+            yield item
+            try:
+                item = await self.get(key, revision=item.mod_revision - 1, timeout=timeout)
+            except errors.Compacted:
+                return
+
+    # Writing
+
+    async def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        lease: HasLeaseId | int | None = None,
+        ttl: int | None = None,
+        keep_lease: bool = False,
+        previous: bool = False,
+        timeout: float | None = None,
+    ) -> PutResult:
+        """Set a key. It is deleted when `lease` ends, or after `ttl` seconds.
+
+        A put detaches the key from its former lease, unless `keep_lease` is set.
+        """
+        if ttl is not None:
+            if lease or keep_lease:
+                raise ValueError("pass only one of lease, ttl and keep_lease")
+            key, value = to_key(key), to_bytes(value, "value")
+            lease = await self.leases.grant(ttl, timeout=timeout)
+        operation = txn.put(key, value, lease=lease, keep_lease=keep_lease, previous=previous)
+        return await self._run(PUT, operation, timeout)
+
+    async def delete(
+        self,
+        key: Data,
+        *,
+        prefix: bool = False,
+        end: Data | None = None,
+        previous: bool = False,
+        timeout: float | None = None,
+    ) -> DeleteResult:
+        """Delete a key, a prefix or a range."""
+        return await self._run(DELETE, txn.delete(key, prefix=prefix, end=end, previous=previous), timeout)
+
+    async def compact(self, revision: int, *, physical: bool = False, timeout: float | None = None) -> None:
+        """Discard the history before `revision`. With `physical`, wait until it has left the database."""
+        revision, deadline = to_integer(revision, "revision", 1), self._connection.deadline(timeout)
+        await self._connection.ask(COMPACT, "Compaction", deadline, revision=revision, physical=physical)
+
+    # Transactions
+
+    async def txn(self, transaction: Txn, *, timeout: float | None = None) -> TxnResult:
+        """Run a transaction that was built with `pyetcd.client.txn.when`."""
+        if not isinstance(transaction, Txn):
+            raise TypeError(f"expected when(...).then(...), not {type(transaction).__name__}")
+        return await self._run(TXN if transaction.writes else READ_ONLY_TXN, transaction, timeout)
+
+    async def create(
+        self, key: Data, value: Data, *, lease: HasLeaseId | int | None = None, timeout: float | None = None
+    ) -> bool:
+        """Set a key only if it does not exist. Return whether it was set."""
+        transaction = txn.when(txn.missing(key)).then(txn.put(key, value, lease=lease))
+        return bool(await self.txn(transaction, timeout=timeout))
+
+    async def replace(self, key: Data, old: Data, new: Data, *, timeout: float | None = None) -> bool:
+        """Set a key only if its value is `old`, and keep its lease. Return whether it was set."""
+        transaction = txn.when(txn.value(key) == old).then(txn.put(key, new, keep_lease=True))
+        return bool(await self.txn(transaction, timeout=timeout))
+
+    async def update(
+        self, key: Data, change: Callable[[KeyValue | None], Data], *, timeout: float | None = None
+    ) -> bytes:
+        """Atomically set a key to `change(current)`, keep its lease, and return the new value.
+
+        As in `transact`, the function may run several times.
+        """
+
+        async def attempt(transaction: AsyncTransaction) -> bytes:
+            current = await transaction.get(key)
+            value = to_bytes(change(current), "the new value")
+            transaction.put(key, value, lease=current.lease if current else None)
+            return value
+
+        return await self.transact(attempt, timeout=timeout)
+
+    async def transact(
+        self, function: Callable[[AsyncTransaction], Awaitable[T]], *, timeout: float | None = None
+    ) -> T:
+        """Call `function` with a transaction, commit its writes atomically, and return its result.
+
+        If a key that it read has changed, the function runs again, so it should have no other effects. No new
+        attempt starts after `timeout`; Conflict is raised instead.
+        """
+        deadline, conflicts = self._connection.deadline(timeout), 0
+        while True:
+            transaction = AsyncTransaction(self)
+            with suppress(SnapshotCompacted):
+                result = await function(transaction)
+                if await transaction._commit():
+                    return result
+            conflicts += 1
+            await runtime.sleep(deadline.cap(backoff(conflicts) * CONFLICT_PAUSE_SHARE))
+            if deadline.passed():
+                raise errors.Conflict(f"other writers changed the keys in all {conflicts} attempts", ABORTED)
+
+    # Watches, leases and locks
+
+    def watch(
+        self,
+        key: Data,
+        *,
+        prefix: bool = False,
+        end: Data | None = None,
+        start_revision: int = 0,
+        previous: bool = False,
+        only: Literal["put", "delete"] | None = None,
+    ) -> AsyncWatch:
+        """Watch a key, a prefix or a range, from now on or from `start_revision`."""
+        return AsyncWatch(self._connection, to_span(key, prefix, end), start_revision, previous, only)
+
+    async def list_and_watch(
+        self, prefix: Data = "", *, previous: bool = False
+    ) -> tuple[builtins.list[KeyValue], AsyncWatch]:
+        """Return the keys that start with `prefix`, and a watch of exactly the changes that follow."""
+        pages = [page async for page in self.pages(prefix)]
+        watch = await self.watch(prefix, prefix=True, start_revision=pages[0].revision + 1, previous=previous)
+        return [item for page in pages for item in page.items], watch
+
+    def lease(self, ttl: int, *, on_lost: OnLost | None = None) -> AsyncLease:
+        """Grant a lease and keep it alive. Its keys outlive this process by at most `ttl` seconds."""
+        from pyetcd.client.aio.leases import AsyncLease
+
+        return AsyncLease(self._connection, ttl, on_lost)
+
+    def lock(
+        self, name: Data, *, ttl: int = LOCK_TTL, timeout: float | None = None, on_lost: OnLost | None = None
+    ) -> AsyncLock:
+        """Return a lock, not yet acquired. It outlives a crashed holder by `ttl` seconds.
+
+        `timeout` limits the wait for other holders. By default there is no limit.
+        """
+        from pyetcd.client.aio.locks import AsyncLock
+
+        return AsyncLock(self, name, b"", ttl, timeout, on_lost)
+
+    def election(
+        self,
+        name: Data,
+        value: Data = b"",
+        *,
+        ttl: int = LOCK_TTL,
+        timeout: float | None = None,
+        on_lost: OnLost | None = None,
+    ) -> AsyncElection:
+        """Return an election, to observe it or to campaign with `value`. The options are those of `lock`."""
+        from pyetcd.client.aio.locks import AsyncElection
+
+        return AsyncElection(self, name, value, ttl, timeout, on_lost)
+
+    # Administration
+
+    @property
+    def leases(self) -> AsyncLeases:
+        from pyetcd.client.aio.leases import AsyncLeases
+
+        return AsyncLeases(self._connection)
+
+    @property
+    def cluster(self) -> AsyncCluster:
+        from pyetcd.client.aio.admin import AsyncCluster
+
+        return AsyncCluster(self._connection)
+
+    @property
+    def maintenance(self) -> AsyncMaintenance:
+        from pyetcd.client.aio.admin import AsyncMaintenance
+
+        return AsyncMaintenance(self._connection)
+
+    @property
+    def auth(self) -> AsyncAuth:
+        from pyetcd.client.aio.admin import AsyncAuth
+
+        return AsyncAuth(self._connection)
+
+    async def call(
+        self, method: str, request: bytes, *, repeatable: bool = False, timeout: float | None = None
+    ) -> bytes:
+        """Send an encoded request to a unary method such as `Maintenance/Downgrade`, and return the response.
+
+        Set `repeatable` if sending it twice is harmless.
+        """
+        rpc = Rpc(method.removeprefix("/etcdserverpb."), RESPONDS, repeatable=repeatable)
+        return await self._connection.call(rpc, request, self._connection.deadline(timeout))
+
+    async def _run(self, rpc: Rpc, operation: Operation[T], timeout: float | None) -> T:
+        connection = self._connection
+        return operation.decode(await connection.call(rpc, operation.request, connection.deadline(timeout)))

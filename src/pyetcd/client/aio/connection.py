@@ -1,0 +1,208 @@
+"""Sends a client's requests: logs in, enforces deadlines, retries by `policy`, and cleans up.
+
+A write into a dead connection has an unknown outcome. So if an endpoint has been quiet, the client probes it
+before it sends a write.
+"""
+
+from __future__ import annotations
+
+import os
+from time import monotonic
+from typing import Protocol
+from weakref import WeakSet
+
+from pyetcd.client import errors, policy
+from pyetcd.client.aio import runtime
+from pyetcd.client.aio.balancer import NEVER, Balancer, Endpoint
+from pyetcd.client.arguments import to_seconds
+from pyetcd.client.config import Config
+from pyetcd.client.dialing import Deadline
+from pyetcd.client.policy import Probe, Reply, Rpc
+from pyetcd.proto import lite, retries
+from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, UNAVAILABLE
+
+AUTHENTICATE = Rpc("Auth/Authenticate", repeatable=True)
+QUIET_SECONDS = 1.0
+VERDICT_POLL_SECONDS = 0.05
+CLOSE_SECONDS = 3.0  # for revoking leases, which expire anyway
+
+
+class Resource(Protocol):
+    """A watch or a lease, which ends with its client."""
+
+    async def _shut_down(self, deadline: Deadline) -> None: ...
+    def _after_fork(self) -> None: ...
+
+
+class Connection:
+    """A client's link to its cluster."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.balancer = Balancer(config)
+        self.closed = False
+        self.resources: WeakSet[Resource] = WeakSet()
+        self._token = None if config.user else config.token  # None: a login is due
+        self._login: runtime.Flag | None = None  # present while one is under way
+        _connections.add(self)
+
+    def deadline(self, timeout: float | None = None) -> Deadline:
+        return Deadline(self.config.timeout if timeout is None else to_seconds(timeout))
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise errors.ClientClosed("the client is closed", CANCELED_CODE)
+
+    async def call(self, rpc: Rpc, request: bytes, deadline: Deadline) -> bytes:
+        """Return the encoded response, or raise EtcdError."""
+        balancer = self.balancer
+        problems: dict[str, str] = {}
+        failures = 0
+        while True:
+            self.check_open()
+            token = "" if rpc is AUTHENTICATE else await self.token(deadline)
+            endpoint = balancer.current
+            _, response, code, text, unsent = await self._attempt(endpoint, rpc, request, token, deadline)
+            if response is not None:
+                return response
+            if policy.is_transient(code, text):
+                if code != DEADLINE_EXCEEDED_CODE or monotonic() - endpoint.replied_at > QUIET_SECONDS:
+                    balancer.leave(endpoint, text)
+                retry = True
+            else:
+                retry = self.refresh_credentials(token, text)
+            if not rpc.repeatable and policy.may_have_applied(code, text, unsent):
+                cause = f"{endpoint.url} did not confirm the write, which may or may not be applied: {text}"
+                raise errors.OutcomeUnknown(f"outcome unknown: {cause}", code)
+            if not retry:
+                raise errors.from_status(code, text)
+            if code != DEADLINE_EXCEEDED_CODE or endpoint.url not in problems:  # keeps the real cause
+                problems[endpoint.url] = text
+            failures += 1
+            await runtime.sleep(deadline.cap(policy.backoff(failures, len(balancer.endpoints))))
+            # The second round has used the current certificate files.
+            rejected = failures >= 2 * len(balancer.endpoints) and all(
+                map(policy.is_certificate_error, problems.values())
+            )
+            if rejected or deadline.passed():
+                causes = "; ".join(f"{url}: {problem}" for url, problem in problems.items())
+                raise errors.Unavailable(f"etcd is unavailable: {causes}", UNAVAILABLE)
+
+    async def ask(
+        self, rpc: Rpc, stem: str, deadline: Deadline | None = None, /, **values: lite.Value
+    ) -> lite.Message:
+        """Send a `<stem>Request` with these fields, and return the decoded `<stem>Response`."""
+        request = lite.Message(f"etcdserverpb.{stem}Request", **values).encode()
+        response = await self.call(rpc, request, deadline or self.deadline())
+        return lite.decode(f"etcdserverpb.{stem}Response", response)
+
+    async def _attempt(
+        self, endpoint: Endpoint, rpc: Rpc, request: bytes, token: str, deadline: Deadline
+    ) -> Reply:
+        if not rpc.repeatable:
+            if monotonic() - endpoint.replied_at > QUIET_SECONDS:
+                reply = await self.send(endpoint, retries.HEALTH, b"", rpc.needs, "", deadline)
+                if not policy.is_healthy(reply):
+                    return 0, None, reply[2], reply[3], True
+            if deadline.passed():
+                return 0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, True
+        return await self.send(endpoint, rpc.path, request, rpc.needs, token, deadline)
+
+    async def send(
+        self, endpoint: Endpoint, path: str, request: bytes, needs: Probe, token: str, deadline: Deadline
+    ) -> Reply:
+        """Send a request once. Wait until it is answered, it times out, or the endpoint has failed."""
+        balancer, sent_at = self.balancer, monotonic()
+        metadata = retries.metadata(token, has_leader=needs.needs_leader)
+        call = runtime.Call(endpoint.channel(), path, request, metadata, deadline.left())
+        try:
+            reply = await call.wait(balancer.step_seconds if balancer.can_fail_over else None)
+            while reply is None:
+                if endpoint.failed_at.get(needs, NEVER) > sent_at:
+                    return policy.failure("the member has stopped serving")
+                balancer.suspect(endpoint, needs, balancer.step_seconds)
+                reply = await call.wait(VERDICT_POLL_SECONDS)
+        finally:
+            call.close()
+        if reply[1] is not None:
+            endpoint.replied_at = monotonic()
+        return reply
+
+    async def token(self, deadline: Deadline) -> str:
+        """Return the token, or "" if none is needed. Callers share one login, which is expensive."""
+        while (token := self._token) is None:
+            if (login := self._login) is not None:
+                if not await login.wait(deadline.left()):
+                    raise errors.Unavailable("etcd is unavailable: the login has not finished", UNAVAILABLE)
+                continue
+            login = self._login = runtime.Flag()
+            try:
+                self._token = await self._log_in(deadline)
+            finally:
+                self._login = None
+                login.set()
+        return token
+
+    async def _log_in(self, deadline: Deadline) -> str:
+        user, password = self.config.user, self.config.password
+        try:
+            response = await self.ask(AUTHENTICATE, "Authenticate", deadline, name=user, password=password)
+        except errors.EtcdError as error:
+            if error.message == retries.AUTH_NOT_ENABLED:
+                return ""
+            if isinstance(error, errors.AuthenticationFailed) and password.endswith(("\r", "\n")):
+                cause = f"{error} (the password ends with a line break)"
+                raise errors.AuthenticationFailed(cause, error.code) from None
+            raise
+        return response.text("token")
+
+    def discard_token(self, token: str) -> None:
+        """Log in before the next call, unless `token` has been replaced already."""
+        if self.config.user and self._token == token:
+            self._token = None
+
+    def refresh_credentials(self, token: str, refusal: str) -> bool:
+        """If `refusal` is due to outdated credentials that can be renewed, arrange that and return True."""
+        if self.config.token or not retries.credentials_are_stale(refusal, can_log_in=bool(self.config.user)):
+            return False
+        self.discard_token(token)
+        return True
+
+    async def close(self) -> None:
+        deadline = Deadline(CLOSE_SECONDS)
+        try:
+            while self.resources:
+                try:
+                    resource = self.resources.pop()
+                except KeyError:  # another thread took the last one
+                    break
+                await resource._shut_down(deadline)
+        finally:
+            self.closed = True
+            self.balancer.close()
+
+    def _after_fork(self) -> None:
+        """Forget the work of the parent's threads. The native channels reconnect by themselves."""
+        self._login = None
+        for endpoint in self.balancer.endpoints:
+            endpoint.replied_at = NEVER
+            endpoint.next_check_at.clear()
+        for resource in list(self.resources):
+            resource._after_fork()
+
+
+_connections: WeakSet[Connection] = WeakSet()
+
+
+def _after_fork() -> None:
+    for connection in list(_connections):
+        connection._after_fork()
+
+
+async def _close_all() -> None:
+    while _connections:
+        await _connections.pop().close()
+
+
+os.register_at_fork(after_in_child=_after_fork)
+runtime.at_exit(_close_all)

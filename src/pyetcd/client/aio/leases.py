@@ -1,0 +1,223 @@
+"""Lease calls, and leases that the client keeps alive.
+
+A renewal counts from the moment it was sent, which is before the server restarts the TTL. So a holder that is
+cut off considers its lease lost before the server lets it expire.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from time import monotonic
+from typing import Self
+
+from pyetcd.client import errors
+from pyetcd.client.admin_results import LeaseInfo
+from pyetcd.client.aio import runtime
+from pyetcd.client.aio.connection import CLOSE_SECONDS, Connection
+from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
+from pyetcd.client.dialing import Deadline
+from pyetcd.client.log import logger
+from pyetcd.client.policy import HAS_QUORUM, PAUSE_SECONDS_MAX, Rpc
+from pyetcd.proto.errors import LEASE_EXISTS, LEASE_NOT_FOUND
+
+GRANT = Rpc("Lease/LeaseGrant", repeatable=True)  # the client chooses the ID, so a duplicate is refused
+REVOKE = Rpc("Lease/LeaseRevoke", repeatable=True)
+RENEW = Rpc("Lease/LeaseKeepAlive", HAS_QUORUM, repeatable=True)  # a stream of one message each way
+TIME_TO_LIVE = Rpc("Lease/LeaseTimeToLive", HAS_QUORUM, repeatable=True)
+LIST = Rpc("Lease/LeaseLeases", repeatable=True)
+RENEWALS_PER_TTL = 3
+CLIENT_CLOSED = "the client was closed"
+
+OnLost = Callable[[errors.LeaseLost], object]
+
+
+class AsyncLeases:
+    """`client.leases`: single calls on leases. `client.lease` returns one that is kept alive."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    async def grant(self, ttl: int, *, timeout: float | None = None) -> int:
+        """Create a lease that expires after `ttl` seconds unless it is renewed. Return its ID."""
+        lease = int.from_bytes(os.urandom(8)) >> 1 or 1
+        deadline = self._connection.deadline(timeout)
+        try:
+            await self._connection.ask(GRANT, "LeaseGrant", deadline, ID=lease, TTL=to_integer(ttl, "ttl", 1))
+        except errors.InvalidRequest as error:
+            if error.message != LEASE_EXISTS.message:  # otherwise an earlier attempt has succeeded
+                raise
+        return lease
+
+    async def renew(self, lease: HasLeaseId | int, *, timeout: float | None = None) -> int:
+        """Restart a lease's TTL and return it. Raise LeaseNotFound if the lease has ended."""
+        deadline = self._connection.deadline(timeout)
+        response = await self._connection.ask(RENEW, "LeaseKeepAlive", deadline, ID=to_lease_id(lease))
+        if response.number("TTL") <= 0:
+            raise errors.LeaseNotFound(LEASE_NOT_FOUND.message, LEASE_NOT_FOUND.code)
+        return response.number("TTL")
+
+    async def revoke(self, lease: HasLeaseId | int, *, timeout: float | None = None) -> None:
+        """End a lease and delete its keys. Do nothing if it has ended already."""
+        deadline = self._connection.deadline(timeout)
+        try:
+            await self._connection.ask(REVOKE, "LeaseRevoke", deadline, ID=to_lease_id(lease))
+        except errors.LeaseNotFound:
+            pass
+        except errors.Unavailable as error:
+            cause = f"outcome unknown: the lease may or may not be revoked: {error}"
+            raise errors.OutcomeUnknown(cause, error.code) from None
+
+    async def info(self, lease: HasLeaseId | int, *, keys: bool = False) -> LeaseInfo | None:
+        """Return a lease's remaining time and, with `keys`, its keys. Return None if it has ended."""
+        info = await self._connection.ask(TIME_TO_LIVE, "LeaseTimeToLive", ID=to_lease_id(lease), keys=keys)
+        if info.number("TTL") < 0:
+            return None
+        return LeaseInfo(info.number("ID"), info.number("TTL"), info.number("grantedTTL"), info.datas("keys"))
+
+    async def ids(self) -> list[int]:
+        """Return the IDs of all leases."""
+        response = await self._connection.ask(LIST, "LeaseLeases")
+        return [lease.number("ID") for lease in response.children("leases")]
+
+
+class AsyncLease(runtime.Startable):
+    """A lease that is renewed in the background until it is revoked or lost.
+
+    A loss is final. It is logged, passed to `on_lost`, and raised by `check` and at the end of a `with`
+    block. The lease belongs to the process that created it: a forked child neither renews nor revokes it.
+    """
+
+    def __init__(self, connection: Connection, ttl: int, on_lost: OnLost | None = None) -> None:
+        self.ttl = to_integer(ttl, "ttl", 1)
+        self._connection = connection
+        self._calls = AsyncLeases(connection)
+        self._on_lost = on_lost
+        self._id = 0
+        self._expires_at = float("inf")
+        self._ended = runtime.Flag()
+        self._loss: str | None = None
+        self._inherited = False
+        super().__init__()
+
+    @property
+    def id(self) -> int:
+        if not self._id:
+            raise RuntimeError("the lease has not been granted yet: it must be awaited")
+        return self._id
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lease has ended, or may have, other than by `revoke`. This makes no call."""
+        if monotonic() >= self._expires_at:  # the process may have been paused
+            self._lose("it was not renewed within its TTL")
+        return self._loss is not None
+
+    def check(self) -> None:
+        """Raise LeaseLost if the lease is lost."""
+        if self.lost:
+            raise self._error()
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the lease is lost or revoked, for at most `timeout` seconds. Return `lost`."""
+        await self._ended.wait(to_wait(timeout))
+        return self.lost
+
+    async def revoke(self, *, timeout: float | None = None) -> None:
+        """Stop renewing, end the lease and delete its keys. If the call fails, the lease expires."""
+        if not self.lost:
+            self._ended.set()
+        self._connection.resources.discard(self)
+        if self._id and not (self._inherited or self._connection.closed):
+            await self._calls.revoke(self._id, timeout=timeout)
+
+    async def __aenter__(self) -> Self:
+        return await self._start()
+
+    async def __aexit__(self, kind: type[BaseException] | None, *exception: object) -> None:
+        try:
+            if kind is None and not (self.lost or self._ended.is_set()):
+                with suppress(errors.EtcdError):  # without an answer, the clock decides
+                    await self._verify()
+        finally:
+            await self._discard(CLOSE_SECONDS if kind or self.lost else None)
+        if kind is None and not self._inherited:
+            self.check()
+
+    async def _start(self) -> Self:
+        if not self._id:
+            sent_at = monotonic()
+            lease = await self._calls.grant(self.ttl)
+            if monotonic() - sent_at > self.ttl / 3:  # retries have used up much of the first TTL
+                sent_at = monotonic()
+                self.ttl = await self._calls.renew(lease)
+            self._id, self._expires_at = lease, sent_at + self.ttl
+            self._connection.resources.add(self)
+            runtime.spawn(self._keep_alive, "pyetcd-lease")
+        return self
+
+    async def _keep_alive(self) -> None:
+        try:
+            while not await self._ended.wait(self._until_renewal()):
+                await self._renew()
+        finally:
+            self._lose("its renewals were interrupted")
+        if self._loss is None or self._inherited:
+            return
+        if self._loss != CLIENT_CLOSED:
+            logger().warning("%s", self._error())
+        if self._on_lost is not None:
+            try:
+                await runtime.invoke(self._on_lost, self._error())
+            except Exception:
+                logger().exception("the on_lost callback has failed")
+
+    def _until_renewal(self) -> float:
+        renewed_at = self._expires_at - self.ttl
+        return max(0.0, renewed_at + self.ttl / RENEWALS_PER_TTL - monotonic())
+
+    async def _renew(self) -> None:
+        sent_at = monotonic()
+        if self.lost:
+            return
+        expiry = Deadline(self._expires_at - sent_at)
+        try:
+            # A member may hold the request for a leader that is gone, so leave time for another attempt.
+            ttl = await self._calls.renew(self._id, timeout=expiry.cap(self.ttl / 3))
+        except errors.LeaseNotFound:
+            self._lose("it has expired or was revoked")
+        except errors.EtcdError as error:
+            await self._ended.wait(expiry.cap(max(0.0, sent_at + PAUSE_SECONDS_MAX - monotonic())))
+            if expiry.passed():
+                self._lose(f"it was not renewed within its TTL: {error}")
+        else:
+            self.ttl, self._expires_at = ttl, sent_at + ttl
+
+    async def _verify(self) -> None:
+        """Ask the server about a loss that has not been noticed yet."""
+        try:
+            await self._calls.renew(self._id, timeout=CLOSE_SECONDS)
+        except errors.LeaseNotFound:
+            self._lose("it has expired or was revoked")
+
+    def _lose(self, reason: str) -> None:
+        if not self._ended.is_set():
+            self._loss = reason
+            self._ended.set()
+
+    def _error(self) -> errors.LeaseLost:
+        return errors.LeaseLost(f"lease {self._id:x} is lost: {self._loss}")
+
+    async def _discard(self, timeout: float | None) -> None:
+        """Revoke the lease if possible. Otherwise it expires."""
+        with suppress(errors.EtcdError):
+            await self.revoke(timeout=timeout)
+
+    async def _shut_down(self, deadline: Deadline) -> None:
+        self._lose(CLIENT_CLOSED)
+        await self._discard(deadline.left())
+
+    def _after_fork(self) -> None:
+        self._inherited, self._ended = True, runtime.Flag()
+        self._lose("it belongs to the parent process")

@@ -1,0 +1,203 @@
+"""How the asyncio client waits. `blocking.runtime` has the same interface for threads.
+
+Each event loop has one reactor, which hands the native thread's replies to their calls. Nothing else belongs
+to a loop, so a client can be created before its loop starts and outlive it. Cancelling a wait loses no reply.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+from collections import deque
+from collections.abc import Callable, Coroutine, Generator, Sequence
+from typing import Any, Self, TypeVar
+from weakref import WeakValueDictionary
+
+from pyetcd._native import Calls, Channel, Wake
+from pyetcd.client.policy import Reply, failure
+
+T = TypeVar("T")
+DRAIN_MAX = 1024
+
+CANCELLED = (asyncio.CancelledError,)  # the interruptions that occur only at a wait
+sleep = asyncio.sleep
+in_thread = asyncio.to_thread
+current_task = asyncio.current_task
+
+
+class _Reactor:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self._wake = Wake()
+        self.calls = Calls(self._wake)
+        self.inboxes: dict[int, _Inbox] = {}
+        self.tasks: set[asyncio.Task[None]] = set()  # the loop itself holds tasks only weakly
+        loop.add_reader(self._wake.fileno(), self._deliver)  # keeps the reactor until the loop is closed
+
+    def _deliver(self) -> None:
+        self._wake.clear()
+        while replies := self.calls.drain(DRAIN_MAX):
+            for reply in replies:
+                if inbox := self.inboxes.get(reply[0]):
+                    inbox.put(reply)
+
+
+_reactors: WeakValueDictionary[int, _Reactor] = WeakValueDictionary()
+os.register_at_fork(after_in_child=_reactors.clear)
+
+
+def _reactor() -> _Reactor:
+    loop = asyncio.get_running_loop()
+    reactor = _reactors.get(id(loop))
+    if reactor is None:
+        reactor = _reactors[id(loop)] = _Reactor(loop)
+    return reactor
+
+
+class _Inbox:
+    """The unread replies of one call. One task at a time may wait for them."""
+
+    __slots__ = ("_waiter", "number", "reactor", "replies")
+
+    def __init__(self, reactor: _Reactor, number: int) -> None:
+        self.reactor = reactor
+        self.number = number
+        self.replies: deque[Reply] = deque()
+        self._waiter: asyncio.Future[None] | None = None
+        reactor.inboxes[number] = self
+
+    def put(self, reply: Reply) -> None:
+        self.replies.append(reply)
+        self._wake()
+
+    def _wake(self) -> None:
+        if self._waiter is not None and not self._waiter.done() and not self.reactor.loop.is_closed():
+            self._waiter.set_result(None)
+
+    async def wait(self, seconds: float | None) -> Reply | None:
+        """Return the first reply without removing it, or None after `seconds`."""
+        if not self.replies:
+            loop = self.reactor.loop
+            self._waiter = loop.create_future()
+            timer = None if seconds is None else loop.call_later(seconds, self._wake)
+            try:
+                await self._waiter
+            finally:
+                if timer is not None:
+                    timer.cancel()
+        return self.replies[0] if self.replies else None
+
+    def close(self) -> None:
+        self.reactor.inboxes.pop(self.number, None)
+        self.reactor.calls.cancel(self.number)
+
+
+class Call(_Inbox):
+    """A unary call in flight. It must be closed."""
+
+    __slots__ = ()
+
+    def __init__(
+        self,
+        channel: Channel,
+        path: str,
+        request: bytes,
+        metadata: Sequence[tuple[str, str]],
+        timeout: float | None,
+    ) -> None:
+        reactor = _reactor()
+        super().__init__(reactor, reactor.calls.unary(channel, path, request, metadata, timeout))
+
+
+class Stream:
+    """A streaming call. It is cancelled when it is closed or garbage-collected."""
+
+    def __init__(self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]]) -> None:
+        reactor = _reactor()
+        self._calls = reactor.calls
+        self._inbox = _Inbox(reactor, self._calls.open(channel, path, metadata))
+
+    def send(self, request: bytes, *, last: bool = False) -> None:
+        self._calls.send(self._inbox.number, request)
+        if last:
+            self._calls.half_close(self._inbox.number)
+
+    async def receive(self, seconds: float) -> Reply | None:
+        """Return the next reply, or None after `seconds`. A reply without a message ends the stream."""
+        if self._inbox.reactor is not _reactor():
+            return failure("the stream belongs to another event loop")
+        if await self._inbox.wait(seconds) is None:
+            return None
+        self._calls.read(self._inbox.number, 1)
+        return self._inbox.replies.popleft()
+
+    def close(self) -> None:
+        self._inbox.close()
+        self._inbox.put(failure("the stream is closed"))
+
+    def __del__(self) -> None:
+        if hasattr(self, "_inbox"):
+            self._inbox.close()
+
+
+class Flag:
+    """An event whose `wait` has a timeout, like `threading.Event`."""
+
+    def __init__(self) -> None:
+        self._event = asyncio.Event()
+        self.set = self._event.set
+        self.is_set = self._event.is_set
+
+    async def wait(self, seconds: float | None) -> bool:
+        return await _within(seconds, self._event.wait())
+
+
+class Mutex:
+    """A lock whose `acquire` has a timeout."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self.release = self._lock.release
+
+    async def acquire(self, seconds: float | None) -> bool:
+        return await _within(seconds, self._lock.acquire())
+
+
+async def _within(seconds: float | None, waiting: Coroutine[Any, Any, object]) -> bool:
+    try:
+        async with asyncio.timeout(seconds):
+            await waiting
+    except TimeoutError:
+        return False
+    return True
+
+
+class Startable:
+    """A resource that starts when it is awaited, or else when it is first used."""
+
+    async def _start(self) -> Self:
+        """Start the resource, unless that has been done."""
+        raise NotImplementedError
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self._start().__await__()
+
+
+def spawn(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+    """Run `work` in the background."""
+    reactor = _reactor()
+    task = reactor.loop.create_task(work(), name=name)
+    reactor.tasks.add(task)
+    task.add_done_callback(reactor.tasks.discard)
+
+
+async def invoke(callback: Callable[[T], object], argument: T) -> None:
+    """Call a function of the application, which may be a coroutine function."""
+    result = callback(argument)
+    if inspect.isawaitable(result):
+        await result
+
+
+def at_exit(close: Callable[[], object]) -> None:
+    """Do nothing, because no loop runs at exit. The leases of a client that was not closed expire."""

@@ -1,0 +1,63 @@
+"""Optimistic read-modify-write over several keys."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyetcd.client import errors, txn
+from pyetcd.client.arguments import Data, HasLeaseId, to_bytes, to_key, to_lease_id
+from pyetcd.client.results import KeyValue
+
+if TYPE_CHECKING:
+    from pyetcd.client.aio.client import AsyncClient
+
+
+class SnapshotCompacted(errors.Compacted):
+    """The revision of an attempt has been compacted, so it must start again."""
+
+
+class AsyncTransaction:
+    """One attempt of `client.transact`.
+
+    All reads see one revision, plus this attempt's own writes. The writes are buffered, and are committed
+    only if no key that was read has changed since.
+    """
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._client = client
+        self._revision = 0
+        self._reads: dict[bytes, KeyValue | None] = {}
+        self._writes: dict[bytes, KeyValue | None] = {}
+
+    async def get(self, key: Data) -> KeyValue | None:
+        """Read a key. If this attempt has put it, its revisions and version are 0."""
+        key = to_key(key)
+        if key in self._writes:
+            return self._writes[key]
+        while key not in self._reads:
+            revision = self._revision
+            try:
+                result = await self._client.range(key, revision=revision)
+            except errors.Compacted as error:
+                raise SnapshotCompacted(error.message) from None
+            self._revision = self._revision or result.revision
+            if self._revision == (revision or result.revision):  # a concurrent read may have chosen another
+                self._reads[key] = result.first
+        return self._reads[key]
+
+    def put(self, key: Data, value: Data, *, lease: HasLeaseId | int | None = None) -> None:
+        key = to_key(key)
+        self._writes[key] = KeyValue(key, to_bytes(value, "value"), 0, 0, 0, to_lease_id(lease))
+
+    def delete(self, key: Data) -> None:
+        self._writes[to_key(key)] = None
+
+    async def _commit(self) -> bool:
+        unchanged = [
+            txn.mod_revision(key) == (item.mod_revision if item else 0) for key, item in self._reads.items()
+        ]
+        writes: list[txn.AnyOperation] = [
+            txn.put(key, item.value, lease=item.lease) if item else txn.delete(key)
+            for key, item in self._writes.items()
+        ]
+        return not writes or bool(await self._client.txn(txn.when(*unchanged).then(*writes)))

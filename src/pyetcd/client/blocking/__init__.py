@@ -1,0 +1,1 @@
+"""The blocking client. `scripts/unasync.py` generates every module but `runtime` from `aio`."""

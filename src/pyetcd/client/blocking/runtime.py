@@ -1,0 +1,195 @@
+"""How the blocking client waits. `aio.runtime` has the same interface for asyncio.
+
+A unary call polls a descriptor of its own, so its reply needs no second Python thread. Streams share one
+reactor thread instead of holding a descriptor each. All waits use the standard library, so signals interrupt
+them and gevent can patch them.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import queue
+import select
+import threading
+import time
+from collections.abc import Callable, Sequence
+from typing import Self, TypeVar
+
+from pyetcd._native import Calls, Channel, Wake
+from pyetcd.client.policy import Reply, failure
+
+T = TypeVar("T")
+DRAIN_MAX = 1024
+IDLE_POLLERS_MAX = 64
+POLL_SECONDS_MAX = 86_400.0  # `poll` counts milliseconds in 32 bits
+
+CANCELLED: tuple[type[BaseException], ...] = ()  # the interruptions that occur only at a wait
+sleep = time.sleep
+current_task = threading.current_thread
+at_exit = atexit.register
+Flag = threading.Event
+
+
+class _Poller:
+    """A table of native calls, and the descriptor that signals their replies."""
+
+    def __init__(self) -> None:
+        self._wake = Wake()
+        self.calls = Calls(self._wake)
+        self._poll = select.poll()
+        self._poll.register(self._wake.fileno(), select.POLLIN)
+
+    def wait(self, seconds: float | None) -> bool:
+        if not self._poll.poll(None if seconds is None else min(seconds, POLL_SECONDS_MAX) * 1000):
+            return False
+        self._wake.clear()
+        return True
+
+
+class _Reactor:
+    """The state that all clients of a process share. A forked child gets a new one."""
+
+    def __init__(self) -> None:
+        self.idle_pollers: list[_Poller] = []
+        self.inboxes: dict[int, queue.SimpleQueue[Reply]] = {}
+        self.lock = threading.Lock()  # keeps a reply from arriving before its inbox is registered
+        self._poller: _Poller | None = None
+
+    def stream_calls(self) -> Calls:
+        """Return the table of streams, and start its thread if necessary. The caller holds the lock."""
+        if self._poller is None:
+            poller = _Poller()
+            spawn(lambda: self._deliver(poller), "pyetcd-streams")
+            self._poller = poller
+        return self._poller.calls
+
+    def _deliver(self, poller: _Poller) -> None:
+        while self is _reactor:  # a greenlet, unlike a thread, survives a fork
+            with self.lock:
+                while replies := poller.calls.drain(DRAIN_MAX):
+                    for reply in replies:
+                        if (inbox := self.inboxes.get(reply[0])) is not None:
+                            inbox.put(reply)
+            poller.wait(1.0)
+
+
+def _replace_reactor() -> None:
+    global _reactor
+    _reactor = _Reactor()
+
+
+_reactor = _Reactor()
+os.register_at_fork(after_in_child=_replace_reactor)
+
+
+class Call:
+    """A unary call in flight. It must be closed, exactly once."""
+
+    __slots__ = ("_number", "_poller", "_pool", "_reply")
+
+    def __init__(
+        self,
+        channel: Channel,
+        path: str,
+        request: bytes,
+        metadata: Sequence[tuple[str, str]],
+        timeout: float | None,
+    ) -> None:
+        self._pool = _reactor.idle_pollers
+        try:
+            self._poller = self._pool.pop()
+        except IndexError:
+            self._poller = _Poller()
+        self._reply: Reply | None = None
+        self._number = self._poller.calls.unary(channel, path, request, metadata, timeout)
+
+    def wait(self, seconds: float | None) -> Reply | None:
+        """Return the reply, or None after `seconds`."""
+        while self._reply is None and self._poller.wait(seconds):
+            for reply in self._poller.calls.drain(DRAIN_MAX):
+                self._reply = reply
+        return self._reply
+
+    def close(self) -> None:
+        if self._reply is None:
+            self._poller.calls.cancel(self._number)
+        elif len(self._pool) < IDLE_POLLERS_MAX:
+            self._pool.append(self._poller)
+
+
+class Stream:
+    """A streaming call. It is cancelled when it is closed or garbage-collected."""
+
+    def __init__(self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]]) -> None:
+        self._reactor = _reactor
+        self._inbox: queue.SimpleQueue[Reply] = queue.SimpleQueue()
+        with _reactor.lock:
+            self._calls = _reactor.stream_calls()
+            self._number = self._calls.open(channel, path, metadata)
+            _reactor.inboxes[self._number] = self._inbox
+
+    def send(self, request: bytes, *, last: bool = False) -> None:
+        self._calls.send(self._number, request)
+        if last:
+            self._calls.half_close(self._number)
+
+    def receive(self, seconds: float) -> Reply | None:
+        """Return the next reply, or None after `seconds`. A reply without a message ends the stream."""
+        if self._reactor is not _reactor:
+            return failure("the stream belongs to the parent process")
+        try:
+            reply = self._inbox.get(timeout=seconds)
+        except queue.Empty:
+            return None
+        self._calls.read(self._number, 1)
+        return reply
+
+    def close(self) -> None:
+        self._cancel()
+        self._inbox.put(failure("the stream is closed"))
+
+    def _cancel(self) -> None:
+        self._reactor.inboxes.pop(self._number, None)
+        self._calls.cancel(self._number)
+
+    def __del__(self) -> None:
+        if hasattr(self, "_number"):
+            self._cancel()
+
+
+class Mutex:
+    """A lock whose `acquire` has a timeout."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self.release = self._lock.release
+
+    def acquire(self, seconds: float | None) -> bool:
+        return self._lock.acquire(timeout=-1 if seconds is None else seconds)
+
+
+class Startable:
+    """A resource that starts when it is created. A subclass calls this constructor last."""
+
+    def __init__(self) -> None:
+        self._start()
+
+    def _start(self) -> Self:
+        """Start the resource, unless that has been done."""
+        raise NotImplementedError
+
+
+def spawn(work: Callable[[], None], name: str) -> None:
+    """Run `work` in the background."""
+    threading.Thread(target=work, name=name, daemon=True).start()
+
+
+def invoke(callback: Callable[[T], object], argument: T) -> None:
+    """Call a function of the application."""
+    callback(argument)
+
+
+def in_thread(work: Callable[..., T], *arguments: object) -> T:
+    """Run blocking work. The caller's own thread will do."""
+    return work(*arguments)

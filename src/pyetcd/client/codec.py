@@ -1,0 +1,126 @@
+"""Encodes and decodes the frequent messages by their field numbers in `proto/rpc.proto`.
+
+Importing protobuf takes longer than importing the whole client, and `proto.lite`, which serves the rare
+messages, is several times slower than this module.
+"""
+
+from __future__ import annotations
+
+from pyetcd.client.results import DeleteResult, Event, KeyValue, PutResult, RangeResult
+from pyetcd.proto.splice import field_bytes, field_varint, fields, view
+
+
+def numbered(first: int, *numbers: int) -> bytes:
+    """Encode integers as consecutive fields, starting at field `first`."""
+    if not any(numbers):
+        return b""
+    return b"".join([field_varint(field, int(n)) for field, n in enumerate(numbers, first) if n])
+
+
+def span(key: bytes, end: bytes) -> bytes:
+    """Encode the first two fields of a range, delete or watch request."""
+    return field_bytes(1, key) + field_bytes(2, end) if end else field_bytes(1, key)
+
+
+def header_revision(data: bytes, start: int, end: int) -> int:
+    for number, _, value, _ in fields(data, start, end):
+        if number == 3:
+            return value
+    return 0
+
+
+def key_value(data: bytes) -> KeyValue:
+    key_start, key_end, created, modified, version, value_start, value_end, lease = view(data)
+    values = (data[key_start:key_end], data[value_start:value_end], created, modified, version, lease)
+    return tuple.__new__(KeyValue, values)  # skips the generated constructor, which is written in Python
+
+
+def first_key_value(data: bytes) -> KeyValue | None:
+    """Decode only the first key of a RangeResponse."""
+    for number, _, start, end in fields(data):
+        if number == 2:
+            return key_value(data[start:end])
+    return None
+
+
+def range_result(data: bytes) -> RangeResult:
+    revision, total, more = 0, 0, False
+    items = []
+    for number, _, at, end in fields(data):
+        if number == 2:
+            items.append(key_value(data[at:end]))
+        elif number == 1:
+            revision = header_revision(data, at, end)
+        elif number == 3:
+            more = bool(at)
+        elif number == 4:
+            total = at
+    return RangeResult(revision, items, total, more)
+
+
+def put_result(data: bytes) -> PutResult:
+    revision, previous = 0, None
+    for number, _, at, end in fields(data):
+        if number == 1:
+            revision = header_revision(data, at, end)
+        elif number == 2:
+            previous = key_value(data[at:end])
+    return PutResult(revision, previous)
+
+
+def delete_result(data: bytes) -> DeleteResult:
+    revision = deleted = 0
+    previous = []
+    for number, _, at, end in fields(data):
+        if number == 1:
+            revision = header_revision(data, at, end)
+        elif number == 2:
+            deleted = at
+        elif number == 3:
+            previous.append(key_value(data[at:end]))
+    return DeleteResult(revision, deleted, previous)
+
+
+PROGRESS_REQUEST = field_bytes(3, b"")
+
+
+def watch_request(key: bytes, end: bytes, start_revision: int, omit: int | None, previous: bool) -> bytes:
+    """Encode a request for a watch with progress notifications. `omit` is a FilterType."""
+    filters = b"" if omit is None else field_bytes(5, bytes([omit]))
+    options = numbered(3, start_revision, True) + filters + numbered(6, previous)
+    return field_bytes(1, span(key, end) + options)
+
+
+class WatchResponse:
+    """A decoded message of a watch stream."""
+
+    def __init__(self, data: bytes) -> None:
+        self.revision = self.compact_revision = 0
+        self.created = self.canceled = False
+        self.cancel_reason = ""
+        self.events: list[Event] = []
+        for number, _, at, end in fields(data):
+            if number == 11:
+                self.events.append(_event(data, at, end))
+            elif number == 1:
+                self.revision = header_revision(data, at, end)
+            elif number == 3:
+                self.created = bool(at)
+            elif number == 4:
+                self.canceled = bool(at)
+            elif number == 5:
+                self.compact_revision = at
+            elif number == 6:
+                self.cancel_reason = data[at:end].decode(errors="replace")
+
+
+def _event(data: bytes, start: int, stop: int) -> Event:
+    deleted, current, previous = False, b"", None
+    for number, _, at, end in fields(data, start, stop):
+        if number == 1:
+            deleted = bool(at)
+        elif number == 2:
+            current = data[at:end]
+        elif number == 3:
+            previous = key_value(data[at:end])
+    return Event("delete" if deleted else "put", key_value(current), previous)

@@ -1,0 +1,198 @@
+"""The options of `connect`, and their equivalents among etcdctl's environment variables."""
+
+import os
+from collections.abc import Callable, Sequence
+from typing import TypedDict, cast
+
+from pyetcd._native import ClientTls, plain_pem
+from pyetcd.client.arguments import to_seconds
+from pyetcd.client.dialing import AROUND_TOKEN, Tls
+from pyetcd.client.errors import Unavailable
+from pyetcd.cluster.endpoints import TLS_NEVER, Target
+from pyetcd.logs.gotext import parse_bool, parse_duration_ns
+from pyetcd.proto.retries import UNAVAILABLE
+
+DEFAULT_ENDPOINT = "127.0.0.1:2379"
+PEM_BYTES_MAX = 16 << 20
+
+Pem = str | os.PathLike[str] | bytes
+
+
+class Options(TypedDict, total=False):
+    """The keyword arguments of `connect` and `connect_async`. None stands for the default."""
+
+    user: str | None
+    """A user name, or `name:password`. The client logs in, and renews its token when necessary."""
+    password: str | None
+    token: str | None
+    """A token that was issued elsewhere. It replaces user and password, and cannot be renewed."""
+    cacert: Pem | None
+    """The trusted authorities, as a path or as PEM bytes. The default is the system's."""
+    cert: Pem | None
+    """The client certificate, as a path or as PEM bytes."""
+    key: Pem | None
+    """The private key of `cert`, as a path or as PEM bytes."""
+    tls: bool | None
+    """Use TLS for endpoints without a scheme. Every other TLS option implies this."""
+    server_name: str | None
+    """The name that the server's certificate must have. The default is the endpoint's host."""
+    insecure_skip_tls_verify: bool | None
+    discovery_srv: str | None
+    """A domain whose SRV records list the endpoints."""
+    discovery_srv_name: str | None
+    insecure_discovery: bool | None
+    """If False, use only discovered HTTPS endpoints whose certificates name the domain."""
+    timeout: float | None
+    """Seconds for one call, including its retries. The default is 10."""
+    dial_timeout: float | None
+    """Seconds for one attempt to connect. The default is 5."""
+    failover_timeout: float | None
+    """Seconds of silence after which the client leaves a member for one that responds (0.75)."""
+
+
+def _duration(text: str) -> float:
+    return parse_duration_ns(text) / 1e9
+
+
+# Each variable's option and parser.
+_VARIABLES: dict[str, tuple[str, Callable[[str], object]]] = {
+    "ETCDCTL_USER": ("user", str),
+    "ETCDCTL_PASSWORD": ("password", str),
+    "ETCDCTL_AUTH_JWT_TOKEN": ("token", str),
+    "ETCDCTL_CACERT": ("cacert", str),
+    "ETCDCTL_CERT": ("cert", str),
+    "ETCDCTL_KEY": ("key", str),
+    "ETCDCTL_INSECURE_TRANSPORT": ("tls", lambda text: not parse_bool(text)),
+    "ETCDCTL_INSECURE_SKIP_TLS_VERIFY": ("insecure_skip_tls_verify", parse_bool),
+    "ETCDCTL_DISCOVERY_SRV": ("discovery_srv", str),
+    "ETCDCTL_DISCOVERY_SRV_NAME": ("discovery_srv_name", str),
+    "ETCDCTL_INSECURE_DISCOVERY": ("insecure_discovery", parse_bool),
+    "ETCDCTL_COMMAND_TIMEOUT": ("timeout", _duration),
+    "ETCDCTL_DIAL_TIMEOUT": ("dial_timeout", _duration),
+}
+
+
+class Config:
+    """The checked settings of a client.
+
+    The environment counts only if the caller names no cluster, so that its credentials never reach another.
+    """
+
+    def __init__(self, endpoints: str | Sequence[str] | None, options: Options) -> None:
+        if unknown := options.keys() - Options.__optional_keys__:
+            known = ", ".join(Options.__annotations__)
+            raise TypeError(f"unknown option {min(unknown)!r}: the options are endpoints, {known}")
+        if endpoints is None and not options.get("discovery_srv"):
+            endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "").strip() or DEFAULT_ENDPOINT
+            options = _with_environment(options)
+        if domain := options.get("discovery_srv"):
+            endpoints = _discover(domain, options)
+            options = options | {"discovery_srv": None}
+            if options.get("insecure_discovery") is False:
+                options["server_name"] = options.get("server_name") or domain
+        self.options = options
+        self.targets = _targets(endpoints or ())
+        self.user, self.password, self.token = _credentials(options)
+        self.timeout = _positive(options.get("timeout"), "timeout", 10.0)
+        self.dial_timeout = _positive(options.get("dial_timeout"), "dial_timeout", 5.0)
+        self.failover_timeout = _positive(options.get("failover_timeout"), "failover_timeout", 0.75)
+        self.tls = _load_tls(options)
+
+    def reload_tls(self) -> Tls | None:
+        """Read the certificate files again. While they are being replaced, keep the previous settings."""
+        try:
+            self.tls = _load_tls(self.options)
+        except (OSError, ValueError):
+            pass
+        return self.tls
+
+
+def _with_environment(options: Options) -> Options:
+    merged: dict[str, object] = {name: value for name, value in options.items() if value is not None}
+    overridden = set(merged)
+    if "user" in merged:
+        overridden |= {"password", "token"}
+    for variable, (name, parse) in _VARIABLES.items():
+        text = os.environ.get(variable, "")
+        if name not in ("user", "password"):  # a password may end in a blank
+            text = text.strip()
+        if text and name not in overridden:
+            try:
+                merged[name] = parse(text)
+            except ValueError as error:
+                raise ValueError(f"{variable}: {error}") from None
+    return cast(Options, merged)
+
+
+def _discover(domain: str, options: Options) -> list[str]:
+    from pyetcd.cluster import dns
+
+    try:
+        found = dns.client_endpoints(domain, options.get("discovery_srv_name") or "", dns.name_servers())
+    except dns.LookupFailed as error:
+        raise Unavailable(str(error), UNAVAILABLE) from None
+    plain = options.get("insecure_discovery") is not False
+    urls = [url for url, _ in found if plain or Target(url).tls != TLS_NEVER]
+    if not urls:
+        raise Unavailable(f"the SRV records of {domain} list no usable endpoint", UNAVAILABLE)
+    return urls
+
+
+def _targets(endpoints: str | Sequence[str]) -> list[Target]:
+    texts = endpoints.split(",") if isinstance(endpoints, str) else list(endpoints)
+    if not all(isinstance(text, str) for text in texts):
+        raise TypeError(f"endpoints must be strings such as {DEFAULT_ENDPOINT!r}, not {endpoints!r}")
+    targets = [Target(text) for text in dict.fromkeys(text.strip(AROUND_TOKEN) for text in texts) if text]
+    if not targets:
+        raise ValueError("endpoints must not be empty")
+    for target in targets:
+        if "@" in target.name and not target.address.startswith("unix:"):
+            raise ValueError("an endpoint must not contain credentials: pass user and password")
+        if target.problem:
+            forms = "host:port, http://host:port, https://host:port or unix://path"
+            raise ValueError(f"invalid endpoint {target.endpoint!r}: expected {forms}")
+    return targets
+
+
+def _credentials(options: Options) -> tuple[str, str, str]:
+    if token := (options.get("token") or "").strip(AROUND_TOKEN):
+        return "", "", token
+    user, password = options.get("user") or "", options.get("password") or ""
+    if not password:
+        user, _, password = user.partition(":")
+    if bool(user) != bool(password):
+        raise ValueError("user and password must be given together")
+    return user, password, ""
+
+
+def _positive(seconds: float | None, name: str, default: float) -> float:
+    if seconds == 0:
+        raise ValueError(f"{name} must be more than 0 seconds")
+    return default if seconds is None else to_seconds(seconds, name)
+
+
+def _load_tls(options: Options) -> Tls | None:
+    ca = _read_pem(options.get("cacert"), "cacert")
+    cert, key = _read_pem(options.get("cert"), "cert"), _read_pem(options.get("key"), "key")
+    if (cert is None) != (key is None):
+        raise ValueError("cert and key must be given together")
+    skip_verify, name = bool(options.get("insecure_skip_tls_verify")), options.get("server_name") or ""
+    if not (ca or cert or name or skip_verify or options.get("tls")):
+        return None
+    ClientTls(ca=ca, cert=cert, key=key, insecure_skip_verify=ca is None)  # raises if they are unusable
+    return Tls(ca, cert, key, skip_verify, name)
+
+
+def _read_pem(source: Pem | None, name: str) -> bytes | None:
+    if source is None:
+        return None
+    if isinstance(source, str) and "-----BEGIN" in source:  # as a path, a key would end up in the error
+        source = source.encode()
+    if not isinstance(source, bytes):
+        name = f"{name} {os.fspath(source)}"
+        with open(source, "rb") as file:
+            source = file.read(PEM_BYTES_MAX)
+    pem = plain_pem(source)
+    if b"-----BEGIN" not in pem:
+        raise ValueError(f"{name} contains no PEM data")
+    return pem

@@ -1,0 +1,112 @@
+"""The client's exceptions. Invalid arguments raise TypeError or ValueError instead."""
+
+from __future__ import annotations
+
+from pyetcd.proto import errors as status
+
+
+class EtcdError(Exception):
+    """A call failed. `code` is the gRPC status code."""
+
+    def __init__(self, message: str, code: int = status.UNKNOWN) -> None:
+        super().__init__(message)
+        self.message = message
+        self.code = code
+
+
+class Unavailable(EtcdError):
+    """No member served the request in time. It had no effect, so it is safe to try again."""
+
+
+class OutcomeUnknown(EtcdError):
+    """A write was sent but not confirmed. It may have taken effect, or may still do so."""
+
+
+class Compacted(EtcdError):
+    """The requested revision has been compacted.
+
+    For a watch, `revision` is the oldest one at which a new watch can start. For a read it is 0, because the
+    server does not report it.
+    """
+
+    def __init__(self, message: str, code: int = status.OUT_OF_RANGE, revision: int = 0) -> None:
+        super().__init__(message, code)
+        self.revision = revision
+
+
+class FutureRevision(EtcdError):
+    """The cluster has not reached the requested revision."""
+
+
+class InvalidRequest(EtcdError):
+    """The server refused the request, for example because it is too large or names an unknown user."""
+
+
+class AuthenticationFailed(EtcdError):
+    """The credentials are missing, wrong or expired."""
+
+
+class PermissionDenied(EtcdError):
+    """The user's roles do not allow the request."""
+
+
+class NoSpace(EtcdError):
+    """The database has reached its quota. The write that crosses the quota may still be applied."""
+
+
+class Conflict(EtcdError):
+    """Other writers kept changing the keys of a read-modify-write until it timed out. Nothing was written."""
+
+
+class LeaseNotFound(EtcdError):
+    """The lease has expired, was revoked or never existed."""
+
+
+class LeaseLost(EtcdError):
+    """A lease that the client kept alive has ended, or could not be renewed in time."""
+
+
+class LockLost(LeaseLost):
+    """A lock or a leadership was lost before its holder released it."""
+
+
+class LockTimeout(EtcdError, TimeoutError):
+    """Someone else held the lock or the leadership for the whole timeout."""
+
+
+class ClientClosed(EtcdError):
+    """The client was used after `close`."""
+
+
+_BY_MESSAGE: dict[str, type[EtcdError]] = {
+    status.COMPACTED.message: Compacted,
+    status.FUTURE_REVISION.message: FutureRevision,
+    status.NO_SPACE.message: NoSpace,
+    status.LEASE_NOT_FOUND.message: LeaseNotFound,
+    status.AUTH_FAILED.message: AuthenticationFailed,
+    status.USER_EMPTY.message: AuthenticationFailed,
+    status.AUTH_OLD_REVISION.message: AuthenticationFailed,
+}
+_BY_CODE: dict[int, type[EtcdError]] = {
+    status.INVALID_ARGUMENT: InvalidRequest,
+    status.NOT_FOUND: InvalidRequest,
+    status.RESOURCE_EXHAUSTED: InvalidRequest,
+    status.FAILED_PRECONDITION: InvalidRequest,
+    status.OUT_OF_RANGE: InvalidRequest,
+    status.PERMISSION_DENIED_CODE: PermissionDenied,
+    status.UNAUTHENTICATED: AuthenticationFailed,
+    status.UNAVAILABLE: Unavailable,
+}
+
+
+def from_status(code: int, message: str) -> EtcdError:
+    """Return the exception for a request that the server refused."""
+    return (_BY_MESSAGE.get(message) or _BY_CODE.get(code, EtcdError))(message, code)
+
+
+def from_cancel_reason(reason: str) -> EtcdError:
+    """Return the exception for a watch that the server ended. The reason may be a formatted gRPC status."""
+    name, _, message = reason.removeprefix("rpc error: code = ").partition(" desc = ")
+    if name in status.CODE_NAMES:
+        return from_status(status.CODE_NAMES.index(name), message)
+    return from_status(status.INVALID_ARGUMENT, reason or status.WATCH_CANCELED.message)

@@ -1,0 +1,87 @@
+"""Decides whether a failed request is sent again, and when.
+
+A write is sent again only if it certainly had no effect: it never left the process, or the member refused it
+before proposing it. `proto.retries` has the rules that all our clients share. This one also asks members to
+refuse requests while they have no leader, which makes those requests safe to send elsewhere.
+"""
+
+from __future__ import annotations
+
+import os
+
+from pyetcd.proto import errors as status
+from pyetcd.proto import retries
+
+# An item of `Calls.drain`: call number, message, status code, status text, and whether nothing was sent.
+Reply = tuple[int, bytes | None, int, str, bool]
+
+PAUSE_SECONDS_MAX = 0.5
+
+_NOT_PROPOSED = (
+    status.NO_LEADER.message,
+    status.TOO_MANY_REQUESTS.message,
+    status.NOT_SUPPORTED_FOR_LEARNER.message,
+    "raft proposal dropped",
+)
+_INTERRUPTED = (status.CANCELED_CODE, status.DEADLINE_EXCEEDED_CODE, status.INTERNAL, status.UNAVAILABLE)
+_CONTEXT_ERRORS = (retries.TOO_LATE, "context canceled")  # older servers send these with the code Unknown
+
+
+class Probe:
+    """A cheap request that shows whether a member can serve some kind of call."""
+
+    def __init__(self, path: str, request: bytes, *, needs_leader: bool) -> None:
+        self.path = path
+        self.request = request
+        self.needs_leader = needs_leader
+
+
+RESPONDS = Probe(retries.HEALTH, b"", needs_leader=False)
+HAS_LEADER = Probe(retries.HEALTH, b"", needs_leader=True)
+STREAMS = Probe(retries.HEALTH, b"", needs_leader=True)  # the same, on the slower schedule of idle watches
+# A linearizable read of the key "\0". It exposes a partition before the member itself notices. Writes do not
+# use it, because a slow disk also delays it, and leaving a member makes a write's outcome unknown.
+HAS_QUORUM = Probe("/etcdserverpb.KV/Range", b"\x0a\x01\x00", needs_leader=True)
+
+
+class Rpc:
+    """A method such as `KV/Put`, what it `needs` of a member, and whether sending it twice is harmless."""
+
+    def __init__(self, method: str, needs: Probe = HAS_LEADER, *, repeatable: bool = False) -> None:
+        self.path = f"/etcdserverpb.{method}"
+        self.needs = needs
+        self.repeatable = repeatable
+
+
+def failure(text: str, *, unsent: bool = False) -> Reply:
+    """Return the reply for a call that the client itself has given up."""
+    return 0, None, status.UNAVAILABLE, text, unsent
+
+
+def is_transient(code: int, text: str) -> bool:
+    """Return whether another member, or a later attempt, may succeed."""
+    if text == status.UNHEALTHY.message:  # a membership change was refused
+        return False
+    return code in _INTERRUPTED or text in _NOT_PROPOSED or text in _CONTEXT_ERRORS
+
+
+def may_have_applied(code: int, text: str, unsent: bool) -> bool:
+    return not unsent and text not in _NOT_PROPOSED and (code == status.UNKNOWN or is_transient(code, text))
+
+
+def is_healthy(reply: Reply | None) -> bool:
+    """Return whether a probe succeeded. A refusal such as "permission denied" counts as a response."""
+    return reply is not None and not is_transient(reply[2], reply[3])
+
+
+def is_certificate_error(text: str) -> bool:
+    return "x509: " in text or "remote error: tls: " in text
+
+
+def backoff(failures: int, endpoints: int = 1) -> float:
+    """Return the pause after so many failures. It is 0 until each endpoint has been tried, then doubles."""
+    rounds, rest = divmod(failures, endpoints)
+    if rest:
+        return 0.0
+    longest = min(retries.RETRY_SECONDS * 2.0 ** min(rounds - 1, 16), PAUSE_SECONDS_MAX)
+    return longest * (0.5 + os.urandom(1)[0] / 512)  # jitter that differs between forked workers

@@ -1,0 +1,89 @@
+"""The results of key-value calls and watches."""
+
+from typing import Any, Literal, NamedTuple
+
+
+class KeyValue(NamedTuple):
+    """A key as stored. `version` counts its puts since it was created, and `lease` is 0 if it has none."""
+
+    key: bytes
+    value: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    lease: int
+
+    @property
+    def text(self) -> str:
+        """The value, decoded as UTF-8."""
+        return self.value.decode()
+
+    @property
+    def key_text(self) -> str:
+        """The key, decoded as UTF-8."""
+        return self.key.decode()
+
+    def json(self) -> Any:
+        """Parse the value as JSON."""
+        import json
+
+        return json.loads(self.value)
+
+
+class RangeResult(NamedTuple):
+    """Some keys of a range. `total` counts the whole range, and `more` says that a limit cut it short."""
+
+    revision: int
+    items: list[KeyValue]
+    total: int
+    more: bool
+
+    @property
+    def first(self) -> KeyValue | None:
+        return self.items[0] if self.items else None
+
+
+class PutResult(NamedTuple):
+    """The revision of a put and, with `previous=True`, what it replaced."""
+
+    revision: int
+    previous: KeyValue | None
+
+
+class DeleteResult(NamedTuple):
+    """The number of deleted keys and, with `previous=True`, their last state. It is true if any existed."""
+
+    revision: int
+    deleted: int
+    previous: list[KeyValue]
+
+    def __bool__(self) -> bool:
+        return self.deleted > 0
+
+
+class Event(NamedTuple):
+    """A change of one key. A deletion has an empty value. `previous` needs a watch with `previous=True`."""
+
+    type: Literal["put", "delete"]
+    kv: KeyValue
+    previous: KeyValue | None
+
+    @property
+    def key(self) -> bytes:
+        return self.kv.key
+
+    @property
+    def value(self) -> bytes:
+        return self.kv.value
+
+    @property
+    def key_text(self) -> str:
+        return self.kv.key_text
+
+    @property
+    def text(self) -> str:
+        return self.kv.text
+
+    @property
+    def revision(self) -> int:
+        return self.kv.mod_revision
