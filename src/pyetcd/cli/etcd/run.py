@@ -194,6 +194,12 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     """Open the data directory and build the member. A refused start leaves the directory as it was."""
     undo, files, executor, certificates = outside.undo, outside.files, outside.executor, outside.certificates
     loop = asyncio.get_running_loop()
+    archive = None
+    if config.archive.place:
+        from pyetcd.archive.archiver import Archiver
+        from pyetcd.archive.objects import open_objects
+
+        archive = open_objects(config.archive.place, config.archive.key_file, may_create=True)
     server_name = initial.server_name if initial is not None else ""
     peer_wire = PeerWire(
         loop,
@@ -232,6 +238,8 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         if initial is None and config.feature("InitialCorruptCheck") and not config.force_new_cluster:
             await _compare(member, peer_wire, peer_port)
         registry = Registry()
+        if archive is not None:
+            member.archive = Archiver(member, opened, archive, registry, time.time)
         metrics = MemberMetrics(registry)
         Instruments(metrics, member, appender, loop.time, time.time)
         process = ProcessMetrics(registry, files, loop.time, time.time)
