@@ -35,11 +35,14 @@ def large(settings: Settings, wanted: Collection[str]) -> list[Comparison]:
     if not made:
         return []
     with both(settings) as servers:
+        if "memory-fresh" in made:
+            _memory(servers, made["memory-fresh"])
         _fill(settings, servers)
         if "memory" in made:
             _memory(servers, made["memory"])
-        if "stream" in made:
-            _stream(settings, servers, made["stream"])
+        for name in ("stream", "keys-only", "large-pages"):
+            if name in made:
+                _read_all(settings, servers, made[name])
         if "restart" in made or "memory-restarted" in made:
             _restart(settings, servers, made.get("restart"), made.get("memory-restarted"))
         if "page" in made:
@@ -61,10 +64,10 @@ def _memory(servers: Pair, comparison: Comparison) -> None:
         progress(f"{comparison.name} {kind:6}  {mib:,.0f} MiB")
 
 
-def _stream(settings: Settings, servers: Pair, comparison: Comparison) -> None:
+def _read_all(settings: Settings, servers: Pair, comparison: Comparison) -> None:
     for number in range(1, settings.rounds + 1):
         for kind, server in servers.items():
-            sample = run(settings.programs, server, "stream", clients=1, keys=settings.keys)
+            sample = run(settings.programs, server, comparison.name, clients=1, keys=settings.keys)
             comparison.note_sample(kind, sample)
             tell(settings, comparison.name, number, kind, sample)
 

@@ -79,7 +79,7 @@ def _targets(verdicts: Sequence[Verdict], keys: int) -> list[str]:
     lines += ["| workload | measure | target | measured | |", "| --- | --- | --- | --- | --- |"]
     for verdict in verdicts:
         target = verdict.target
-        unit = " s" if target.absolute else "×"
+        unit = LABELS[target.metric].split(",")[-1] if target.absolute else "×"
         bound = f"{'≥' if target.at_least else '≤'} {target.bound:g}{unit}"
         outcome = "met" if verdict.met else f"**missed by {_factor(verdict.missed_by)}**"
         what = LABELS[target.metric].split(",")[0]
@@ -98,6 +98,7 @@ def _operations(comparisons: Sequence[Comparison]) -> list[str]:
     heads = ["workload"]
     for metric in _OPERATION_METRICS:
         heads += [f"{LABELS[metric]}: Go", "pyetcd", "ratio"]
+    heads.append("noise: Go beside itself")
     lines = ["| " + " | ".join(heads) + " |", "| --- " + "| ---: " * (len(heads) - 1) + "|"]
     for one in comparisons:
         cells = [one.title]
@@ -107,6 +108,7 @@ def _operations(comparisons: Sequence[Comparison]) -> list[str]:
                 cells += [figure(one.median(GO, metric)), figure(one.median(PYETCD, metric)), ratio]
             else:
                 cells += ["", "", ""]
+        cells.append("" if one.noise is None else f"{one.noise:.0%}")
         lines.append("| " + " | ".join(cells) + " |")
     return lines
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from statistics import median
 
 from bench.load import Sample
@@ -53,6 +54,12 @@ class Comparison:
         go = self.median(GO, metric)
         return self.median(PYETCD, metric) / go if go else float("inf")
 
+    @property
+    def noise(self) -> float | None:
+        """etcd beside itself: the median share by which its throughput differs from one round to the next."""
+        steps = [abs(b / a - 1) for a, b in pairwise(self.figures[GO][THROUGHPUT]) if a]
+        return median(steps) if steps else None
+
 
 @dataclass(slots=True)
 class Run:
@@ -101,6 +108,8 @@ def judge_all(run: Run, targets: Sequence[Target]) -> list[Verdict]:
     verdicts = []
     for target in targets:
         comparison = run.find(target.name)
-        if comparison is not None and target.metric in comparison.metrics:
+        if comparison is None:
+            continue
+        if target.metric in (comparison.figures[PYETCD] if target.absolute else comparison.metrics):
             verdicts.append(judge(target, comparison))
     return verdicts

@@ -7,7 +7,7 @@ one large data set. `CLUSTERED` and `ELECT` run against clusters.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 SMALL_KEYS = 10_000
 
@@ -23,6 +23,8 @@ LABELS = {
     P50: "p50, µs",
     P99: "p99, µs",
     CPU: "server CPU, µs per operation",
+    LOOP: "CPU of the loop's thread, µs",
+    WIRE: "CPU of the wire's thread, µs",
     MEMORY: "anonymous memory, MiB",
     RESTART: "restart, s",
     LATE: "last key gone after its time, s",
@@ -48,7 +50,9 @@ REPEATED = (
     Workload("put-1", "put, 1 client", "put", {"clients": 1, "conns": 1}),
     Workload("put-64", "put, 64 clients", "put", {"clients": 64, "conns": 16}),
     Workload("put-256", "put, 256 clients", "put", {"clients": 256, "conns": 64}),
+    Workload("get-1", "linearizable get, 1 client", "get", {"clients": 1, "conns": 1}, True),
     Workload("get-64", "linearizable get, 64 clients", "get", {"clients": 64, "conns": 16}, True),
+    Workload("get-256", "linearizable get, 256 clients", "get", {"clients": 256, "conns": 64}, True),
     Workload(
         "get-serializable-64",
         "serializable get, 64 clients",
@@ -57,29 +61,45 @@ REPEATED = (
         True,
     ),
     Workload("txn-64", "txn as Kubernetes updates, 64 clients", "txn", {"clients": 64, "conns": 16}, True),
+    Workload("txn-256", "txn as Kubernetes updates, 256 clients", "txn", {"clients": 256, "conns": 64}, True),
+    Workload("txn-large", "txn of 128 puts, 8 clients", "txn-128", {"clients": 8, "conns": 4}),
     Workload("list-1000", "list of 1,000 keys, 8 clients", "list", {"clients": 8, "conns": 4}, True),
     Workload("watch-100", "events to 100 watchers", "watch", {"watchers": 100, "conns": 8}),
     Workload("watch-1000", "events to 1,000 watchers", "watch", {"watchers": 1000, "conns": 8}),
+    Workload("watch-stuck", "events to 100 watchers beside a stuck one", "watch-stuck", {"conns": 9}),
+    Workload("watch-create", "creating 10,000 watchers", "watch-create", {"watchers": 10_000, "conns": 16}),
+    Workload(
+        "watch-create-many",
+        "creating 100,000 watchers on 1,000 connections",
+        "watch-create",
+        {"watchers": 100_000, "conns": 1000},
+    ),
     Workload("lease-64", "lease grant + keep-alive, 64 clients", "lease", {"clients": 64, "conns": 16}),
     Workload("keepalive-64", "keep-alive on 64 streams", "keepalive", {"clients": 64, "conns": 16}),
 )
 
 MEMBERS = 3
-CLUSTERED = (
-    Workload(
-        "cluster-put-64", "3 members: put, 64 clients", "put", {"clients": 64, "conns": 18}, False, MEMBERS
-    ),
-    Workload(
-        "cluster-put-256", "3 members: put, 256 clients", "put", {"clients": 256, "conns": 63}, False, MEMBERS
-    ),
-    Workload(
-        "cluster-get-64",
-        "3 members: linearizable get, 64 clients",
-        "get",
-        {"clients": 64, "conns": 18},
-        True,
-        MEMBERS,
-    ),
+# Connections by workload. Several are a multiple of MEMBERS, so that all members get the same share.
+_SPREAD = {
+    "put-1": 1,
+    "put-64": 18,
+    "put-256": 63,
+    "get-1": 1,
+    "get-64": 18,
+    "txn-64": 18,
+    "watch-100": 9,
+    "lease-64": 18,
+}
+CLUSTERED = tuple(
+    replace(
+        one,
+        name=f"cluster-{one.name}",
+        title=f"{MEMBERS} members: {one.title}",
+        options={**one.options, "conns": _SPREAD[one.name]},
+        members=MEMBERS,
+    )
+    for one in REPEATED
+    if one.name in _SPREAD
 )
 ELECT = "cluster-elect"
 ELECT_TITLE = "3 members: a new leader after kill -9"
@@ -93,10 +113,13 @@ SLOW_START = "start-throttled"
 SLOW_START_TITLE = "one member in an empty directory, at a tenth of a core"
 
 LARGE = {
+    "memory-fresh": "memory of an empty member",
     "memory": "{keys} keys: memory after they were written",
     "memory-restarted": "{keys} keys: memory after a restart",
     "restart": "{keys} keys: restart until the first read",
     "stream": "{keys} keys through one RangeStream",
+    "keys-only": "{keys} keys without values, in one request",
+    "large-pages": "{keys} keys, 10,000 a page",
     "page": "{keys} keys at an old revision, 500 a page, others writing",
 }
 EXPIRE = "expire"
@@ -123,17 +146,42 @@ class Target:
         return self.metric in HIGHER_IS_BETTER
 
 
+_THROUGHPUT_AND_CPU = {
+    "put-1": (1.4, 0.5),
+    "put-64": (2.0, 0.33),
+    "put-256": (2.2, 0.3),
+    "get-1": (1.3, 0.6),
+    "get-64": (2.0, 0.25),
+    "get-serializable-64": (1.2, 0.6),
+    "txn-64": (2.0, 0.33),
+    "list-1000": (2.5, 0.25),
+    "watch-100": (2.5, 0.25),
+    "watch-1000": (2.0, 0.33),
+    "lease-64": (2.0, 0.33),
+    "cluster-put-1": (1.2, 0.7),
+    "cluster-put-64": (2.0, 0.4),
+    "cluster-put-256": (2.2, 0.35),
+    "cluster-get-1": (1.2, 0.7),
+    "cluster-get-64": (1.8, 0.4),
+    "cluster-txn-64": (2.0, 0.4),
+    "cluster-watch-100": (2.0, 0.4),
+    "cluster-lease-64": (1.5, 0.5),
+}
+_NO_SLOWER = ("txn-large", "watch-stuck", "watch-create", "watch-create-many", "keys-only", "large-pages")
+
 TARGETS = (
-    Target("put-64", CPU, 0.5),
-    Target("put-64", THROUGHPUT, 1.2),
-    Target("txn-64", CPU, 0.5),
-    Target("txn-64", THROUGHPUT, 1.2),
-    Target("get-64", CPU, 0.6),
-    Target("get-64", THROUGHPUT, 1.2),
-    Target("get-serializable-64", CPU, 0.6),
-    Target("get-serializable-64", THROUGHPUT, 1.2),
-    Target("list-1000", THROUGHPUT, 1.0),
-    Target("watch-1000", THROUGHPUT, 1.0),
+    *(
+        target
+        for name, (throughput, cpu) in _THROUGHPUT_AND_CPU.items()
+        for target in (Target(name, CPU, cpu), Target(name, THROUGHPUT, throughput))
+    ),
+    *(Target(name, THROUGHPUT, 1.0) for name in _NO_SLOWER),
+    Target("put-256", LOOP, 6.0, absolute=True),
+    Target("get-256", LOOP, 4.0, absolute=True),
+    Target("txn-256", LOOP, 10.0, absolute=True),
+    Target("put-256", WIRE, 5.0, absolute=True),
+    Target("get-256", WIRE, 5.0, absolute=True),
+    Target("memory-fresh", MEMORY, 1.0),
     Target("memory", MEMORY, 0.8),
     Target("memory-restarted", MEMORY, 0.8),
     Target("restart", RESTART, 1.5),
@@ -143,10 +191,5 @@ TARGETS = (
     Target("page", THROUGHPUT, 20.0),
     Target("expire", LATE, 5.0, absolute=True),
     Target("stream", THROUGHPUT, 1.0),
-    Target("cluster-put-64", THROUGHPUT, 1.5),
-    Target("cluster-put-64", CPU, 0.5),
-    Target("cluster-put-256", THROUGHPUT, 1.5),
-    Target("cluster-put-256", CPU, 0.5),
-    Target("cluster-get-64", THROUGHPUT, 1.2),
     Target(ELECT, ELECTION, 1.1),  # as fast as Go: these medians vary by a tenth by chance
 )

@@ -124,8 +124,8 @@ def test_every_target_speaks_of_a_workload_there_is() -> None:
 
 def test_the_report_says_what_was_missed_and_by_how_much() -> None:
     text = as_markdown(a_run(puts()), "picture.png")
-    assert "| put, 64 clients | server CPU | ≤ 0.5× | 0.60× | **missed by 20 %** |" in text
-    assert "| put, 64 clients | throughput | ≥ 1.2× | 2.00× | met |" in text
+    assert "| put, 64 clients | server CPU | ≤ 0.33× | 0.60× | **missed by 82 %** |" in text
+    assert "| put, 64 clients | throughput | ≥ 2× | 2.00× | met |" in text
     assert "(picture.png)" in text
     assert "A processor, 2 cores, 4 GiB" in text
 
@@ -165,7 +165,7 @@ def test_the_picture_shows_better_to_the_right_whatever_is_measured(tmp_path) ->
     assert advantage(comparison, THROUGHPUT) == 2
     assert advantage(comparison, CPU) == pytest.approx(1 / 0.6)
     run = a_run(comparison)
-    assert rows(run, [CPU]) == [("put, 64 clients", pytest.approx(1 / 0.6), 2.0)]
+    assert rows(run, [CPU]) == [("put, 64 clients", pytest.approx(1 / 0.6), 1 / 0.33)]
     assert rows(run, [P99]) == [("put, 64 clients", 1.0, None)]
     draw(run, tmp_path / "picture.png")
     assert (tmp_path / "picture.png").read_bytes().startswith(b"\x89PNG")
@@ -205,3 +205,7 @@ def test_only_known_workloads_can_be_chosen() -> None:
     assert _names("put-1, page") == ("put-1", "page")
     with pytest.raises(Exception, match="unknown: nonsense"):
         _names("put-1,nonsense")
+
+
+def test_the_noise_compares_each_round_of_go_with_the_one_before() -> None:
+    assert puts().noise == pytest.approx((9 + 0.99) / 2)

@@ -92,6 +92,16 @@ func main() {
 		})
 	case "keepalive":
 		result = keepAlive(ctx, pool)
+	case "txn-128":
+		result = largeTransactions(ctx, pool)
+	case "watch-create":
+		result = createWatchers(ctx, pool)
+	case "watch-stuck":
+		result = besideStuck(ctx, pool)
+	case "keys-only":
+		result = readAll(ctx, pool[0], clientv3.WithKeysOnly())
+	case "large-pages":
+		result = readAll(ctx, pool[0], clientv3.WithLimit(10000))
 	case "fill":
 		result = fill(ctx, pool)
 	case "page":
