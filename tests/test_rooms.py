@@ -8,6 +8,7 @@ import pytest
 SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 
 STATE = {"proto", "storage", "mvcc", "lease", "auth", "cluster", "raft"}
+TOOLS = {"archive", "client", "decoding", "explore", "ui"}
 MAY_IMPORT: dict[str, set[str]] = {
     "proto": set(),
     "version": set(),
@@ -25,7 +26,12 @@ MAY_IMPORT: dict[str, set[str]] = {
     "member": {*STATE, "peer", "_native", "logs", "metrics"},
     "api": {*STATE, "listen", "peer", "member", "_native", "logs", "metrics"},
     "proxy": {"cluster", "listen", "proto", "api", "_native", "logs", "metrics"},
-    "cli": {*STATE, "listen", "peer", "member", "api", "proxy", "loop", "_native", "logs", "metrics"},
+    "archive": {*STATE, "member", "_native", "logs", "metrics"},
+    "client": {"cluster", "proto", "_native"},
+    "decoding": {"proto"},
+    "explore": {"client", "decoding", "cluster", "proto"},
+    "ui": {"client", "decoding", "explore", "listen", "proto", "_native"},
+    "cli": {*STATE, *TOOLS, "listen", "peer", "member", "api", "proxy", "loop", "_native", "logs", "metrics"},
     "embed": {"storage", "member", "cli", "forks", "launching", "loop", "logs"},
     "testing": {"launching", "client", "cli", "loop", "member", "peer", "proto"},
     "launching": {"client"},

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from google.protobuf.message import DecodeError, Message
 
@@ -26,12 +26,13 @@ from pyetcd.auth.requests import RequestChecks
 from pyetcd.auth.store import AuthStore
 from pyetcd.auth.tokens import Tokens
 from pyetcd.cluster.membership import Applied as AppliedChange
+from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import LOWEST, Downgrade, Version
 from pyetcd.lease.lessor import Held, Lessor
 from pyetcd.member.alarms import Alarms
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.leases import min_ttl_seconds
-from pyetcd.member.opening import Opened
+from pyetcd.member.position import Position
 from pyetcd.member.quota import cost_of
 from pyetcd.member.requests import Command
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
@@ -63,7 +64,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     TxnRequest,
 )
-from pyetcd.raft import ConfChangeV2, Entry, InvalidConfChange, InvalidMessage
+from pyetcd.raft import ConfChangeV2, Entry, InvalidConfChange, InvalidMessage, Node
 from pyetcd.raft.codec import conf_change_of
 from pyetcd.storage.backend import Backend
 
@@ -105,6 +106,19 @@ class MembershipChanged(Effect):
 Outcome: TypeAlias = Answer | Job[Answer] | Unfinished | Effect
 
 
+class Parts(Protocol):
+    """What the state needs of `opening.Opened`. The archive's replay supplies these without a log."""
+
+    @property
+    def backend(self) -> Backend: ...
+    @property
+    def position(self) -> Position: ...
+    @property
+    def cluster(self) -> Membership: ...
+    @property
+    def node(self) -> Node: ...
+
+
 class Database(NamedTuple):
     """A database whose key index and leases have been read, so that it can be put to use in one step."""
 
@@ -140,7 +154,7 @@ class ReplicatedState:
 
     def __init__(
         self,
-        opened: Opened,
+        opened: Parts,
         tokens: Tokens,
         config: ServerConfig,
         clock: Callable[[], float],

@@ -13,6 +13,7 @@ from typing import Final
 from pyetcd.api.certificates import BadCertificate
 from pyetcd.api.entrances import Unclaimed
 from pyetcd.api.tracing import TracingUnavailable
+from pyetcd.archive.errors import ArchiveError
 from pyetcd.auth.tokens import BadTokenOptions
 from pyetcd.cli.etcd.audit_log import CannotAudit
 from pyetcd.cli.remedies import REPLACE
@@ -35,6 +36,7 @@ _HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
     CannotOpen: "the data directory cannot be used",
     NewerCluster: "the data directory cannot be used",
     Inconsistent: "this member does not hold what the others hold",
+    ArchiveError: UNFORESEEN,
     CannotAudit: UNFORESEEN,
     TracingUnavailable: UNFORESEEN,
     BadCertificate: "discovery failed",
