@@ -303,14 +303,5 @@ fn write_all(descriptor: RawFd, mut offset: u64, mut data: &[u8]) -> Result<(), 
 }
 
 fn sync(descriptor: RawFd) -> Result<(), Failure> {
-    loop {
-        // SAFETY: a plain system call on a number.
-        if unsafe { libc::fdatasync(descriptor) } == 0 {
-            return Ok(());
-        }
-        let error = std::io::Error::last_os_error();
-        if error.kind() != std::io::ErrorKind::Interrupted {
-            return Err(Failure::of("fdatasync", &error));
-        }
-    }
+    crate::system::sync_data(descriptor).map_err(|error| Failure::of("fdatasync", &error))
 }

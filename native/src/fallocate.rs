@@ -1,25 +1,17 @@
 //! Reserves disk space for a file.
 
-use std::io;
 use std::os::fd::RawFd;
 
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
 
+use crate::system;
+
 /// Reserve the first `length` bytes of a file. Raises OSError if the file system cannot, whereas Python's
 /// `posix_fallocate` would fall back to writing a byte into each block.
 #[pyfunction]
 pub fn fallocate(py: Python<'_>, fd: RawFd, length: i64) -> PyResult<()> {
-    let reserved = py.detach(|| loop {
-        // SAFETY: the call takes numbers alone.
-        if unsafe { libc::fallocate(fd, 0, 0, length) } == 0 {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        if error.kind() != io::ErrorKind::Interrupted {
-            return Err(error);
-        }
-    });
+    let reserved = py.detach(|| system::reserve(fd, length));
     reserved.map_err(|error| {
         // Keep errno: callers use it to tell a full disk from missing support.
         let text = error.to_string();

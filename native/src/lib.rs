@@ -17,6 +17,7 @@ mod pages;
 mod pem;
 mod server;
 mod socket;
+mod system;
 mod variant_name;
 mod wake;
 mod x509;

@@ -6,16 +6,17 @@
 //! * That thread reads without the GIL, and without the kernel's 128 KiB of read-around for each page fault.
 
 use std::fs::File;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{FromRawFd, OwnedFd, RawFd};
 use std::os::raw::c_int;
 use std::os::unix::fs::FileExt;
-use std::ptr::null_mut;
 
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::{PyBufferError, PyOSError, PyValueError};
 use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PySlice};
+
+use crate::system;
 
 /// The first `length` bytes of a file. `grow` may move the map, but never while a buffer is exported.
 #[pyclass(subclass, module = "pyetcd._native")]
@@ -24,6 +25,8 @@ pub struct Map {
     address: usize,
     length: usize,
     exports: usize,
+    /// A forked child does not inherit the mapping, and must not use it.
+    process: u32,
 }
 
 #[pymethods]
@@ -34,19 +37,15 @@ impl Map {
         // SAFETY: a plain system call; the result is checked before it is owned.
         let copy = unsafe { libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, 0) };
         if copy < 0 {
-            return Err(last_error());
+            return Err(os_error(std::io::Error::last_os_error()));
         }
         // SAFETY: `copy` was just returned by the kernel and belongs to nobody else.
         let file = File::from(unsafe { OwnedFd::from_raw_fd(copy) });
         if file.metadata()?.len() < length as u64 || length == 0 {
             return Err(PyValueError::new_err("the file is shorter than what is to be mapped"));
         }
-        // SAFETY: a new mapping at an address of the kernel's choice.
-        let address = unsafe { libc::mmap(null_mut(), length, libc::PROT_READ, libc::MAP_SHARED, file.as_raw_fd(), 0) };
-        if address == libc::MAP_FAILED {
-            return Err(last_error());
-        }
-        Ok(Self { file, address: address as usize, length, exports: 0 })
+        let address = system::map(&file, length).map_err(os_error)?;
+        Ok(Self { file, address, length, exports: 0, process: std::process::id() })
     }
 
     fn __len__(&self) -> usize {
@@ -67,11 +66,8 @@ impl Map {
             return Err(PyBufferError::new_err("somebody looks at the map"));
         }
         // SAFETY: nobody holds the old address: there are no exports, and all else reads with the GIL held.
-        let moved = unsafe { libc::mremap(self.address as *mut _, self.length, length, libc::MREMAP_MAYMOVE) };
-        if moved == libc::MAP_FAILED {
-            return Err(last_error());
-        }
-        (self.address, self.length) = (moved as usize, length);
+        self.address = unsafe { system::remap(&self.file, self.address, self.length, length) }.map_err(os_error)?;
+        self.length = length;
         Ok(())
     }
 
@@ -113,15 +109,7 @@ impl Map {
         slf.py().detach(|| {
             for page in &pages {
                 // Start all reads before waiting for the first.
-                // SAFETY: a plain system call on an open descriptor.
-                unsafe {
-                    libc::posix_fadvise(
-                        file.as_raw_fd(),
-                        (page * page_bytes) as libc::off_t,
-                        page_bytes as libc::off_t,
-                        libc::POSIX_FADV_WILLNEED,
-                    )
-                };
+                system::read_ahead(&file, page * page_bytes, page_bytes);
             }
             pages.iter().try_for_each(|page| read_at(&file, page * page_bytes, page_bytes).map(drop))
         })?;
@@ -164,9 +152,9 @@ impl Map {
         let unit = system_page_bytes();
         let begin = offset / unit * unit;
         let Some(length) = offset.saturating_add(length).min(self.length).checked_sub(begin) else { return Vec::new() };
-        let mut found = vec![0; length.div_ceil(unit)];
+        let mut found = vec![0u8; length.div_ceil(unit)];
         // SAFETY: the range lies within the mapping, and there is a byte for each page of it.
-        let code = unsafe { libc::mincore((self.address + begin) as *mut _, length, found.as_mut_ptr()) };
+        let code = unsafe { libc::mincore((self.address + begin) as *mut _, length, found.as_mut_ptr().cast()) };
         if code != 0 {
             return Vec::new();
         }
@@ -177,6 +165,9 @@ impl Map {
 
 impl Drop for Map {
     fn drop(&mut self) {
+        if self.process != std::process::id() {
+            return;
+        }
         // SAFETY: every view holds a reference to the map, so no view is left.
         unsafe { libc::munmap(self.address as *mut _, self.length) };
     }
@@ -202,7 +193,6 @@ fn system_page_bytes() -> usize {
     usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096)
 }
 
-fn last_error() -> PyErr {
-    let error = std::io::Error::last_os_error();
+fn os_error(error: std::io::Error) -> PyErr {
     PyOSError::new_err((error.raw_os_error(), error.to_string()))
 }

@@ -19,6 +19,7 @@ import errno
 import fcntl
 import os
 import struct
+import sys
 from collections.abc import Sequence
 from typing import Protocol
 
@@ -205,21 +206,24 @@ class OsFiles:
                 os.ftruncate(fd, length)
 
     def fdatasync(self, fd: int) -> None:
-        os.fdatasync(fd)
+        if sys.platform == "linux":
+            os.fdatasync(fd)
+        else:
+            _fsync(fd)
 
     def fsync(self, fd: int) -> None:
-        os.fsync(fd)
+        _fsync(fd)
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
-        # On Linux, DONTNEED starts the write-back of dirty pages.
-        os.posix_fadvise(fd, offset, length, os.POSIX_FADV_DONTNEED)
+        if sys.platform == "linux":  # there, DONTNEED starts the write-back of dirty pages
+            os.posix_fadvise(fd, offset, length, os.POSIX_FADV_DONTNEED)
 
     def mmap(self, fd: int, length: int) -> Map:
         return Map(fd, length)
 
     def lock(self, fd: int) -> bool:
         set_lock = getattr(fcntl, "F_OFD_SETLK", None)
-        if set_lock is None:
+        if set_lock is None or sys.platform != "linux":
             return self.flock(fd)
         try:
             fcntl.fcntl(fd, set_lock, _OFD_WRITE_LOCK)
@@ -282,6 +286,13 @@ class OsFiles:
     def fsync_dir(self, path: str) -> None:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(fd)
+            _fsync(fd)
         finally:
             os.close(fd)
+
+
+def _fsync(fd: int) -> None:
+    if sys.platform == "darwin":
+        fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # fsync leaves the data in the drive's cache
+    else:
+        os.fsync(fd)
