@@ -1,7 +1,7 @@
 """Runs a complete member inside a Python process, in a thread with its own event loop.
 
-    with embed.Member("/var/lib/app/etcd") as member:
-        connect(member.endpoint)
+    with embed.Member("/var/lib/app/etcd") as member, member.client() as client:
+        client.put("key", "value")
 
 * The settings are the executable's flags, with underscores for dashes, read by the same parser:
   `quota_backend_bytes=1 << 30`, `auto_compaction_retention="1h"`. `ETCD_*` variables are ignored.
@@ -11,6 +11,7 @@
 * Log lines go to the standard library's logger `pyetcd`, one JSON object each, unless `log_outputs` is set.
   The level and outputs are process-wide, so the member that starts last sets them.
 * Exiting without `stop` is a crash for the member. No acknowledged write is lost.
+* After a fork, the member stays with the parent. The child can use it as a client (see `forks`).
 """
 
 from __future__ import annotations
@@ -21,7 +22,9 @@ import os
 import resource
 import socket
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from types import TracebackType
 from typing import Final, Self
 
@@ -32,6 +35,7 @@ from pyetcd.cli.etcd.flags import FlagError, HelpWanted, parse_arguments
 from pyetcd.cli.etcd.log_setup import set_up_logs
 from pyetcd.cli.etcd.no_effect import warn_of_no_effect
 from pyetcd.cli.etcd.run import run
+from pyetcd.forks import kept_from_children
 from pyetcd.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, command_line
 from pyetcd.loop import run as run_loop
 from pyetcd.member.config import ServerConfig
@@ -40,6 +44,7 @@ from pyetcd.storage.files import OsFiles
 
 START_SECONDS: Final = 60.0
 STOP_SECONDS: Final = 60.0
+_POLL_SECONDS: Final = 0.05
 _BEGINNINGS: Final = ("initial_cluster", "discovery_token", "discovery_srv")
 _PYTHON_LEVELS: Final = (logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR, logging.CRITICAL)
 
@@ -56,6 +61,7 @@ class Member(Addressed):
         self.data_dir: Final = os.fspath(data_dir)
         self._thread: threading.Thread | None = None
         self._host = _Thread()
+        self._has_served = False
 
     @property
     def running(self) -> bool:
@@ -63,42 +69,45 @@ class Member(Addressed):
 
     def start(self, timeout_seconds: float = START_SECONDS) -> Self:
         """Start and wait until the member serves. Raise StartFailed, or TimeoutError (say, for no quorum)."""
-        assert not self.running, "it has been started"
         for tries_left in reversed(range(PORTS_TRIED_MAX)):
             try:
-                self._start(timeout_seconds)
+                _start([self], timeout_seconds)
                 return self
             except StartFailed as error:
-                if PORT_TAKEN not in str(error) or not self._chose_ports or not tries_left:
+                if PORT_TAKEN not in str(error) or not self._may_move or not tries_left:
                     raise
                 self._choose_ports()  # another process took a port first
         raise AssertionError("the last try returns or raises")
 
     @property
-    def _chose_ports(self) -> bool:
-        return not ("listen_client_urls" in self._flags and "listen_peer_urls" in self._flags)
+    def _may_move(self) -> bool:
+        """Whether we chose a port, and no client knows it yet."""
+        return not self._has_served and not {"listen_client_urls", "listen_peer_urls"} <= self._flags.keys()
 
-    def _start(self, timeout_seconds: float) -> None:
+    def _launch(self) -> None:
+        assert not self.running, "it has been started"
         config = configured(self._arguments())
-        self._host = host = _Thread()
-        self._thread = threading.Thread(target=host.run, args=(config,), name="pyetcd", daemon=True)
+        self._host = _Thread()
+        self._thread = threading.Thread(target=self._host.run, args=(config,), name="pyetcd", daemon=True)
         self._thread.start()
-        if not host.decided.wait(timeout_seconds):
-            self.stop()
-            raise TimeoutError(f"the member does not serve after {timeout_seconds:g} s")
-        if not host.serves:
-            self._thread.join()
-            raise StartFailed(str(host.failure)) from host.failure
+
+    def _serves(self, wait_seconds: float) -> bool:
+        """Return whether the launched member serves within this time. Raise StartFailed if it has ended."""
+        host = self._host
+        if host.decided.wait(wait_seconds) and not host.serves:
+            raise StartFailed(str(host.failure or "the member was stopped")) from host.failure
+        self._has_served = self._has_served or host.serves
+        return host.serves
 
     def stop(self, timeout_seconds: float = STOP_SECONDS) -> None:
         """Transfer leadership, end open requests and shut down. Raise TimeoutError if that takes too long."""
-        if self._thread is None:
+        thread = self._thread
+        if thread is None or not thread.is_alive():  # in a forked child, the thread is not alive
             return
         self._host.end()
-        self._thread.join(timeout_seconds)
-        if self._thread.is_alive():
+        thread.join(timeout_seconds)
+        if thread.is_alive():
             raise TimeoutError(f"the member has not ended after {timeout_seconds:g} s")
-        self._thread = None
 
     @property
     def failure(self) -> BaseException | None:
@@ -125,12 +134,39 @@ class Member(Addressed):
         self.stop()
 
     async def __aenter__(self) -> Self:
-        return await asyncio.to_thread(self.start)
+        starting = asyncio.get_running_loop().run_in_executor(None, self.start)
+        try:
+            return await asyncio.shield(starting)
+        except asyncio.CancelledError:
+            while self.running or not starting.done():  # `start` may not have launched the member yet
+                await asyncio.to_thread(self.stop)
+                await asyncio.wait([starting], timeout=_POLL_SECONDS)
+            raise
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await asyncio.to_thread(self.stop)
+
+
+@contextmanager
+def together(*members: Member, timeout_seconds: float = START_SECONDS) -> Iterator[None]:
+    """Run members that need each other for a quorum. If one fails to start, stop all and raise as `start`."""
+    with _start(members, timeout_seconds):
+        yield
+
+
+def _start(members: Sequence[Member], timeout_seconds: float) -> ExitStack:
+    """Start the members and wait until all serve. Closing the result stops them."""
+    deadline = time.monotonic() + timeout_seconds
+    with ExitStack() as running:
+        for member in members:
+            member._launch()
+            running.callback(member.stop)
+        while members := [member for member in members if not member._serves(_POLL_SECONDS)]:
+            if time.monotonic() >= deadline:
+                raise TimeoutError(f"the member does not serve after {timeout_seconds:g} s")
+        return running.pop_all()
 
 
 def configured(arguments: list[str]) -> ServerConfig:
@@ -166,7 +202,8 @@ class _Thread:
 
     def run(self, config: ServerConfig) -> None:
         try:
-            run_loop(self._run(config))
+            with kept_from_children(config):
+                run_loop(self._run(config))
         except BaseException as error:  # every error must reach the caller
             self.failed(error)
         finally:

@@ -1,12 +1,18 @@
-"""Picks free ports and builds command lines for `embed` and `testing`. It must stay cheap to import."""
+"""Provides ports, command lines and clients to `embed` and `testing`. It must stay cheap to import."""
 
 from __future__ import annotations
 
 import socket
 from collections.abc import Mapping
-from typing import Final
+from os import PathLike
+from typing import TYPE_CHECKING, Final, Unpack
 
-Setting = str | int | float | bool
+if TYPE_CHECKING:
+    from pyetcd.client.aio.client import AsyncClient
+    from pyetcd.client.blocking.client import Client
+    from pyetcd.client.config import Options
+
+Setting = str | int | float | bool | PathLike[str]
 
 PORT_TAKEN: Final = "address already in use"  # part of the server's error message
 PORTS_TRIED_MAX: Final = 5
@@ -29,14 +35,29 @@ class Addressed:
 
     def _choose_ports(self) -> None:
         """Pick the ports. Call it again if another process took one first."""
-        client, peer = free_port(), free_port()
+        client, peer = self._free_port(), self._free_port()
         self.client_url = str(self._flags.get("listen_client_urls", f"http://127.0.0.1:{client}"))
         self.peer_url = str(self._flags.get("listen_peer_urls", f"http://127.0.0.1:{peer}"))
+
+    def _free_port(self) -> int:
+        return free_port()
 
     @property
     def endpoint(self) -> str:
         """Host and port of the first client URL, as most clients want it."""
         return self.client_url.split(",")[0].partition("://")[2]
+
+    def client(self, **options: Unpack[Options]) -> Client:
+        """Return a new client of this member, for `with`. The options are those of `pyetcd.connect`."""
+        from pyetcd.client.blocking.client import connect
+
+        return connect(self.client_url.split(",")[0], **options)
+
+    def async_client(self, **options: Unpack[Options]) -> AsyncClient:
+        """Return a new asyncio client of this member, for `async with`."""
+        from pyetcd.client.aio.client import connect_async
+
+        return connect_async(self.client_url.split(",")[0], **options)
 
 
 def command_line(settings: Mapping[str, Setting]) -> list[str]:

@@ -185,3 +185,53 @@ def test_the_programs_limit_of_descriptors_is_the_programs(tmp_path: Path) -> No
             assert resource.getrlimit(resource.RLIMIT_NOFILE) == (lower, hard)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
+
+
+def pair(directory: Path, **flags_of_second: embed.Setting) -> list[embed.Member]:
+    urls = {name: f"http://127.0.0.1:{free_port()}" for name in ("a", "b")}
+    cluster = ",".join(f"{name}={url}" for name, url in urls.items())
+    return [
+        embed.Member(directory / name, name=name, listen_peer_urls=url, initial_cluster=cluster, **flags)
+        for (name, url), flags in zip(urls.items(), ({}, flags_of_second), strict=True)
+    ]
+
+
+def test_members_that_start_together_all_stop_if_one_fails(tmp_path: Path) -> None:
+    members = pair(tmp_path, auth_token="nonsense")
+    with pytest.raises(embed.StartFailed, match="auth"), embed.together(*members):
+        pass
+    assert not any(member.running for member in members)
+
+
+@pytest.mark.parametrize("seconds", [0, 0.3])
+def test_a_cancelled_start_leaves_no_member(tmp_path: Path, seconds: float) -> None:
+    member = pair(tmp_path)[0]
+
+    async def program() -> None:
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(seconds), member:
+                pass
+        assert not member.running
+
+    asyncio.run(program())
+
+
+def test_a_member_that_has_served_does_not_move_to_another_port(tmp_path: Path) -> None:
+    with embed.Member(tmp_path / "data", listen_client_urls=f"http://127.0.0.1:{free_port()}") as member:
+        peer_url, port = member.peer_url, int(member.endpoint.split(":")[1])
+    with socket.create_server(("127.0.0.1", port)), pytest.raises(embed.StartFailed, match="in use"):
+        member.start()
+    assert member.peer_url == peer_url
+
+
+def test_a_member_serves_without_the_calls_that_macos_lacks(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("os.fdatasync", "os.posix_fadvise", "os.sched_getaffinity", "time.CLOCK_BOOTTIME"):
+        monkeypatch.delattr(name)
+    monkeypatch.setattr("sys.platform", "other")
+    with embed.Member(tmp_path / "data") as member:
+        assert put(member, b"k", b"v") == 2
+        with urllib.request.urlopen(f"{member.client_url}/metrics", timeout=SECONDS) as answer:
+            assert b"\nprocess_resident_memory_bytes 0\n" in answer.read()
+    assert member.failure is None

@@ -97,3 +97,31 @@ def test_a_server_that_ended_unasked_is_told_apart_from_one_that_runs(tmp_path: 
     os.waitid(os.P_PID, server.pid, os.WEXITED | os.WNOWAIT)
     assert not server.running
     server.stop()
+
+
+def test_the_session_fixtures_are_shared_also_under_the_plugins_former_name(tmp_path: Path) -> None:
+    tests = """
+import pytest
+
+@pytest.mark.parametrize("expected", [2, 3])
+def test_shared(etcd_session, etcd_cluster_session, expected):
+    for shared in (etcd_session, etcd_cluster_session):
+        assert shared.client(timeout=60).put("k", "v").revision == expected
+"""
+    result = run(tmp_path, tests, "-p", "pyetcd.testing.pytest_plugin")
+    assert "2 passed" in result.stdout, result.stdout
+
+
+@pytest.mark.parametrize("is_installed", [True, False])
+def test_another_package_named_pyetcd_fails_only_the_tests_that_need_ours(
+    tmp_path: Path, is_installed: bool
+) -> None:
+    files = {"pyetcd/__init__.py": "raise TypeError('not ours')"}
+    if is_installed:
+        files |= {"other-1.dist-info/METADATA": "Name: other", "other-1.dist-info/top_level.txt": "pyetcd"}
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    result = run(tmp_path, "def test_plain(): pass\ndef test_ours(etcd): pass\n")
+    assert "1 passed, 1 error" in result.stdout, result.stdout + result.stderr
+    assert ("pip uninstall other" if is_installed else f"another project's {tmp_path}") in result.stdout

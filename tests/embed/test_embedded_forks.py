@@ -1,0 +1,78 @@
+"""Programs that fork while they have an embedded member."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from ports import free_port
+
+HEAD = """
+import os, socket, sys
+from pyetcd import embed
+
+flags = {"listen_client_urls": sys.argv[1], "listen_peer_urls": sys.argv[2], "unsafe_no_fsync": True}
+member = embed.Member("data", wal_dir="log", **flags).start()
+"""
+
+
+def run(directory: Path, program: str, host: str = "127.0.0.1") -> str:
+    urls = [f"http://{host}:{free_port()}" for _ in range(2)]
+    command = [sys.executable, "-c", HEAD + program, *urls]
+    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=150)
+    assert done.returncode == 0, done.stderr
+    assert "Traceback" not in done.stderr, done.stderr
+    return done.stdout
+
+
+@pytest.mark.parametrize(
+    ("ending", "host"), [("member.stop()", "localhost"), ("os._exit(0)", "127.0.0.1")], ids=["stop", "crash"]
+)
+def test_a_child_keeps_neither_ports_nor_connections_nor_locks(
+    tmp_path: Path, ending: str, host: str
+) -> None:
+    program = f"""
+import time
+
+visitor = socket.create_connection(("127.0.0.1", int(member.endpoint.split(":")[1])), timeout=60)
+visitor.sendall(b"GET /version HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n")
+visitor.recv(1)
+parent = os.getpid()
+if os.fork():
+    {ending}
+    sys.exit()
+while os.getppid() == parent:
+    time.sleep(0.01)
+while visitor.recv(1000):
+    pass
+with member:
+    print("started again")
+"""
+    assert run(tmp_path, program, host) == "started again\n"
+
+
+def test_a_child_keeps_its_own_descriptors_and_its_exit_leaves_the_member_alone(tmp_path: Path) -> None:
+    program = """
+import gc
+
+listener, file = socket.create_server(("127.0.0.1", 0)), open("data/own", "w")
+socket.setdefaulttimeout(60)
+if not os.fork():
+    assert not member.running
+    member.stop()
+    del member
+    gc.collect()
+    listener.getsockname()
+    print("child", file=file, flush=True)
+    sys.exit()
+assert os.wait()[1] == 0
+assert os.get_blocking(listener.fileno())
+with member.client(timeout=60) as client:
+    client.put("k", "v")
+member.stop()
+assert member.failure is None
+"""
+    run(tmp_path, program)
+    assert (tmp_path / "data" / "own").read_text() == "child\n"
