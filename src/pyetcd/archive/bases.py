@@ -1,7 +1,8 @@
 """Copies a member's database into the archive.
 
-The copy reads a pinned transaction, so it needs no local space. But the database cannot reuse pages while it
-is pinned. If a slow store makes the file grow too far, the copy is abandoned.
+The copy reads a pinned transaction, so it needs no local space. But the database cannot reuse the pinned
+pages meanwhile, so a slow store can make the file grow by as much. The copy is abandoned before that growth
+reaches the quota.
 """
 
 from __future__ import annotations
@@ -67,18 +68,17 @@ class BaseCopy:
             await writing
             self._parts.append(name)
             if gives_up:
-                raise ArchiveError("a base was abandoned: the database grew while it waited for the store")
+                raise ArchiveError(
+                    "a base was abandoned: the store is slow, and the database nears its quota"
+                )
         return base
 
     async def _has_room_during(self, writing: asyncio.Future[None]) -> bool:
-        backend, config = self._member.backend, self._member.config
-        while not writing.done():
+        quota = self._member.config.quota_limit_bytes
+        while quota is not None and not writing.done():
             await asyncio.wait([writing], timeout=GROWTH_CHECK_SECONDS)
-            database = backend.database
-            in_use = database.size_in_use_bytes - database.free.pending_count * database.pages.page_size
-            unused_max = max(config.archive.max_pending_bytes, in_use)
-            if config.quota_limit_bytes is not None:
-                unused_max = min(unused_max, (config.quota_limit_bytes - in_use) // 2)
-            if backend.size_bytes > max(self._pinned.size, in_use + unused_max):
+            database = self._member.backend.database
+            held_bytes = database.free.pending_count * database.pages.page_size
+            if database.size_bytes > max(self._pinned.size, quota - held_bytes):
                 return False
         return True

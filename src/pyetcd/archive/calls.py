@@ -19,8 +19,10 @@ def start_thread(work: Callable[[], Result]) -> Future[Result]:
     def run() -> None:
         try:
             future.set_result(work())
-        except BaseException as error:
+        except Exception as error:
             future.set_exception(error)
+        except BaseException as error:  # a panic in a native library must not end the archiver's task
+            future.set_exception(RuntimeError(repr(error)))
 
     threading.Thread(target=run, name="etcd-archive", daemon=True).start()
     return future

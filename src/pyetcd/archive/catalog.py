@@ -142,6 +142,12 @@ class Catalog:
                 yield Run(range(first.number, last.number + 1), first.start, last.end)
                 del numbers[:count]
 
+    def may_go_beyond(self, window: Window) -> bool:
+        """Return whether the log has later entries, or a damaged last segment that may have had some."""
+        if self.numbers[-1:] != segment_numbers(self.log_sizes)[-1:]:
+            return True
+        return any(run.end.entry > window.end.entry for run in self.runs())
+
     def windows(self) -> list[Window]:
         """Return the windows in log order. Between two of them lies a gap."""
         runs = self.runs()
@@ -175,7 +181,18 @@ def read_catalogs(objects: Objects, only: str = "") -> list[Catalog]:
 
 
 def find(catalogs: Sequence[Catalog], revision: int | None = None, unix_ms: int | None = None) -> Target:
-    """Find a revision, a time, or else the newest state. If this raises Damaged, it can be called again."""
+    """Find a revision, a time, or else the newest state. A refusal also names the damage that is known."""
+    while True:
+        try:
+            return _find(catalogs, revision, unix_ms)
+        except Damaged:
+            continue  # the catalog has dropped the object
+        except ArchiveError as error:
+            damage = [line for catalog in catalogs for line in catalog.damage]
+            raise ArchiveError("\n".join([str(error), *damage])) from None
+
+
+def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None) -> Target:
     windows = [window for catalog in catalogs for window in catalog.windows()]
     if not windows:
         raise ArchiveError("the archive has no complete base, so nothing can be restored")
@@ -193,13 +210,17 @@ def find(catalogs: Sequence[Catalog], revision: int | None = None, unix_ms: int 
     else:
         wanted = "a newest state"
         targets = [Target(each, *each.end[:2]) for each in _last_of_each_timeline(windows)]
+        for target in targets:
+            if target.window.catalog.may_go_beyond(target.window):
+                newest = described(target.window.end)
+                raise ArchiveError(f"the archive's end cannot be restored; the nearest moment is {newest}")
     if len({target.window.catalog for target in targets}) > 1:
         listed = _listed([target.window for target in targets])
         raise ArchiveError(f"several timelines have {wanted}; choose one with --timeline:{listed}")
     if len(targets) > 1:
         revisions = " and ".join(str(target.revision) for target in targets)
         raise ArchiveError(
-            f"a clock was set back, so it showed {wanted} at revisions {revisions}; use --to-revision"
+            f"a clock was set back, so it passed {wanted} at revisions {revisions}; use --to-revision"
         )
     return targets[0]
 
@@ -209,7 +230,7 @@ def _last_of_each_timeline(windows: Sequence[Window]) -> list[Window]:
 
 
 def _at_time(window: Window, unix_ms: int) -> list[Target]:
-    """Return the states that were current at a time. There are several if a clock showed it repeatedly."""
+    """Return the states that were current at a time. There are several if a clock passed it repeatedly."""
     catalog = window.catalog
     moments = [window.start] if unix_ms == window.start.unix_ms else []
     previous = window.start

@@ -159,9 +159,6 @@ def rebuild(catalogs: Sequence[Catalog], wish: Wish, path: str, look: Callable[[
             return asyncio.run(_rebuild(target, wish, path, look))
         except Damaged:
             continue  # the catalog has dropped the object
-        except ArchiveError as error:
-            damage = [line for catalog in catalogs for line in catalog.damage]
-            raise ArchiveError("\n".join([str(error), *damage])) from None
         except (BackendFailed, DatabaseError, OSError) as error:
             raise ArchiveError(f"cannot rebuild the database in {path}: {error}") from None
 

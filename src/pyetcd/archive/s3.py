@@ -37,6 +37,8 @@ def _settings(query: str) -> S3Config:
             raise ArchiveError("the S3 endpoint must have the form https://HOST[:PORT] or http://HOST[:PORT]")
         config["endpoint"] = endpoint
     if region := options.pop("region", ""):
+        if not re.fullmatch(r"[\w.-]+", region, re.ASCII):
+            raise ArchiveError("an S3 region is a name such as eu-west-1")
         config["region"] = region
     credentials = options.pop("credentials", "")
     if options or credentials not in ("", "role"):

@@ -110,7 +110,8 @@ class Status:
     def _state(self) -> str:
         if self._failing:
             return "failing"
-        if self._clock() > self._moved_at + STALLED_INTERVALS * self._config.interval_seconds + STALLED_SECONDS:
+        patience = STALLED_INTERVALS * self._config.interval_seconds + STALLED_SECONDS
+        if self._clock() > self._moved_at + patience:
             return "stalled"
         if not self._base_ms:
             return "starting"

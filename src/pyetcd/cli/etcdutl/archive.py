@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from itertools import pairwise
 
 from pyetcd import logs
-from pyetcd.archive.catalog import Catalog, described, read_catalogs
+from pyetcd.archive.catalog import Catalog, described, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
 from pyetcd.archive.expiry import expired
 from pyetcd.archive.layout import Moment, part_names
@@ -47,11 +47,26 @@ def _output_format(call: Invocation, *supported: str) -> str:
 
 @_exit_on_error()
 def info(call: Invocation) -> None:
-    if _output_format(call, "simple", "json") == "json":
+    as_json = _output_format(call, "simple", "json") == "json"
+    if call.flags["at"].changed:
+        log_setup.to_console()
+        unix_ms = _time(call, "at")
+        target = find(_catalogs(call), unix_ms=unix_ms)
+        found = {
+            "revision": target.revision,
+            "time": shown(unix_ms),
+            "timeline": target.window.catalog.timeline.name,
+        }
+        print(
+            json.dumps(found)
+            if as_json
+            else "revision {revision} at {time} in timeline {timeline}".format_map(found)
+        )
+    elif as_json:
         print(json.dumps([_as_json(catalog) for catalog in _catalogs(call)], separators=(",", ":")))
-        return
-    for catalog in _catalogs(call):
-        _describe(catalog)
+    else:
+        for catalog in _catalogs(call):
+            _describe(catalog)
 
 
 def _gaps(catalog: Catalog) -> list[tuple[Moment, Moment]]:
@@ -110,10 +125,12 @@ def verify(call: Invocation) -> None:
         log_setup.to_console()
         _read_all(catalog)
         _describe(catalog)
-        if call.on("restore") and catalog.windows():
+        if call.on("restore") and (windows := catalog.windows()):
             log_setup.to_nowhere()
             with scratch_database() as path:
-                rebuild([catalog], Wish(compares_hashes=True), path, _describe_rebuilt)
+                rebuild(
+                    [catalog], Wish(windows[-1].end.revision, compares_hashes=True), path, _describe_rebuilt
+                )
     if any(catalog.damage for catalog in catalogs):
         raise Exit(ERROR, "the archive is damaged; the moments listed as restorable are not affected")
     if not any(catalog.windows() for catalog in catalogs):
@@ -183,10 +200,15 @@ def _wish(call: Invocation) -> Wish:
         )
     if call.text("to-time") == "latest":
         return Wish()
-    unix_ms, zone = parse_time(call.text("to-time"), time.time())
+    return Wish(unix_ms=_time(call, "to-time"))
+
+
+@_exit_on_error(BAD_ARGS)
+def _time(call: Invocation, flag: str) -> int:
+    unix_ms, zone = parse_time(call.text(flag), time.time())
     if zone:
-        _log.warn("--to-time names no zone; taking the local one", {"zone": zone, "time": shown(unix_ms)})
-    return Wish(unix_ms=unix_ms)
+        _log.warn(f"--{flag} names no zone; taking the local one", {"zone": zone, "time": shown(unix_ms)})
+    return unix_ms
 
 
 def rebuilder(call: Invocation) -> Callable[[str], None]:

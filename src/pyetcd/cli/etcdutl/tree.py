@@ -96,7 +96,11 @@ def _archive() -> Command:
         "archive <subcommand>",
         "Inspect and maintain the archive that etcd --archive writes",
         commands=[
-            command("info", "Show the moments that can be restored, gaps and sizes"),
+            command(
+                "info",
+                "Show the moments that can be restored, gaps and sizes",
+                text("at", "", "show only the revision that was current at this time"),
+            ),
             command(
                 "verify",
                 "Read every object and report damage",

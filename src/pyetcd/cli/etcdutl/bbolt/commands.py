@@ -113,9 +113,7 @@ def _surgery() -> Command:
         "surgery <subcommand>",
         "Change pages of a copy by hand",
         commands=[
-            _operation(
-                "revert-meta-page", "Undo the last transaction", "revert_meta_page", needed(*output)
-            ),
+            _operation("revert-meta-page", "Undo the last transaction", "revert_meta_page", needed(*output)),
             _operation(
                 "copy-page",
                 "Put a page in the place of another",
@@ -170,9 +168,7 @@ def _surgery() -> Command:
 
 
 def _operation(name: str, short: str, function: str, *flags: Flag) -> Command:
-    return Command(
-        f"{name} <bbolt-file>", short, later("surgery", function), flags=flags, check=exactly_one
-    )
+    return Command(f"{name} <bbolt-file>", short, later("surgery", function), flags=flags, check=exactly_one)
 
 
 def _bench() -> Command:

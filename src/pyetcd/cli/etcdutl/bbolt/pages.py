@@ -98,9 +98,7 @@ def page_item(call: Invocation) -> None:
                 f"leafPageElement: expected item index less than {view.count}, but got {item}"
             )
         if view.kind != pages_of.LEAF:
-            raise ArgumentError(
-                f"leafPageElement: expected page type of 'leaf', but got '{view.kind_name}'"
-            )
+            raise ArgumentError(f"leafPageElement: expected page type of 'leaf', but got '{view.kind_name}'")
         try:
             keys, values, _ = leaf_of(view)
         except BadPage as error:

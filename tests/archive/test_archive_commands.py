@@ -1,0 +1,278 @@
+"""Real members archive, and `etcdutl` reads what they wrote. The simulator's `archiving` tests the faults."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import time
+from contextlib import closing
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+from archive_tools import SECONDS, archived, fetched, report, restored_hash, tool
+from cluster import Cluster, until
+from ports import free_port
+from programs import GO, OURS
+from servers import Etcd
+
+from pyetcd.archive.catalog import Catalog, read_catalogs
+from pyetcd.archive.objects import open_objects
+from pyetcd.archive.replay import read_range
+from pyetcd.proto.kv_pb2 import KeyValue
+
+QUICK = {"archive_interval": "100ms", "unsafe_no_fsync": "true"}
+
+
+class History(NamedTuple):
+    """An archive with bases at revisions 1 and 4, and a stopped member at revision 6."""
+
+    place: Path
+    data: Path
+    ports: tuple[int, int]
+    hashes: dict[int, int]
+    times: dict[int, float]
+
+    def catalog(self) -> Catalog:
+        return read_catalogs(open_objects(str(self.place)))[0]
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory: pytest.TempPathFactory) -> History:
+    directory = tmp_path_factory.mktemp("history")
+    made = History(directory / "archive", directory / "data", (free_port(), free_port()), {}, {})
+    with closing(Etcd(directory, made.ports, archive=made.place, **QUICK)) as etcd:
+        archived(etcd.client_url)
+        for revision in range(2, 7):
+            assert etcd.put(b"key%d" % (revision % 2), b"value%d" % revision) == revision
+            archived(etcd.client_url, revision)
+            made.hashes[revision], made.times[revision] = etcd.hash(), time.time()
+            time.sleep(0.005)  # times are kept to the millisecond
+            if revision == 4:
+                etcd.flags["archive-base-interval"] = "500ms"
+                etcd.restart()
+                until(lambda: len(made.catalog().bases) > 1, "a second base", SECONDS)
+                del etcd.flags["archive-base-interval"]
+                etcd.restart()
+
+        def has_hash() -> bool:
+            catalog = made.catalog()
+            return any(catalog.header(number).hash[2:] == (6,) for number in catalog.numbers)
+
+        until(has_hash, "a hash is archived", SECONDS)
+        etcd.stop()
+    return made
+
+
+@pytest.fixture
+def history(original: History, tmp_path: Path) -> History:
+    return original._replace(place=shutil.copytree(original.place, tmp_path / "archive"))
+
+
+def flip_last_byte(path: Path) -> None:
+    data = path.read_bytes()
+    path.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+
+
+def segment_with(history: History, value: bytes) -> Path:
+    return next(path for path in history.place.glob("*/log/*.segment") if value in path.read_bytes())
+
+
+def refusal(history: History, *flags: object, code: int = 1) -> str:
+    target = history.place.with_name("refused")
+    said = tool("etcdutl", "snapshot", "restore", history.place, "--data-dir", target, *flags, code=code)
+    assert not target.exists()
+    return said
+
+
+def test_restarts_continue_one_timeline_that_verifies(history: History) -> None:
+    [info] = json.loads(tool("etcdutl", "archive", "info", history.place, "-w", "json"))
+    [window] = info["windows"]
+    assert (window["from"]["revision"], window["to"]["revision"], info["gaps"]) == (1, 6, [])
+    said = tool("etcdutl", "archive", "verify", "--restore", history.place)
+    assert f"revision 6, hash {history.hashes[6]}\n" in said
+    assert "compared and equal, the last at revision 6\n" in said
+    assert sorted(path.name for path in history.data.glob("*/*")) == ["snap", "wal"]
+
+
+def test_a_time_without_a_zone_is_local_and_the_zone_is_named(history: History, tmp_path: Path) -> None:
+    local = datetime.fromtimestamp(history.times[3], timezone(timedelta(hours=9)))
+    said = tool("etcdutl", "archive", "info", history.place, "--at", f"{local:%F %T.%f}", TZ="JST-9")
+    assert said.startswith("revision 3 at ")
+    assert "JST (+0900)" in said
+    assert restored_hash(history.place, tmp_path, "--to-time", local) == history.hashes[3]
+
+
+def test_a_range_is_read_as_of_a_revision(history: History) -> None:
+    records = read_range(str(history.place), b"key", b"kez", 5)
+    assert [KeyValue.FromString(record).value for record in records] == [b"value4", b"value5"]
+
+
+@pytest.mark.parametrize("flag", ["--to-revision=7", "--to-time=2001-01-01 00:00Z", "--to-time=0s ago"])
+def test_a_moment_outside_the_window_is_refused_and_the_window_is_named(history: History, flag: str) -> None:
+    assert re.search(r"window:\n.*from revision 1 at \S+Z to revision 6 at \S+Z", refusal(history, flag))
+
+
+@pytest.mark.parametrize(
+    ("flags", "cause"),
+    [
+        ((), "needs --to-revision"),
+        (("--to-revision=2", "--to-time=1:00"), "not both"),
+        (("--to-time=",), "read"),
+    ],
+)
+def test_a_restore_needs_exactly_one_moment(history: History, flags: tuple[str, ...], cause: str) -> None:
+    assert cause in refusal(history, *flags, code=128)
+
+
+def test_a_damaged_segment_makes_a_gap_until_the_next_base(history: History, tmp_path: Path) -> None:
+    path = segment_with(history, b"value3")
+    flip_last_byte(path)
+    said = refusal(history, "--to-revision=3")
+    assert re.search(r"gap of the archive; the nearest moments are revision 2 at \S+ and revision 4 at", said)
+    assert f"{path.name} is damaged" in said
+    assert restored_hash(history.place, tmp_path, "--to-revision=5") == history.hashes[5]
+    assert f"{path.name} is damaged" in tool("etcdutl", "archive", "verify", history.place, code=1)
+    path.unlink()
+    assert f"{path.name} is missing" in tool("etcdutl", "archive", "verify", history.place, code=1)
+    assert "gap         between revision 2 at" in tool("etcdutl", "archive", "info", history.place)
+
+
+def test_the_latest_state_is_never_silently_an_older_one(history: History) -> None:
+    flip_last_byte(segment_with(history, b"value6"))
+    assert "the nearest moment is revision 5 " in refusal(history, "--to-time=latest")
+
+
+def test_an_older_base_replaces_a_damaged_one_and_does_not_expire(history: History, tmp_path: Path) -> None:
+    for base in history.catalog().bases[1:]:
+        flip_last_byte(history.place / f"{base.name}.000000.part")
+    assert "Removed 0 objects" in tool("etcdutl", "archive", "expire", history.place, "--retention=1ms")
+    assert restored_hash(history.place, tmp_path, "--to-time=latest") == history.hashes[6]
+
+
+def test_expire_keeps_the_last_base_and_what_follows(history: History, tmp_path: Path) -> None:
+    for flags, first in (([], 1), (["--retention=1ms", "--dry-run"], 1), (["--retention=1ms"], 4)):
+        tool("etcdutl", "archive", "expire", history.place, *flags)
+        assert [window.start.revision for window in history.catalog().windows()] == [first]
+    tool("etcdutl", "archive", "verify", history.place)
+    assert restored_hash(history.place, tmp_path, "--to-revision=5") == history.hashes[5]
+
+
+def test_verify_notices_a_state_that_differs_from_the_members(history: History) -> None:
+    path, timeline = segment_with(history, b"value6"), history.catalog().timeline
+    segment, batches = timeline.segment(int(path.stem))
+    path.unlink()
+    timeline.write_segment(
+        segment, [each._replace(data=each.data.replace(b"value", b"other")) for each in batches]
+    )
+    said = tool("etcdutl", "archive", "verify", "--restore", history.place, code=1)
+    assert f"but the member had {history.hashes[6]}" in said
+
+
+def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: History, tmp_path: Path) -> None:
+    url, old = f"http://127.0.0.1:{history.ports[1]}", history.catalog()
+    member = [f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
+    assert restored_hash(history.place, tmp_path, "--to-revision=3", *member) == history.hashes[3]
+    with closing(Etcd(tmp_path, history.ports, archive=history.place, **QUICK)) as etcd:
+        new = archived(etcd.client_url)["timeline"]
+        assert new == old.timeline.name[:-1] + "2"
+        for _ in range(30):  # its log passes the end of the old one
+            revision = etcd.put(b"other", b"history")
+        etcd.restart()
+        assert archived(etcd.client_url, etcd.put(b"more", b""))["timeline"] == new
+        assert revision > old.windows()[0].end.entry
+    assert history.catalog().log_sizes == old.log_sizes
+    assert "choose one with --timeline" in refusal(history, "--to-revision=5")
+    chosen = ["--to-revision=5", "--timeline", old.timeline.name]
+    assert restored_hash(history.place, tmp_path / "again", *chosen) == history.hashes[5]
+
+
+def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path: Path) -> None:
+    for name in "ab":
+        shutil.copytree(history.data, tmp_path / name / "data")
+    with (
+        closing(Etcd(tmp_path / "a", archive=history.place, **QUICK)) as first,
+        closing(Etcd(tmp_path / "b", archive=history.place, **QUICK)) as second,
+    ):
+        for etcd in (first, second):
+            timeline = archived(etcd.client_url, etcd.put(b"port", b"%d" % etcd.port))["timeline"]
+            [record] = read_range(str(history.place), b"port", b"", 7, timeline=timeline)
+            assert KeyValue.FromString(record).value == b"%d" % etcd.port
+
+
+@pytest.fixture
+def key(tmp_path: Path) -> Path:
+    (tmp_path / "key").write_text("5a" * 32 + "\n")
+    return tmp_path / "key"
+
+
+def test_a_member_with_the_wrong_key_serves_reports_and_writes_nothing(tmp_path: Path, key: Path) -> None:
+    place = tmp_path / "archive"
+    with closing(Etcd(tmp_path, archive=place, archive_key_file=key, **QUICK)) as etcd:
+        status = ["etcdctl", "archive", "status", f"--endpoints={etcd.client_url}", "--command-timeout=60s"]
+        archived(etcd.client_url)
+        archived(etcd.client_url, etcd.put(b"key", b"a secret"))
+        assert ": archiving\n" in tool(*status)
+        assert "\npyetcd_archive_revision 2\n" in fetched(etcd.client_url + "/metrics")
+        expected = etcd.hash()
+        etcd.stop()
+        written = {path: path.read_bytes() for path in place.glob("*/*/*")}
+        assert not any(b"a secret" in data for data in written.values())
+        assert restored_hash(place, tmp_path / "r", "--to-revision=2", "--archive-key-file", key) == expected
+        key.write_text("6b" * 32)
+        etcd.start()
+        etcd.put(b"key", b"more")
+        until(lambda: report(etcd.client_url)["state"] == "failing", "the failure is reported", SECONDS)
+        assert "wrong key" in tool(*status, code=1)
+        assert "\npyetcd_archive_healthy 0\n" in fetched(etcd.client_url + "/metrics")
+        assert fetched(etcd.client_url + "/health") == '{"health":"true","reason":""}'
+        etcd.stop()
+    assert {path: path.read_bytes() for path in place.glob("*/*/*")} == written
+
+
+@pytest.mark.parametrize(
+    ("flag", "cause"),
+    [
+        ("--archive-interval=0s", "at least 10ms"),
+        ("--archive-retention=-1h", "--archive-retention must be"),
+        ("--archive-key-file=/dev/null", "256-bit key"),
+    ],
+)
+def test_a_bad_setting_refuses_the_start(tmp_path: Path, flag: str, cause: str) -> None:
+    names = ("listen-client", "advertise-client", "listen-peer")
+    urls = [f"--{name}-urls=http://127.0.0.1:{free_port()}" for name in names]
+    assert cause in tool("etcd", f"--data-dir={tmp_path}/d", f"--archive={tmp_path}/a", flag, *urls, code=1)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.timeout(1000)  # Go etcd may have to be built first
+def test_a_follower_archives_under_a_go_leader_and_go_starts_on_its_data(tmp_path: Path) -> None:
+    cluster, place = Cluster(tmp_path, [GO, OURS, OURS], unsafe_no_fsync="true"), tmp_path / "archive"
+    go, ours, _ = cluster.members
+    ours.flags |= {"archive": str(place), "archive-interval": "100ms"}
+    with cluster:
+        cluster.move_leader(go)
+        archived(ours.client_url)
+        for number in range(5):
+            cluster.retried(lambda number=number: go.client.put(b"key", b"%d" % number))
+        archived(ours.client_url, 6)
+        assert restored_hash(place, tmp_path, "--to-revision=4") == go.client.hash_kv(4).hash
+        said = tool(
+            "etcdctl",
+            "archive",
+            "status",
+            "--cluster",
+            "--endpoints",
+            go.client_url,
+            "-w",
+            "json",
+            "--command-timeout=60s",
+            "--dial-timeout=60s",
+        )
+        assert sorted(each["state"] for each in json.loads(said)) == ["archiving", "off", "off"]
+        ours.stop()
+        ours.flags = go.flags
+        cluster.restart(ours, GO)
+        cluster.same_hashes()

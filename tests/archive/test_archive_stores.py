@@ -1,0 +1,194 @@
+"""Objects in a directory and in S3.
+
+The S3 server is moto's, on loopback. With explicit keys and without `credentials=role`, the client never asks
+an instance's metadata service.
+"""
+
+from __future__ import annotations
+
+import base64
+import errno
+import os
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from itertools import count
+from pathlib import Path
+from urllib.request import Request, urlopen
+
+import pytest
+from archive_tools import SECONDS, archived, restored_hash, tool
+from ports import free_port
+from servers import Etcd
+
+from pyetcd.archive import objects
+from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken
+from pyetcd.archive.objects import Objects, read_key
+from pyetcd.archive.stores import Directory, Store, open_store
+
+KEY = bytes(range(32))
+_prefixes = count()
+
+
+@pytest.fixture(scope="module")
+def endpoint() -> Iterator[str]:
+    port = free_port()
+    url = f"http://127.0.0.1:{port}"
+    with pytest.MonkeyPatch.context() as patch:
+        for name in list(os.environ):
+            if name.startswith("AWS_") or name.lower().endswith("_proxy"):
+                patch.delenv(name)
+        patch.setenv("AWS_ACCESS_KEY_ID", "dummy")
+        patch.setenv("AWS_SECRET_ACCESS_KEY", "dummy")
+        patch.setenv("AWS_EC2_METADATA_DISABLED", "true")  # for moto's own library
+        patch.setenv("AWS_METADATA_ENDPOINT", url)  # even a faulty client stays on loopback
+        patch.setenv("AWS_ENDPOINT_URL", url)
+        from moto.server import ThreadedMotoServer
+
+        server = ThreadedMotoServer("127.0.0.1", port, verbose=False)
+        server.start()
+        try:
+            urlopen(Request(f"{url}/backups", method="PUT"), timeout=SECONDS).close()
+            yield url
+        finally:
+            server.stop()
+
+
+@pytest.fixture
+def bucket(endpoint: str) -> str:
+    return f"s3://backups/etcd/{next(_prefixes)}?endpoint={endpoint}&region=us-east-1"
+
+
+@pytest.fixture(params=["directory", "no hard links", "s3"])
+def store(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Store:
+    def refuse(old: str, new: str) -> None:
+        raise OSError(errno.EPERM, "Operation not permitted")
+
+    if request.param == "no hard links":
+        monkeypatch.setattr(os, "link", refuse)
+    return open_store(request.getfixturevalue("bucket") if request.param == "s3" else str(tmp_path))
+
+
+def test_an_object_is_never_overwritten(store: Store) -> None:
+    store.create("a/b/c", [b"fir", b"st"])
+    with pytest.raises(Taken):
+        store.create("a/b/c", [b"second"])
+    assert store.read("a/b/c") == store.read("a/b/c", 100) == (b"first", 5)
+    assert store.read("a/b/c", 2) == (b"fi", 5)
+    assert (store.folders(), store.sizes("a/b"), store.sizes("a/x")) == (["a"], {"a/b/c": 5}, {})
+    for _ in range(2):
+        store.delete("a/b/c")
+    with pytest.raises(Missing):
+        store.read("a/b/c")
+    store.create("a/b/empty", [])
+    with pytest.raises(Damaged, match="incomplete"):
+        Objects(store).read("a/b/empty", with_body=False)
+
+
+def test_of_several_writers_of_one_name_exactly_one_wins(tmp_path: Path) -> None:
+    with ThreadPoolExecutor(8) as threads:
+        writes = [threads.submit(Directory(str(tmp_path)).create, "a/b/c", [bytes([n])]) for n in range(8)]
+    [winner] = [n for n, write in enumerate(writes) if not isinstance(write.exception(), Taken)]
+    assert [path.read_bytes() for path in tmp_path.glob("a/b/*")] == [bytes([winner])]
+
+
+def test_a_directory_that_disappears_is_not_created_again(tmp_path: Path) -> None:
+    store = Directory(str(tmp_path / "mount"), may_create=True)
+    assert store.folders() == []
+    (tmp_path / "mount").rmdir()
+    with pytest.raises(ArchiveError, match="No such file"):
+        store.create("a/b/c", [b""])
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_full_disk_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def full(*arguments: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(os, "pwritev", full)
+    with pytest.raises(ArchiveError, match="No space left"):
+        Directory(str(tmp_path)).create("c", [b"data"])
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("key", [b"", KEY], ids=["plain", "encrypted"])
+def test_every_cut_every_changed_byte_and_a_new_name_are_damage(tmp_path: Path, key: bytes) -> None:
+    archive, path = Objects(Directory(str(tmp_path)), key), tmp_path / "name"
+    archive.create("name", b"header", b"body")
+    assert archive.read("name") == (b"header", b"body")
+    whole = path.read_bytes()
+    for at in range(len(whole)):
+        for data in (whole[:at], whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :]):
+            path.unlink()
+            path.write_bytes(data)
+            with pytest.raises(Damaged):
+                archive.read("name", with_body=len(data) == len(whole))
+    (tmp_path / "other").write_bytes(whole)
+    with pytest.raises(Damaged):
+        archive.read("other")
+
+
+@pytest.mark.parametrize(
+    ("written", "read", "cause"),
+    [
+        (KEY, bytes(32), "wrong key"),
+        (KEY, b"", "is encrypted"),
+        (b"", KEY, "not encrypted"),
+        (b"", b"", "version 1"),
+    ],
+    ids=range(4),
+)
+def test_a_wrong_key_or_version_is_named_and_is_no_damage(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, written: bytes, read: bytes, cause: str
+) -> None:
+    Objects(Directory(str(tmp_path)), written).create("name", b"")
+    monkeypatch.setattr(objects, "VERSION", 1 + (written == read))
+    with pytest.raises(ArchiveError, match=cause) as raised:
+        Objects(Directory(str(tmp_path)), read).read("name")
+    assert raised.type is ArchiveError
+
+
+def test_a_key_file_is_read_as_people_save_it(tmp_path: Path) -> None:
+    texts = (KEY.hex(), f" {KEY.hex().upper()}\r\n\r\n", base64.b64encode(KEY).decode() + "\n")
+    for data in (KEY, *(text.encode(code) for text in texts for code in ("utf-8", "utf-8-sig", "utf-16"))):
+        (tmp_path / "key").write_bytes(data)
+        assert read_key(str(tmp_path / "key")) == KEY
+    for data in (b"", b"a password\n", KEY.hex()[:-2].encode(), b"\xff" * 5000):
+        (tmp_path / "key").write_bytes(data)
+        with pytest.raises(ArchiveError, match="256-bit key"):
+            read_key(str(tmp_path / "key"))
+
+
+def test_a_bad_s3_place_is_refused_with_its_cause(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for place, cause in (
+        (bucket.replace("backups", "absent"), "NoSuchBucket"),
+        (bucket.replace("s3://", "s3://key:secret@"), "without credentials"),
+        (bucket.replace("s3://", "gs://"), "or s3://"),
+        (bucket.replace("http://", ""), "the S3 endpoint"),
+        (bucket.replace("us-east-1", "a%0Ab"), "region"),
+        (bucket + "&colour=blue", "the options"),
+    ):
+        with pytest.raises(ArchiveError, match=cause):
+            open_store(place).folders()
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    with pytest.raises(ArchiveError, match="AWS_SECRET_ACCESS_KEY"):
+        open_store(bucket)
+
+
+def test_a_server_that_would_overwrite_is_refused(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = open_store(bucket)
+    monkeypatch.setattr(store, "_put", store._store.put)  # without the condition
+    for name in ("a/first", "a/second"):
+        with pytest.raises(ArchiveError, match="conditional writes"):
+            store.create(name, [b"data"])
+    assert "a/second" not in store.sizes("a")
+
+
+def test_a_member_archives_in_s3_and_is_restored_from_it(bucket: str, tmp_path: Path) -> None:
+    with closing(Etcd(tmp_path, archive=bucket, archive_interval="300ms", unsafe_no_fsync="true")) as etcd:
+        archived(etcd.client_url)
+        revision, expected = etcd.put(b"key", b"good"), etcd.hash()
+        archived(etcd.client_url, etcd.put(b"key", b"bad"))
+        etcd.stop()
+    assert restored_hash(bucket, tmp_path / "restored", "--to-revision", revision) == expected
+    assert "rebuilt     revision 3," in tool("etcdutl", "archive", "verify", "--restore", bucket)

@@ -1,0 +1,47 @@
+"""Times as people type them."""
+
+import pytest
+
+from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.times import parse_time, shown
+
+NOW = 1772460000.0  # 2026-03-02T14:00:00Z
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "2026-03-01T14:05:00.000Z",
+        " 2026-03-01  15:05 +01:00\r\n",
+        "2026/03/01 9:05:00 am -0500",
+        "2026-03-01 15:05:00.000000001 +0100 CET",
+        "2026-03-01 19:35 utc+5:30",
+        "Yesterday 3:05pm Europe/Berlin",
+        "yesterday 9:05 America/New_York",
+        "23h55m ago",
+        "23 hours 55 minutes ago",
+        "@1772373900",
+    ],
+)
+def test_one_moment_in_many_forms(text: str) -> None:
+    unix_ms, assumed = parse_time(text, NOW)
+    assert (shown(unix_ms), assumed) == ("2026-03-01T14:05:00.000Z", "")
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("2026-03-01", "write it like"),
+        ("03/01/2026 14:05", "write it like"),
+        ("2026-02-30 14:05", "day"),
+        ("13:00 pm", "1..12"),
+        ("14:05 Mars/Olympus", "unknown"),
+        ("2026-10-25 02:30 Europe/Berlin", "daylight saving"),
+        ("2026-03-29 02:30 Europe/Berlin", "daylight saving"),
+        ("9" * 50 + " days ago", "range"),
+        ("1s" * 60, "too long"),
+    ],
+)
+def test_an_unclear_time_is_refused(text: str, cause: str) -> None:
+    with pytest.raises(ArchiveError, match=cause):
+        parse_time(text, NOW)
