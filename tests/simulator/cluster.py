@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from simulator.archive_store import SimulatedStore
 from simulator.machine import Machine
 from simulator.network import Network
 from simulator.world import World
@@ -35,6 +36,7 @@ class Cluster:
         self.world = world
         self.network = Network(world)
         self.settings = settings
+        self.archive = SimulatedStore()
         self.machines = [
             Machine(world, self.network, f"10.0.0.{at}", root / f"machine-{at}") for at in range(1, size + 1)
         ]

@@ -15,6 +15,7 @@ from typing import Any
 
 from history import Violation
 
+from pyetcd.member.config import ArchiveConfig
 from simulator.availability import Availability
 from simulator.cluster import CLIENTS, START_SECONDS, Cluster
 from simulator.faults import Fault, Faults, schedule_of
@@ -58,7 +59,7 @@ class Run:
         self.schedule = schedule_of(choice, seconds, size) if schedule is None else list(schedule)
         has_quotas = choice.random() < 0.25
         quotas = [choice.randrange(*QUOTAS_BYTES) for _ in range(size)] if has_quotas else []
-        self.cluster = Cluster(self.world, self._root, size, _settings(choice), quotas)
+        self.cluster = Cluster(self.world, self._root, size, _settings(choice) | _archiving(seed), quotas)
         for machine in self.cluster.machines:
             machine.turn_seconds = choice.choice(TURNS_SECONDS)
         self.around = self._outside(CLIENTS, "clients")
@@ -157,6 +158,13 @@ class Run:
             outcomes,
             len(self.schedule),
         )
+
+
+def _archiving(seed: int) -> dict[str, object]:
+    """In every fourth run the members archive, in half of those with little memory for it."""
+    if seed % 4 != 3:
+        return {}
+    return {"archive": ArchiveConfig("simulated", 1.0, 20.0, 0.0, 20_000 if seed % 8 == 7 else 1 << 30)}
 
 
 def _settings(choice: random.Random) -> dict[str, object]:

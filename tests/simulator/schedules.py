@@ -1,5 +1,5 @@
 """Plays named, scripted schedules: past bugs of pyetcd (`past_here`) and of etcd (`past_etcd`), and other
-guarantees (`promises`).
+guarantees (`promises`, `archiving`).
 
 python tests/simulator/schedules.py [NAMES]     plays these, or all
 
@@ -18,12 +18,12 @@ if __name__ == "__main__":
     if os.environ.get("PYTHONHASHSEED") != "0":
         os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONHASHSEED": "0"})
     sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
-    from simulator import past_etcd, past_here, promises
+    from simulator import archiving, past_etcd, past_here, promises
     from simulator.surroundings import install, prepare
 
     install()
     prepare()
-    for schedule in (*past_here.SCHEDULES, *past_etcd.SCHEDULES, *promises.SCHEDULES):
+    for schedule in (*past_here.SCHEDULES, *past_etcd.SCHEDULES, *promises.SCHEDULES, *archiving.SCHEDULES):
         if len(sys.argv) == 1 or schedule.name in sys.argv[1:]:
             schedule.play()
             print(schedule.name, flush=True)

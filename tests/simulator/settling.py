@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from history import Violation, check, merge
 
 from pyetcd import logs
+from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.replay import Wish
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
 from pyetcd.proto.rpc_pb2 import (
     HashKVRequest,
@@ -96,10 +98,29 @@ class Settling:
         self._check_given_up(operations)
         _equal("hash", {machine.name: self._hash(machine, last) for machine in cluster.machines})
         self._check_databases()
+        if "archive" in cluster.settings:
+            self._check_archive(last)
         self._check_lines()
         for machine in cluster.machines:
             if machine.waits:
                 raise Violation(f"the loop of {machine.name} has waited for its disk at {machine.waits[0]}")
+
+    def _check_archive(self, last: int) -> None:
+        """Check that the archive catches up, and that every window replays to the members' hashes."""
+        store, end = self.cluster.archive, self.world.now + 2 * SETTLE_SECONDS
+        while not any(window.end.revision >= last for window in store.windows()):
+            if self.world.now > end:
+                raise Violation(f"revision {last} is not archived though all is sound")
+            self.world.advance(self.world.now + 1.0)
+        try:
+            for window in store.windows():
+                window.catalog.bases = window.bases[:1]
+                store.restore(Wish(window.end.revision, compares_hashes=True), [window.catalog])
+        except ArchiveError as error:
+            raise Violation(f"the archive cannot be restored: {error}") from None
+        for *_, line in self.cluster.lines:
+            if b"failed to archive" in line and not any(text in line for text in (*OF_DISKS, b"abandoned")):
+                raise Violation(f"the archive has failed: {line.decode()}")
 
     def _has_leader(self) -> bool:
         """Whether a majority follows the same running member."""

@@ -68,6 +68,7 @@ class Appender:
         self._completed = 0
         self._failure: OSError | None = None
         self._is_busy = False
+        self._syncing: list[int] = []
 
     def append(self, fd: int, offset: int, data: bytes | Sequence[bytes], sync: bool = True) -> int:
         self._queue.append((fd, offset, data if isinstance(data, bytes) else b"".join(data), sync))
@@ -90,9 +91,11 @@ class Appender:
             return
         synced = {fd: None for fd, _, _, sync in queue if sync}
         seconds = self._around.machine.disk.sync_seconds() if synced else 0.0
-        self._around.once_synced(seconds, self._sync, list(synced), len(queue))
+        self._syncing = list(synced)
+        self._around.once_synced(seconds, self._sync, len(queue))
 
-    def _sync(self, synced: list[int], count: int) -> None:
+    def _sync(self, count: int) -> None:
+        synced, self._syncing = self._syncing, []
         files = self._around.files
         paid = files.spent
         try:
@@ -127,11 +130,12 @@ class Appender:
         return []
 
     def close(self) -> None:
-        """Finish what is queued."""
+        """Finish what is queued or being synced, because the files are closed next."""
+        synced, self._syncing = self._syncing, []
         files = self._around.files
         if self._failure is None and not files.dead:
             queue, self._queue = self._queue, []
             for fd, offset, data, _ in queue:
                 files.pwrite(fd, data, offset)
-            for fd in {fd: None for fd, _, _, sync in queue if sync}:
+            for fd in dict.fromkeys([*synced, *(fd for fd, _, _, sync in queue if sync)]):
                 files.fdatasync(fd)

@@ -1,0 +1,280 @@
+"""Schedules that test the continuous archive under faults. See `schedules`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from typing import Any
+
+from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.replay import Wish
+from pyetcd.archive.times import shown
+from pyetcd.member.config import ArchiveConfig
+from pyetcd.mvcc.answer import finish
+from simulator.machine import Machine
+from simulator.stage import Schedule, Stage, failure_of
+
+INTERVAL = 1.0
+CONFIG = ArchiveConfig("simulated", INTERVAL)
+DAY = 86400.0
+
+
+def report(machine: Machine) -> dict[str, Any]:
+    assert machine.member is not None
+    assert machine.member.archive is not None
+    return machine.member.archive.report()
+
+
+def now_ms(stage: Stage) -> int:
+    return int(stage.around.unix_time() * 1000)
+
+
+async def write(stage: Stage, machine: Machine, count: int = 10, size: int = 10) -> int:
+    """Make ten puts a second, none of which may be delayed. Return the last revision."""
+    for number in range(count):
+        revision = await stage.put(machine, b"key%d" % (number % 7), bytes(size), seconds=0.2)
+        await asyncio.sleep(0.1)
+    return revision
+
+
+async def archived(stage: Stage, revision: int = 1, seconds: float = 8 * INTERVAL) -> None:
+    def is_there() -> bool:
+        return any(window.end.revision >= revision for window in stage.cluster.archive.windows())
+
+    await stage.until(is_there, f"revision {revision} is not archived", seconds, step=0.1)
+
+
+async def check(stage: Stage, machine: Machine, gaps: int = 0) -> None:
+    """Check that one timeline has everything but `gaps`, and that restores have the member's hashes."""
+    assert machine.member is not None
+    live, store = machine.member.store, stage.cluster.archive
+    await archived(stage, live.revision)
+    assert len(store.catalogs()) == 1
+    assert len(store.windows()) == gaps + 1
+    for window in store.windows():
+        first, last = window.start.revision, window.end.revision
+        for revision in (first, (first + last) // 2, last):
+            assert store.restore(Wish(revision)) == (revision, finish(live.hash_kv(revision)).hash)
+
+
+def refusal(stage: Stage, wish: Wish) -> str:
+    try:
+        stage.cluster.archive.restore(wish)
+    except ArchiveError as error:
+        return str(error)
+    raise AssertionError(f"{wish} is not refused")
+
+
+async def restart(stage: Stage, machine: Machine, config: ArchiveConfig) -> None:
+    machine.stop()
+    await stage.until(lambda: not machine.is_up, "it does not stop")
+    stage.cluster.settings["archive"] = config
+    stage.start_again(machine)
+    await stage.serves()
+
+
+async def archive_of_a_killed_member(stage: Stage) -> None:
+    """A kill loses at most one interval, and the restart makes up for that. A stop loses nothing."""
+    [machine] = stage.machines
+    await archived(stage)
+    for count in (13, 19, 26):
+        last = await write(stage, machine, count)
+        machine.lose_power()
+        [window] = stage.cluster.archive.windows()
+        assert last - 10 * INTERVAL <= window.end.revision < last
+        stage.start_again(machine)
+        await stage.serves()
+    await check(stage, machine)
+    last = await stage.put(machine, b"last")
+    machine.stop()
+    await stage.until(lambda: not machine.is_up, "it does not stop")
+    assert stage.cluster.archive.restore(Wish())[0] == last
+
+
+async def archive_whose_writer_dies_within_an_object(stage: Stage) -> None:
+    """The next leader recognises the half-written object, leaves it alone, and loses nothing."""
+    store = stage.cluster.archive
+    await archived(stage)
+    for suffix in (".segment", ".000001.part", ".base"):
+        leader = await stage.leader()
+        await write(stage, leader, 25)
+        await stage.put(leader, b"unarchived")
+        store.kills = lambda name, suffix=suffix: name.endswith(suffix)
+        await stage.until(lambda leader=leader: not leader.is_up, "the leader does not write")
+        before = dict(store.objects)
+        successor = await stage.leader(*stage.others(leader))
+        await write(stage, successor)
+        await check(stage, successor)
+        assert before.items() <= store.objects.items()
+        stage.start_again(leader)
+        await stage.serves()
+
+
+async def archive_with_two_leaders(stage: Stage) -> None:
+    """A deposed leader's write arrives late. While cut off, it does not claim that nothing has changed."""
+    store, old = stage.cluster.archive, await stage.leader()
+    await archived(stage)
+    await stage.put(old, b"unarchived")
+    delays = iter((0.0, 6.0))  # it reads the tip at once, and writes after its successor
+    store.latency = lambda machine: next(delays, 0.0) if machine is old else 0.0
+    links = stage.cut_off(old)
+    new = await stage.leader(*stage.others(old))
+    await write(stage, new, 70)
+    assert store.conflicts
+    stage.heal(old, links)
+    await check(stage, new)
+    await asyncio.sleep(5.0)
+
+    old = await stage.leader()
+    store.latency = lambda machine: 0.0 if machine is old else 8.0
+    stage.cut_off(old)
+    revision = await stage.put(await stage.leader(*stage.others(old)), b"unseen")
+    moment = now_ms(stage) + 200
+    await asyncio.sleep(4.0)
+    assert "outside the archive's window" in refusal(stage, Wish(unix_ms=moment))
+    store.latency = lambda machine: 0.0
+    await archived(stage, revision, 20.0)
+    assert store.restore(Wish(unix_ms=moment))[0] == revision
+
+
+async def archive_written_by_followers(stage: Stage) -> None:
+    """With `--archive-from=follower` the leader writes only if no follower can."""
+    leader = await stage.leader()
+    await archived(stage)
+    await write(stage, leader, 30)
+    assert report(leader)["state"] == "standby"
+    assert sorted(report(each)["state"] for each in stage.others(leader)) == ["archiving", "standby"]
+    for follower in stage.others(leader):
+        await restart(stage, follower, ArchiveConfig())
+    await write(stage, leader, 40)
+    assert report(leader)["state"] == "archiving"
+    await check(stage, leader)
+
+
+async def archive_in_a_failing_store(stage: Stage) -> None:
+    """A slow, missing or full store delays no put. Within the bound nothing is lost; beyond it is a gap."""
+    store, leader = stage.cluster.archive, await stage.leader()
+    await archived(stage)
+    faults = {"is_full": True, "is_missing": True, "latency": lambda machine: 18.0}
+    for gaps, (name, fault) in enumerate(faults.items()):
+        sound = getattr(store, name)
+        for count, size in ((20, 10), (20, 5000)):
+            setattr(store, name, fault)
+            last = await write(stage, leader, count, size)
+            moment = now_ms(stage) - 500
+            await stage.until(lambda: not report(leader)["healthy"], "the trouble is not reported")
+            assert report(leader)["behind_revisions"] >= count - 1
+            assert all(report(each)["pending_bytes"] <= 30_000 for each in stage.machines)
+            setattr(store, name, sound)
+            await archived(stage, last, 20.0)
+            await check(stage, leader, gaps + (size > 10))
+            await asyncio.sleep(2 * INTERVAL)
+        before, after = store.windows()[-2].end, store.windows()[-1].start
+        for wish in (Wish(last - 5), Wish(unix_ms=moment)):
+            assert refusal(stage, wish).endswith(
+                f"the nearest moments are revision {before.revision} at {shown(before.unix_ms)} "
+                f"and revision {last} at {shown(after.unix_ms)}"
+            )
+    assert sum("the archive has a gap" in line for line in stage.cluster.story()) == 3
+
+
+async def archive_whose_base_hangs(stage: Stage) -> None:
+    """A hanging upload lets go of the database before the quota is reached. It does not block a stop."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    assert machine.member is not None
+    backend = machine.member.backend
+    await archived(stage)
+    await write(stage, machine, 7, 80_000)
+    store.latency = lambda machine: 15.0 if backend.open_read_transactions > 1 else 0.0
+    await stage.until(lambda: backend.open_read_transactions > 1, "no base begins")
+    for number in range(21):
+        await stage.compact(machine, await stage.put(machine, b"key%d" % (number % 7), bytes(80_000)))
+        await asyncio.sleep(0.3)
+    assert not machine.member.alarm_names()
+    store.latency = lambda machine: 0.0
+    await stage.until(lambda: "abandoned" in report(machine)["last_error"], "it is not reported")
+    await stage.until(lambda: report(machine)["healthy"], "no base follows")
+    store.latency = lambda machine: DAY
+    machine.stop()
+    await stage.until(lambda: not machine.is_up, "the store blocks the stop", 10.0)
+
+
+async def archive_on_a_full_disk(stage: Stage) -> None:
+    """A leader whose own disk fills ends, and its successor archives what it had not."""
+    leader = await stage.leader()
+    await archived(stage)
+    await write(stage, leader, 15)
+    leader.disk.is_full = True
+    await failure_of(stage.put(leader, b"large", bytes(200_000), seconds=2.0))
+    successor = await stage.leader(*stage.others(leader))
+    await write(stage, successor)
+    await check(stage, successor)
+
+
+async def archive_under_a_jumping_clock(stage: Stage) -> None:
+    """Jumps lose no revision and expire nothing. A time that a clock passed twice is refused."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    await archived(stage)
+    early, early_ms = await write(stage, machine, 20), now_ms(stage) - 50
+    await write(stage, machine, 60)
+    twice_ms = now_ms(stage) - 1000
+    for error in (-4.0, 365 * DAY, -365 * DAY, 0.0):
+        machine.clock_error_seconds = error
+        await write(stage, machine, 45)
+        if error == -4.0:
+            assert store.restore(Wish(unix_ms=early_ms))[0] == early
+            assert "a clock was set back" in refusal(stage, Wish(unix_ms=twice_ms))
+    late, late_ms = await write(stage, machine), now_ms(stage) - 50
+    await write(stage, machine)
+    await check(stage, machine)
+    assert store.windows()[0].start.revision == 1
+    assert f"at revisions {early} and " in refusal(stage, Wish(unix_ms=early_ms))
+    assert f" and {late};" in refusal(stage, Wish(unix_ms=late_ms))
+
+
+async def archive_that_expires(stage: Stage) -> None:
+    """The oldest promised moment can always be restored, and older objects go. A member that starts empty
+    leaves the old timeline alone until its own covers the retention."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    await archived(stage)
+    await write(stage, machine, 100)
+    for _ in range(12):
+        last = await write(stage, machine, 13)
+        assert last - 100 <= store.restore(Wish(unix_ms=now_ms(stage) - 10_000))[0] <= last - 90
+    assert now_ms(stage) - store.windows()[0].start.unix_ms < 22_000
+    machine.kill()
+    machine.empty()
+    await asyncio.sleep(30.0)
+    stage.start_again(machine)
+    await asyncio.sleep(9.0)
+    assert [window.end.revision > 1 for window in store.windows()] == [True, False]
+    await asyncio.sleep(15.0)
+    assert [catalog.timeline.serial for catalog in store.catalogs()] == [2]
+
+
+async def archive_that_was_emptied(stage: Stage) -> None:
+    """Members notice that the archive is gone, and start one new timeline with a base."""
+    leader = await stage.leader()
+    await archived(stage, await write(stage, leader))
+    stage.cluster.archive.objects.clear()
+    await write(stage, leader, 80)
+    await check(stage, leader)
+
+
+def _schedule(steps: Callable[[Stage], Coroutine[Any, Any, None]], size: int, **archive: Any) -> Schedule:
+    return Schedule(steps, size, {"archive": replace(CONFIG, **archive), "snapshot_catchup_entries": 5})
+
+
+SCHEDULES = (
+    _schedule(archive_of_a_killed_member, 1),
+    _schedule(archive_whose_writer_dies_within_an_object, 3, base_interval_seconds=5.0),
+    _schedule(archive_with_two_leaders, 3),
+    _schedule(archive_written_by_followers, 3, source="follower"),
+    _schedule(archive_in_a_failing_store, 3, max_pending_bytes=30_000),
+    replace(_schedule(archive_whose_base_hangs, 1, base_interval_seconds=3.0), quotas=[1_500_000]),
+    _schedule(archive_on_a_full_disk, 3),
+    _schedule(archive_under_a_jumping_clock, 1),
+    _schedule(archive_that_expires, 1, base_interval_seconds=4.0, retention_seconds=10.0),
+    _schedule(archive_that_was_emptied, 3),
+)
