@@ -59,7 +59,8 @@ def document(value: Json) -> str:
         allow_unicode=True,
         width=ENDLESS,
     )
-    return text.removesuffix("...\n")  # PyYAML adds this marker after a bare scalar
+    # PyYAML adds an end marker after a bare scalar.
+    return text.removesuffix("...\n") if text.endswith("\n...\n") else text
 
 
 def _plain(value: Json) -> object:

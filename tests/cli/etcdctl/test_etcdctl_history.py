@@ -15,8 +15,9 @@ from go_programs import go_program
 from scripted import scripted
 from servers import Etcd, GoEtcd, Server
 
-from pyetcd.cli.etcdctl import history, main
+from pyetcd.cli.etcdctl import main
 from pyetcd.decoding.differences import COMPARED_LINES_MAX, change, forms, plain
+from pyetcd.explore import past
 from pyetcd.proto.rpc_pb2 import RangeResponse, ResponseHeader
 
 PLAIN = forms("")
@@ -151,7 +152,7 @@ def test_the_history_is_what_happened_as_far_as_it_is_kept(key: Key, seed: int) 
 def test_lives_without_number_are_found_a_few_at_a_time(
     key: Key, monkeypatch: pytest.MonkeyPatch, capsysbinary: pytest.CaptureFixture[bytes], most: int
 ) -> None:
-    monkeypatch.setattr(history, "DELETIONS_MAX", most)
+    monkeypatch.setattr(past, "DELETIONS_MAX", most)
     happened = [change for at in range(6) for change in (key.put(b"%d" % at), key.delete())]
     main(["etcdctl", "--endpoints", key.server.endpoint, "get", key.name, "--history", "-w", "json"])
     records = [json.loads(line) for line in capsysbinary.readouterr().out.splitlines()]

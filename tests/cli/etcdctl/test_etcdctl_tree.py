@@ -21,7 +21,8 @@ FLAG = re.compile(
 NAMED = re.compile(r"^  (\S+) +\S")
 HEADLINE = re.compile(r"^(Usage|Flags|Global Flags|Available Commands):|^\S.*commands$")
 
-BEYOND = frozenset({"top", "--history", "--decode"})  # what etcdctl has not, as a help names it
+BEYOND = frozenset({"top", "keys", "space", "revert", "ui", "archive", "--history", "--decode"})
+PUT_TTL = "      --ttl string"  # also ours, unlike the --ttl of `lock`
 
 
 def commands(command: Command, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Command]]:
@@ -54,7 +55,7 @@ def shape(text: str) -> list[str]:
 
 
 def ours(text: str) -> list[str]:
-    return [line for line in shape(text) if not BEYOND & set(line.split())]
+    return [line for line in shape(text) if not BEYOND & set(line.split()) and line != PUT_TTL]
 
 
 ALL = [path for path, _ in commands(root()) if not BEYOND & set(path)]

@@ -6,11 +6,11 @@ from pyetcd.cli import gotext
 from pyetcd.cli.etcdctl.check import compact, defragment, delete_all, load_of, refuse_if_used, tell_errors
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.load import Crew, Work
-from pyetcd.cli.etcdctl.metrics import Unknown, fetch
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
+from pyetcd.explore.metrics import Unknown, fetch
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -166,9 +166,30 @@ def put_request(call: Invocation, read_value: Callable[[], bytes]) -> Message:
 
 
 def put(call: Invocation) -> None:
+    ttl = _ttl_seconds(call)
     request = put_request(call, sys.stdin.buffer.read)
     session = Session(call)
+    if ttl:  # if the put fails, the lease just expires: revoking it could delete a key that was written
+        grant = Message("etcdserverpb.LeaseGrantRequest", TTL=ttl)
+        lease = session.call("/etcdserverpb.Lease/LeaseGrant", grant, "etcdserverpb.LeaseGrantResponse")
+        request.values["lease"] = lease.number("ID")
     session.printer.put(session.call("/etcdserverpb.KV/Put", request, "etcdserverpb.PutResponse"))
+
+
+def _ttl_seconds(call: Invocation) -> int:
+    """Return `--ttl` rounded up to seconds, or 0 without the flag. A bare number means seconds."""
+    if not call.flags["ttl"].changed:
+        return 0
+    if call.flags["lease"].changed or call.on("ignore-lease"):
+        raise Exit(BAD_ARGS, "`--ttl` grants a new lease, so it excludes `--lease` and `--ignore-lease`")
+    text = call.text("ttl")
+    try:
+        ns = gotext.parse_duration_ns(f"{text}s" if text.isdigit() else text)
+    except gotext.GoValueError:
+        ns = 0
+    if ns <= 0:
+        raise Exit(BAD_ARGS, f"bad --ttl {gotext.quote(text)}, expecting a positive time such as 60s or 48h")
+    return -(-ns // 10**9)
 
 
 def delete_request(call: Invocation) -> Message:

@@ -16,19 +16,15 @@ from threading import Event, Thread
 
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.hot_prefixes import HotPrefixes
-from pyetcd.cli.etcdctl.metrics import Unknown, fetch, values
 from pyetcd.cli.etcdctl.watcher import Watcher
 from pyetcd.cli.exits import Exit
-from pyetcd.cluster.endpoints import Target
+from pyetcd.explore.metrics import Rates, counters
 from pyetcd.proto.lite import Message
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyetcd.cli.etcdctl.settings import Settings
 
-PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
-FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))
-METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS})
 PERMISSION_DENIED = "etcdserver: permission denied"
 ALL_KEYS = b"\0"
 READ_SECONDS_MIN = 1.0
@@ -61,38 +57,16 @@ class Round:
         self.counters = counters or {}
 
 
-class Seen:
+class Seen(Rates[Round]):
     """The last two polls of an endpoint. A poll that has not happened yet is None."""
 
-    __slots__ = ("before", "endpoint", "last")
-
     def __init__(self, endpoint: str, last: Round | None = None, before: Round | None = None) -> None:
+        super().__init__(last, before)
         self.endpoint = endpoint
-        self.last = last
-        self.before = before
 
     @property
     def status(self) -> Message | None:
         return None if self.last is None else self.last.status
-
-    def growth(self, counter: str) -> float | None:
-        """Return the counter's increase between the polls, or None if it is unknown, as after a restart."""
-        if self.last is None or self.before is None:
-            return None
-        new, old = self.last.counters.get(counter), self.before.counters.get(counter)
-        return None if new is None or old is None or new < old else new - old
-
-    def rate(self, counter: str) -> float | None:
-        """Return the counter's increase per second."""
-        growth = self.growth(counter)
-        if growth is None or self.last is None or self.before is None or self.last.at <= self.before.at:
-            return None
-        return growth / (self.last.at - self.before.at)
-
-    def fsync_seconds(self) -> float | None:
-        """Return the mean duration of a WAL fsync between the polls."""
-        seconds, count = self.growth(FSYNC_SECONDS), self.growth(FSYNCS)
-        return seconds / count if seconds is not None and count else None
 
 
 class Worker(ABC):
@@ -151,7 +125,7 @@ class Asker(Worker):
             status,
             members=self._members(),
             read_seconds=self._read_seconds(),
-            counters=self._counters(),
+            counters=counters(self.seen.endpoint, self._settings.tls, self._settings.command_timeout),
         )
 
     def _call(self, method: str, request: Message, seconds: float | None = None) -> Message:
@@ -176,15 +150,6 @@ class Asker(Worker):
             if error.message != PERMISSION_DENIED:  # this error comes after the quorum check
                 return None
         return time.monotonic() - began
-
-    def _counters(self) -> dict[str, float]:
-        target, tls = Target(self.seen.endpoint), self._settings.tls
-        scheme = "https" if target.speaks_tls(tls is not None) else "http"
-        url = f"{scheme}://{target.name}/metrics"
-        try:
-            return values(fetch(url, tls, self._settings.command_timeout), METRICS)
-        except Unknown:
-            return {}
 
 
 class ChangeWatch(Worker):

@@ -6,11 +6,12 @@ This module does no I/O. Unknown values appear as `-`. Untrusted text, such as n
 from __future__ import annotations
 
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl.top_samples import PUTS, READS
 from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE
 from pyetcd.cli.table import columns_of
 from pyetcd.cluster.endpoints import Target
+from pyetcd.explore.metrics import PUTS, READS
+from pyetcd.explore.overview import role_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -127,7 +128,7 @@ class View:
         return {
             "NAME": self._name(member_id),
             "ENDPOINT": _escaped(each.endpoint),
-            "ROLE": _role(status, member_id),
+            "ROLE": role_of(member_id, status.number("leader"), status.flag("isLearner")),
             "READ": _milliseconds(last.read_seconds),
             "PUTS/S": _rate(each.rate(PUTS)),
             "READS/S": _rate(each.rate(READS)),
@@ -172,14 +173,6 @@ def _is_at(member: Message, endpoint: str) -> bool:
 
 def _revision(status: Message | None) -> int:
     return 0 if status is None else status.child("header").number("revision")
-
-
-def _role(status: Message, member_id: int) -> str:
-    if status.flag("isLearner"):
-        return "learner"
-    if not status.number("leader"):
-        return "no leader"
-    return "leader" if status.number("leader") == member_id else "follower"
 
 
 def _fitting(titles: list[str], rows: list[Cells], columns: int) -> list[str]:

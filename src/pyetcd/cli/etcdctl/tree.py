@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyetcd.cli.command import Command
 from pyetcd.cli.completion import completion_command
 from pyetcd.cli.etcdctl.tree_auth import auth_command, role_command, user_command
+from pyetcd.cli.etcdctl.tree_explore import keys_command, revert_command, space_command, ui_command
 from pyetcd.cli.etcdctl.tree_parts import later, parent
 from pyetcd.cli.etcdctl.tree_recipes import (
     check_command,
@@ -71,9 +72,14 @@ def root() -> Command:
         txn_command(),
         compaction_command(),
         alarm_command(),
+        archive_command(),
         defrag_command(),
         endpoint_command(),
         top_command(),
+        keys_command(),
+        space_command(),
+        revert_command(),
+        ui_command(),
         move_leader_command(),
         watch_command(),
         Command("version", "Show etcdctl's version", later("about", "version"), group="utility"),
@@ -158,6 +164,7 @@ $ cat file | put <key>
             switch("prev-kv", "return the key as it was before"),
             switch("ignore-value", "keep the key's present value"),
             switch("ignore-lease", "keep the key's present lease"),
+            text("ttl", "", "attach the key to a new lease that ends after this time, such as 60s or 2h"),
         ],
     )
 
@@ -266,6 +273,18 @@ def alarm_command() -> Command:
             Command("list", "List all alarms", later("maintenance", "alarm_list")),
         ],
     )
+
+
+def archive_command() -> Command:
+    status = Command(
+        "status",
+        "Show how far the archive is behind, its next base and its last error",
+        later("archive", "status"),
+        flags=[_cluster_flag()],
+    )
+    archive = parent("archive", "Look at the continuous archive", "maintenance", [status])
+    archive.whole_name = True
+    return archive
 
 
 def _cluster_flag() -> Flag:

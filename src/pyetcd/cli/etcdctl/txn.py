@@ -162,6 +162,8 @@ def parse_operation(line: str) -> Message:
     if chosen.name == "get":
         operation.values["request_range"] = kv.get_request(call)
     elif chosen.name == "put":
+        if call.flags["ttl"].changed:
+            raise Exit(INVALID_INPUT, f"a transaction cannot grant a lease, use --lease for --ttl: {line}")
         operation.values["request_put"] = kv.put_request(call, bytes)
     elif chosen.name == "del":
         operation.values["request_delete_range"] = kv.delete_request(call)

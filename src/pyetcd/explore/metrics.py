@@ -2,19 +2,72 @@
 
 from __future__ import annotations
 
-from pyetcd.cli import gotext
+from functools import lru_cache
+from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
-TYPE_CHECKING = False
+from pyetcd.cluster.endpoints import Target
+from pyetcd.logs import gotext
+
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from pyetcd.cli.etcdctl.settings import Tls
+    from pyetcd.client.dialing import Tls
 
+PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
+FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))
+METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS})
 BYTES_MAX = 16 * 1024 * 1024  # etcd's are a quarter of a MiB
 
 
 class Unknown(Exception):
     """The metrics could not be fetched, or they lack the requested value."""
+
+
+class Poll(Protocol):
+    at: float  # monotonic seconds
+    counters: dict[str, float]
+
+
+P = TypeVar("P", bound=Poll)
+
+
+class Rates(Generic[P]):
+    """Compares the last two polls of a member's counters."""
+
+    def __init__(self, last: P | None, before: P | None) -> None:
+        self.last = last
+        self.before = before
+
+    def growth(self, counter: str) -> float | None:
+        """Return the counter's increase between the polls, or None if it is unknown, as after a restart."""
+        if self.last is None or self.before is None:
+            return None
+        new, old = self.last.counters.get(counter), self.before.counters.get(counter)
+        return None if new is None or old is None or new < old else new - old
+
+    def rate(self, counter: str) -> float | None:
+        """Return the counter's increase per second."""
+        growth = self.growth(counter)
+        if growth is None or self.last is None or self.before is None or self.last.at <= self.before.at:
+            return None
+        return growth / (self.last.at - self.before.at)
+
+    def fsync_seconds(self) -> float | None:
+        """Return the mean duration of a WAL fsync between the polls."""
+        seconds, count = self.growth(FSYNC_SECONDS), self.growth(FSYNCS)
+        return seconds / count if seconds is not None and count else None
+
+
+def counters(endpoint: str, tls: Tls | None, seconds: float) -> dict[str, float]:
+    """Return the METRICS of an endpoint, or none if it does not serve them over TCP."""
+    target = Target(endpoint)
+    if target.address.startswith("unix"):
+        return {}
+    scheme = "https" if target.speaks_tls(tls is not None) else "http"
+    try:
+        return values(fetch(f"{scheme}://{target.name}/metrics", tls, seconds), METRICS)
+    except Unknown:
+        return {}
 
 
 def fetch(url: str, tls: Tls | None, seconds: float) -> str:
@@ -23,8 +76,8 @@ def fetch(url: str, tls: Tls | None, seconds: float) -> str:
     from urllib.error import HTTPError, URLError
     from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
-    opener = build_opener(ProxyHandler({}), HTTPSHandler(context=_context(tls)))
     try:
+        opener = build_opener(ProxyHandler({}), HTTPSHandler(context=_context(tls)))
         with opener.open(url, timeout=seconds) as answer:
             return str(answer.read(BYTES_MAX).decode("utf-8", "replace"))
     except HTTPError as error:
@@ -44,6 +97,7 @@ def _reason(url: str, reason: object) -> str:
     return str(reason)
 
 
+@lru_cache(maxsize=16)
 def _context(tls: Tls | None) -> SSLContext:
     """Build a TLS context with the client's certificate and certificate authorities. Raises Unknown."""
     import ssl

@@ -1,0 +1,75 @@
+"""Answers the questions that people ask about a cluster, and makes their changes safely.
+
+`etcdctl ui`, `keys`, `space` and `revert` are built on it. The functions take a blocking client, and work
+with any etcd. Keys are read in pages. Long work is a generator of `Progress`. docs/explore.md is the manual.
+"""
+
+from pyetcd.explore.access import Access, Accounts, Grant, Rights, accounts, readable, rights
+from pyetcd.explore.changes import Change, RevertPlan, Written, compare, plan_revert, write
+from pyetcd.explore.editing import Conflict, delete, delete_prefix, save
+from pyetcd.explore.exporting import export
+from pyetcd.explore.holders import LeaseInfo, LeasePage, Queue, leases, locks
+from pyetcd.explore.importing import FORMATS, IMPORT_BYTES_MAX, Imported, parse_import
+from pyetcd.explore.keys import Count, Entry, Page, count_keys, list_keys, search
+from pyetcd.explore.overview import MemberState, Monitor, Overview
+from pyetcd.explore.past import Revision, history
+from pyetcd.explore.spans import Span
+from pyetcd.explore.usage import Space, Usage, space
+from pyetcd.explore.values import Decoded, decode, diff, encode, is_kubernetes, key_text, parse_key
+from pyetcd.explore.work import Progress, Refused, Work, finish
+
+__all__ = [
+    "FORMATS",
+    "IMPORT_BYTES_MAX",
+    "Access",
+    "Accounts",
+    "Change",
+    "Conflict",
+    "Count",
+    "Decoded",
+    "Entry",
+    "Grant",
+    "Imported",
+    "LeaseInfo",
+    "LeasePage",
+    "MemberState",
+    "Monitor",
+    "Overview",
+    "Page",
+    "Progress",
+    "Queue",
+    "Refused",
+    "RevertPlan",
+    "Revision",
+    "Rights",
+    "Space",
+    "Span",
+    "Usage",
+    "Work",
+    "Written",
+    "accounts",
+    "compare",
+    "count_keys",
+    "decode",
+    "delete",
+    "delete_prefix",
+    "diff",
+    "encode",
+    "export",
+    "finish",
+    "history",
+    "is_kubernetes",
+    "key_text",
+    "leases",
+    "list_keys",
+    "locks",
+    "parse_import",
+    "parse_key",
+    "plan_revert",
+    "readable",
+    "rights",
+    "save",
+    "search",
+    "space",
+    "write",
+]

@@ -1,0 +1,152 @@
+"""Parses JSON and YAML into trees whose scalars keep their spelling: `no`, `010` and `1.10` stay as written.
+
+The input is untrusted. YAML is built from the parser's events, so that nesting and aliases can be bounded.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import TypeAlias
+
+import yaml
+
+from pyetcd.explore.work import Refused
+
+DEPTH_MAX = 100
+ALIASED_MAX = 2_000_000  # characters and nodes that aliases may add
+TOO_DEEP = f"the document is nested more than {DEPTH_MAX} levels deep"
+_JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+_LOADER = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
+
+Tree: TypeAlias = "str | bool | list[Tree] | dict[str, Tree] | None"
+
+
+class Bare(str):
+    """A number or boolean, which JSON writes without quotes."""
+
+
+def parse_json(text: str) -> Tree:
+    """Raises Refused."""
+    try:
+        tree: Tree = json.loads(
+            text, parse_int=Bare, parse_float=Bare, parse_constant=_no_constant, object_pairs_hook=_mapping
+        )
+    except json.JSONDecodeError as error:
+        raise Refused(f"invalid JSON in line {error.lineno}, column {error.colno}: {error.msg}") from None
+    except RecursionError:
+        raise Refused(TOO_DEEP) from None
+    return tree
+
+
+def to_json(tree: Tree, indent: str = "", depth: int = 0) -> str:
+    """Write a tree on one line, or with each level indented by `indent`. Raises Refused."""
+    if depth > DEPTH_MAX:
+        raise Refused(TOO_DEEP)
+    if not tree or not isinstance(tree, list | dict):
+        return str(tree) if isinstance(tree, Bare) else json.dumps(tree, ensure_ascii=False)
+    colon, line = (": ", "\n" + indent * depth) if indent else (":", "")
+    if isinstance(tree, list):
+        ends, items = "[]", [to_json(item, indent, depth + 1) for item in tree]
+    else:
+        ends, items = "{}", [to_json(name) + colon + to_json(tree[name], indent, depth + 1) for name in tree]
+    return ends[0] + ",".join(line + indent + item for item in items) + line + ends[1]
+
+
+def parse_yaml(text: str, *, any_tag: bool = False) -> list[Tree]:
+    """Return the documents. Tags such as `!include` are refused, or ignored with `any_tag`."""
+    events = yaml.parse(text, Loader=_LOADER)
+    builder = _Builder(events, any_tag)
+    try:
+        return [builder.node(event, 0) for event in events if isinstance(event, yaml.NodeEvent)]
+    except yaml.MarkedYAMLError as error:
+        line = error.problem_mark.line + 1 if error.problem_mark else 1
+        raise Refused(f"invalid YAML in line {line}: {error.problem}") from None
+    except yaml.YAMLError as error:
+        raise Refused(f"invalid YAML: {str(error).splitlines()[0]}") from None
+
+
+def _no_constant(name: str) -> None:
+    raise Refused(f"invalid JSON: {name} is not a number")
+
+
+def _mapping(pairs: list[tuple[str, Tree]]) -> dict[str, Tree]:
+    mapping: dict[str, Tree] = {}
+    for name, value in pairs:
+        if name in mapping and mapping[name] != value:
+            raise Refused(f"{name!r} appears twice, with different values")
+        mapping[name] = value
+    return mapping
+
+
+class _Builder:
+    def __init__(self, events: Iterator[yaml.Event], any_tag: bool) -> None:
+        self._events = events
+        self._any_tag = any_tag
+        self._anchors: dict[str | None, tuple[Tree, int]] = {}  # with the expanded size
+        self._size = 0
+        self._aliased = 0
+
+    def node(self, event: yaml.NodeEvent, depth: int) -> Tree:
+        if isinstance(event, yaml.AliasEvent):
+            return self._alias(event)
+        if depth > DEPTH_MAX:
+            raise Refused(TOO_DEEP)
+        tag = (getattr(event, "tag", None) or "").replace("tag:yaml.org,2002:", "!!")
+        if tag not in ("", "!!str", "!!map", "!!seq") and not self._any_tag:
+            raise _invalid(event, f"the tag {tag} is not supported")
+        size_before = self._size
+        self._size += 1
+        if isinstance(event, yaml.ScalarEvent):
+            self._size += len(event.value)
+            tree = event.value if event.style or tag else _plain(event.value)
+        elif isinstance(event, yaml.SequenceStartEvent):
+            tree = [self.node(item, depth + 1) for item in self._children()]
+        else:
+            tree = self._pairs(depth + 1)
+        if event.anchor:
+            self._anchors[event.anchor] = tree, self._size - size_before
+        return tree
+
+    def _children(self) -> Iterator[yaml.NodeEvent]:
+        while isinstance(event := next(self._events), yaml.NodeEvent):
+            yield event
+
+    def _pairs(self, depth: int) -> dict[str, Tree]:
+        inherited: dict[str, Tree] = {}
+        pairs = []
+        children = self._children()
+        for name in children:
+            if not isinstance(name, yaml.ScalarEvent):
+                raise _invalid(name, "a key must be text")
+            self._size += len(name.value)
+            value = self.node(next(children), depth)
+            if name.value != "<<" or name.style:
+                pairs.append((name.value, value))
+                continue
+            for base in reversed(value) if isinstance(value, list) else [value]:
+                if not isinstance(base, dict):
+                    raise _invalid(name, "<< can merge only mappings")
+                inherited |= base
+        return inherited | _mapping(pairs)
+
+    def _alias(self, event: yaml.AliasEvent) -> Tree:
+        if event.anchor not in self._anchors:
+            raise _invalid(event, f"the alias *{event.anchor} is not defined")
+        tree, size = self._anchors[event.anchor]
+        self._size += size
+        self._aliased += size
+        if self._aliased > ALIASED_MAX:
+            raise _invalid(event, f"aliases expand to more than {ALIASED_MAX} characters")
+        return tree
+
+
+def _plain(text: str) -> Tree:
+    if text in ("", "~", "null"):
+        return None
+    return Bare(text) if _JSON_LITERAL.fullmatch(text) else text
+
+
+def _invalid(event: yaml.Event, problem: str) -> Refused:
+    return Refused(f"invalid YAML in line {event.start_mark.line + 1 if event.start_mark else 1}: {problem}")

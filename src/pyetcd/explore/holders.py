@@ -1,0 +1,87 @@
+"""Lists leases, and the locks and elections that are built on them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from heapq import nsmallest
+from itertools import groupby
+from typing import Literal
+
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import PermissionDenied
+from pyetcd.client.results import KeyValue
+from pyetcd.explore.cursor import Cursor
+from pyetcd.explore.work import Refused, Work
+
+KEYS_MAX = 100  # listed for one lease or one queue
+QUEUES_MAX = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseInfo:
+    """Times are in seconds. `key_count` is None if the user may not read all keys of the lease."""
+
+    id: int
+    ttl: int
+    granted_ttl: int
+    keys: list[bytes]
+    key_count: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class LeasePage:
+    leases: list[LeaseInfo]
+    next: int | None
+    total: int
+
+
+@dataclass(frozen=True, slots=True)
+class Queue:
+    """A lock or an election. `waiters` are the first of the `waiting` contenders, in their order."""
+
+    name: bytes
+    kind: Literal["lock", "election"]
+    holder: KeyValue
+    waiters: list[KeyValue]
+    waiting: int
+
+
+def leases(client: Client, *, start: int | None = None, limit: int = 100) -> LeasePage:
+    """Return up to `limit` leases by ascending ID. Pass a page's `next` as `start` to go on."""
+    if limit < 1:
+        raise Refused(f"the limit must be at least 1, not {limit}")
+    ids = client.leases.ids()
+    first = nsmallest(limit + 1, (id for id in ids if start is None or id >= start))
+    found = [lease for id in first[:limit] if (lease := _lease(client, id))]
+    return LeasePage(found, first[limit] if len(first) > limit else None, len(ids))
+
+
+def _lease(client: Client, id: int) -> LeaseInfo | None:
+    try:
+        info = client.leases.info(id, keys=True)
+        count = len(info.keys) if info else 0
+    except PermissionDenied:
+        info, count = client.leases.info(id), None
+    return LeaseInfo(id, info.ttl, info.granted_ttl, nsmallest(KEYS_MAX, info.keys), count) if info else None
+
+
+def locks(client: Client, prefix: bytes = b"") -> Work[list[Queue]]:
+    """Find up to QUEUES_MAX locks and elections. Each step has all that were found so far.
+
+    etcd's recipes name a contender's key NAME/LEASE, and attach it to that lease. The oldest key wins. Only
+    the candidates of an election have values.
+    """
+    queues: dict[bytes, Queue] = {}
+    cursor = Cursor(client, prefix)
+    for page in cursor.pages():
+        contenders = (kv for kv in page if kv.lease and kv.key.endswith(b"/%x" % kv.lease))
+        for name, kvs in groupby(contenders, lambda kv: kv.key.rpartition(b"/")[0]):
+            if name in queues or len(queues) < QUEUES_MAX:
+                queues[name] = _joined(name, queues.get(name), list(kvs))
+        yield cursor.progress(list(queues.values()))
+
+
+def _joined(name: bytes, queue: Queue | None, kvs: list[KeyValue]) -> Queue:
+    known, waiting = ([queue.holder, *queue.waiters], queue.waiting) if queue else ([], -1)
+    holder, *waiters = nsmallest(KEYS_MAX + 1, known + kvs, key=lambda kv: kv.create_revision)
+    return Queue(name, "election" if holder.value else "lock", holder, waiters, waiting + len(kvs))

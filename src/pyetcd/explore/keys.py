@@ -1,0 +1,102 @@
+"""Lists, counts and searches keys."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from itertools import groupby
+
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.results import KeyValue
+from pyetcd.explore.cursor import Cursor
+from pyetcd.explore.work import Refused, Work
+
+PAGE_SECONDS = 0.4  # after this time, a listing returns the entries that it has
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A key with a value of `size` bytes, or a folder: a prefix that `count` keys share."""
+
+    key: bytes
+    is_folder: bool
+    count: int
+    size: int | None = None
+    mod_revision: int = 0
+    version: int = 0
+    lease: int = 0
+
+    @classmethod
+    def of(cls, kv: KeyValue) -> Entry:
+        return cls(kv.key, False, 1, len(kv.value), kv.mod_revision, kv.version, kv.lease)
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """`next` starts the next page, or is None. `total` counts the keys under the prefix.
+
+    `restricted` means that the user may read only parts of the prefix.
+    """
+
+    entries: list[Entry]
+    next: bytes | None
+    total: int
+    revision: int
+    restricted: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    keys: int
+    revision: int
+
+
+def count_keys(client: Client, prefix: bytes = b"") -> Count:
+    """Count the readable keys under a prefix."""
+    cursor = Cursor(client, prefix, revision=0)
+    return Count(cursor.total, cursor.revision)
+
+
+def list_keys(
+    client: Client, prefix: bytes = b"", *, separator: bytes = b"", start: bytes = b"", limit: int = 100
+) -> Page:
+    """Return up to `limit` entries in key order. With a `separator`, they form one level of a tree."""
+    if limit < 1:
+        raise Refused(f"the limit must be at least 1, not {limit}")
+
+    def folder_of(kv: KeyValue) -> bytes:
+        at = kv.key.find(separator, len(prefix)) if separator else -1
+        return b"" if at < 0 else kv.key[: at + len(separator)]
+
+    deadline = time.monotonic() + PAGE_SECONDS
+    cursor = Cursor(client, prefix, start=start)
+    entries: list[Entry] = []
+    for page in cursor.pages():
+        for folder, group in groupby(page, folder_of):
+            kvs = list(group)
+            if not folder:
+                entries += map(Entry.of, kvs)
+            elif kvs[-1] is page[-1] and cursor.position is not None:  # the folder may go on
+                entries.append(Entry(folder, True, cursor.count(folder)))
+                cursor.skip(folder)
+            else:
+                entries.append(Entry(folder, True, len(kvs)))
+        if len(entries) > limit or (entries and time.monotonic() > deadline):
+            break
+    following = entries[limit].key if len(entries) > limit else cursor.position
+    return Page(entries[:limit], following, cursor.total, cursor.revision, cursor.restricted)
+
+
+def search(
+    client: Client, text: str, prefix: bytes = b"", *, in_values: bool = True, start: bytes = b""
+) -> Work[list[Entry]]:
+    """Find the keys whose name or value contains `text`, ignoring case. Each step has the new matches."""
+    wanted = text.casefold()
+
+    def contains(data: bytes) -> bool:
+        return wanted in data.decode("utf-8", "surrogateescape").casefold()
+
+    cursor = Cursor(client, prefix, start=start)
+    for page in cursor.pages():
+        found = [Entry.of(kv) for kv in page if contains(kv.key) or (in_values and contains(kv.value))]
+        yield cursor.progress(found)

@@ -1,0 +1,95 @@
+"""`etcdctl keys`, `space`, `revert` and `put --ttl`. docs/operations/keys.md tests their usual output."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from ctl_runner import Etcdctl
+from explore_data import CONFIG_MAP, contents, fill
+from servers import Etcd
+
+from pyetcd.client.blocking.client import Client
+
+PATIENT = {"ETCDCTL_COMMAND_TIMEOUT": "50s"}
+
+
+@pytest.fixture
+def ctl(server: Etcd) -> Etcdctl:
+    return Etcdctl(server.client_url, PATIENT)
+
+
+def test_listings_escape_keys_and_say_what_they_leave_out(client: Client, ctl: Etcdctl) -> None:
+    fill(client, {b"a/\x1b\n": b"1", b"a/b/c": b"", b"a/d": b"", b"b": b""})
+    assert ctl("keys", "--limit=2").text == "a/\\x1b\\x0a\na/b/c\n"
+    tree = ["a/  (3 keys)", "├── \\x1b\\x0a  (1 B)", "├── b/  (1 key)", "└── …", "b  (0 B)"]
+    assert ctl("keys", "--tree", "--depth=2", "--limit=2").text.splitlines() == tree
+    assert ctl("space", "--limit=1").text.splitlines()[2].split() == ["1", "B", "7%", "1", "1", "(others)"]
+    assert json.loads(ctl("space", "-w", "json").out)["total"]["size"] == 14
+
+
+def test_put_grants_a_lease_of_whole_seconds(client: Client, ctl: Etcdctl) -> None:
+    for ttl, seconds in (("600", 600), ("10m0.5s", 601)):
+        assert ctl("put", "--ttl", ttl, "k", "v").text == "OK\n"
+        assert client.leases.info(client.get("k").lease).granted_ttl == seconds
+    assert b"cannot grant a lease" in ctl("txn", stdin=b"\nput --ttl 60 k v\n\n\n").err
+
+
+def test_revert_restores_a_prefix_and_can_be_undone(client: Client, ctl: Etcdctl) -> None:
+    past = {b"a/%03d" % number: b"old" for number in range(300)} | {b"a/k8s": CONFIG_MAP}
+    revert = ("revert", "a/", f"--to-revision={fill(client, past)}")
+    client.delete("a/1", end="b")
+    fill(client, {b"a/000": b"new", b"a/150x": b"new", b"b": b"new"})
+    present = contents(client)
+    assert ctl(*revert, "--dry-run").text.endswith("203 keys would change.\n")
+    assert contents(client) == present
+    done = json.loads(ctl(*revert, "-w", "json").out)
+    assert (done["written"], contents(client)) == (203, past | {b"b": b"new"})
+    assert ctl(*revert).text == "Nothing to revert.\n"
+    ctl("revert", "", f"--to-revision={done['from_revision']}")
+    assert contents(client) == present
+    client.compact(done["from_revision"])
+    assert b"compacted; name an archive" in ctl(*revert).err
+    assert b"in the future" in ctl("revert", "a/", "--to-revision=999999").err
+
+
+def test_revert_restores_living_leases_and_skips_ended_ones(client: Client, ctl: Etcdctl) -> None:
+    living, ended = client.leases.grant(600), client.leases.grant(600)
+    client.put("a", "", lease=living)
+    revert = ("revert", "", f"--to-revision={client.put('b', '', lease=ended).revision}")
+    client.put("a", "")
+    client.leases.revoke(ended)
+    assert ctl(*revert).text.startswith("update a\nskip   b")
+    assert [kv.lease for kv in client.list("")] == [living]
+    ctl(*revert, "--restore-expired")
+    assert [kv.lease for kv in client.list("")] == [living, 0]
+
+
+def test_revert_skips_a_key_that_is_written_after_the_plan(client: Client, ctl: Etcdctl) -> None:
+    revision = fill(client, {b"a": b"line\n" * 200_000, b"b": b"old"})
+    client.delete("", prefix=True)
+    with ctl.open("revert", "", f"--to-revision={revision}", "--diff") as process:
+        assert process.stdout.readline() == b"create a\n"  # the diff fills the pipe, so the command waits
+        client.put("b", "theirs")
+        assert b"conflict b\nReverted 1 key" in process.stdout.read()
+    assert (process.returncode, client.get("b").value) == (1, b"theirs")
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("put k v --ttl=0", "positive time"),
+        ("put k v --ttl=", "positive time"),
+        ("put k v --ttl=5 --lease=1", "excludes"),
+        ("revert --to-revision=1", "needs a prefix"),
+        ("revert a", "needs --to-revision"),
+        ("keys a b", "one prefix"),
+        ("keys --depth=1", "need --tree"),
+        ("space --depth=0", "less than 1"),
+    ],
+)
+def test_bad_arguments_are_refused(tmp_path: Path, line: str, cause: str) -> None:
+    ran = Etcdctl(f"unix://{tmp_path}/none")(*line.split())
+    assert ran.code == 128
+    assert cause in ran.err.decode()
