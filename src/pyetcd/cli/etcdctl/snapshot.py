@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from pyetcd.cli.command import Invocation
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
-HASH_BYTES = 32
 SECTOR_BYTES = 512  # a database's size is a multiple of this, so an appended hash shows in the length
 SAVER = "snapshot/v3_snapshot.go"
 READER = "v3/maintenance.go"
@@ -86,12 +85,11 @@ def _fetch(client: Client, endpoint: str, part: str, deadline: Deadline) -> str:
 
 def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tuple[int, str]:
     """Write the stream's blobs to `fd`. Return the byte count and the server's version. Raises Exit."""
-    from hashlib import sha256
-
     from pyetcd.cli.progress_bar import ProgressBar
+    from pyetcd.client.snapshots import HASH_BYTES, SnapshotDigest
 
     bar = ProgressBar(0, in_bytes=True)
-    digest, tail = sha256(), b""  # the last bytes, which may be the hash, are not hashed yet
+    digest = SnapshotDigest()
     size, version, first = 0, "", True
     try:
         for message in messages(client, SNAPSHOT, lite.Message("etcdserverpb.SnapshotRequest"), deadline):
@@ -105,9 +103,7 @@ def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tupl
             blob = answer.data("blob")
             _write_all(fd, blob)
             size += len(blob)
-            held = tail + blob
-            digest.update(held[:-HASH_BYTES])
-            tail = held[-HASH_BYTES:]
+            digest.update(blob)
             bar.expect(size + answer.number("remaining_bytes"))
             bar.advance(len(blob))
     except CallError as error:
@@ -122,8 +118,8 @@ def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tupl
     notes.info("completed snapshot read; closing", {}, caller=f"{READER}:302", logger="client")
     if size % SECTOR_BYTES != HASH_BYTES:
         raise Exit(INTERRUPTED, f"sha256 checksum not found [bytes: {size}]")
-    if digest.digest() != tail:
-        raise Exit(INTERRUPTED, f"expected sha256 {tail.hex()}, got {digest.hexdigest()}")
+    if mismatch := digest.mismatch():
+        raise Exit(INTERRUPTED, mismatch)
     return size, version
 
 
