@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from cluster import until
 from ctl_runner import Etcdctl
 from explore_data import CONFIG_MAP, contents, fill
 from servers import Etcd
 
-from pyetcd.client.blocking.client import Client
+from pyetcd.client.blocking.client import Client, connect
 
 PATIENT = {"ETCDCTL_COMMAND_TIMEOUT": "50s"}
 
@@ -93,3 +95,19 @@ def test_bad_arguments_are_refused(tmp_path: Path, line: str, cause: str) -> Non
     ran = Etcdctl(f"unix://{tmp_path}/none")(*line.split())
     assert ran.code == 128
     assert cause in ran.err.decode()
+
+
+def test_revert_reads_a_compacted_revision_from_the_archive(tmp_path: Path) -> None:
+    place = tmp_path / "archive"
+    with (
+        closing(Etcd(tmp_path, archive=place, archive_interval="100ms")) as server,
+        connect(server.client_url, timeout=60) as client,
+    ):
+        ctl = Etcdctl(server.client_url, PATIENT)
+        until(lambda: "revision 1 " in ctl("archive", "status").text, "the archive has a base", 60)
+        fill(client, {b"a/1": b"old", b"b": b"old"})
+        client.compact(client.delete("", prefix=True).revision)
+        until(lambda: "revision 3 " in ctl("archive", "status").text, "the deletion is archived", 60)
+        assert ctl("revert", "a/", "--to-revision=2", f"--from={tmp_path / 'none'}").err.startswith(b"Error:")
+        assert ctl("revert", "a/", "--to-revision=2", f"--from={place}").err == b""
+        assert contents(client) == {b"a/1": b"old"}
