@@ -75,13 +75,14 @@ class Controller(Protocol):
         """Receive the member before it contacts its peers."""
 
 
-async def run(config: ServerConfig, host: Host) -> int:
+async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] | None = None) -> int:
     """Serve until the host stops the member or the disk fails. Return the exit code or the negated signal."""
     files = OsFiles()
+    pool = pool or ThreadPoolExecutor
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as undo:
-        executor = undo.enter_context(ThreadPoolExecutor(4, "etcd-io"))
-        hashing = undo.enter_context(ThreadPoolExecutor(os.cpu_count(), "etcd-hash"))
+        executor = undo.enter_context(pool(4, "etcd-io"))
+        hashing = undo.enter_context(pool(os.cpu_count(), "etcd-hash"))
         try:
             if config.memory_mlock:
                 lock_memory()
@@ -105,7 +106,7 @@ async def run(config: ServerConfig, host: Host) -> int:
             outside = _Outside(
                 host, undo, files, executor, hashing, certificates, entrances, allowed, local, tracing, audit
             )
-            return await _serve(config, initial, outside)
+            return await _serve(config, initial, outside, pool)
         except TooFewDescriptors as error:
             _log.fatal(TOO_LOW, {"limit": error.limit, "recommended-limit": RESERVED})
             host.failed(error)
@@ -270,7 +271,9 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     return _Parts(member, server, peer_port, peer_wire, appender, lag, process)
 
 
-async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outside) -> int:
+async def _serve(
+    config: ServerConfig, initial: Initial | None, outside: _Outside, pool: type[ThreadPoolExecutor]
+) -> int:
     host, undo, executor, certificates = outside.host, outside.undo, outside.executor, outside.certificates
     loop = asyncio.get_running_loop()
     ending = _Ending(host)
@@ -283,7 +286,7 @@ async def _serve(config: ServerConfig, initial: Initial | None, outside: _Outsid
         host.opened(member, peer_wire)
     undo.enter_context(logs.aside())
     published = asyncio.Event()
-    paging = Paging(member.backend, loop, undo.enter_context(ThreadPoolExecutor(PAGE_THREADS, "etcd-pages")))
+    paging = Paging(member.backend, loop, undo.enter_context(pool(PAGE_THREADS, "etcd-pages")))
     member.wait_by(paging)
     paging.start()
     member.start()
