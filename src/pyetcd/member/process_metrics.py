@@ -3,7 +3,7 @@
 The names are those of Prometheus' process collector and of Go's runtime, because etcd's dashboards use both.
 Go's metrics report the nearest equivalent, as their HELP texts explain: goroutines are asyncio tasks, the
 heap is anonymous memory, and the collector is Python's cycle collector. Metrics without an equivalent are 0.
-/proc is read at each scrape, which takes about 200 us. On macOS, the figures from there are 0.
+/proc is read at each scrape, which takes about 200 us. Without it (macOS, a chroot), its figures are 0.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ class ProcessMetrics:
     # /proc
 
     def _refresh(self) -> None:
-        if sys.platform != "linux":
+        if not self._files.exists("/proc/self"):
             return
         # Field 3 follows the program's name, which may contain spaces and parentheses.
         self._stat = self._read("/proc/self/stat").rpartition(b") ")[2].split()
@@ -194,6 +194,8 @@ class ProcessMetrics:
 
     def _descriptors(self) -> int:
         directory = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
+        if not self._files.exists(directory):
+            return 0
         return len(self._files.listdir(directory)) - 1  # minus the one used for the listing
 
     # Memory
