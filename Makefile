@@ -5,10 +5,12 @@ STAMP := .venv/.ready
 COMPILED := build/compiled/made-of.json
 WORKERS ?= 3
 SECONDS ?= 600
+ENGINE ?= docker
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 PYTHON := $(shell find src/pyetcd -name '*.py')
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup interpreted test test-native test-pythons fuzz simulate simulate-proof lint wheel bench proto kubernetes raft-vectors docs clean
+.PHONY: help run setup interpreted test test-native test-pythons fuzz simulate simulate-proof lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -63,6 +65,18 @@ lint: setup  ## ruff, mypy --strict, rustfmt and clippy
 	.venv/bin/mypy
 	@scripts/lint-native
 
+tarball:  ## build dist/pyetcd-VERSION-linux-amd64.tar.gz, which needs no Python to run (needs micromamba)
+	@scripts/release/run
+
+deb:  ## build the tarball and the package for Debian and Ubuntu in dist/
+	@scripts/release/run --deb
+
+image: tarball  ## build the container image pyetcd:VERSION (needs Docker, or ENGINE=podman)
+	$(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd .
+
+test-packages: deb $(STAMP)  ## install and run tarball, package and image in chroots (needs root, debootstrap)
+	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
+
 wheel: setup  ## make the wheels in dist/, install each in a clean environment and serve with it
 	@$(PY) scripts/wheel.py $(ARGS)
 
@@ -71,6 +85,10 @@ man: setup  ## write the man pages into dist/man
 
 bench: setup  ## measure beside real etcd (needs Go); results in bench/results
 	$(PY) -m bench $(ARGS)
+	$(if $(ARGS),,$(MAKE) bench-tarball)
+
+bench-tarball: setup tarball  ## only the last part: start, etcdctl and load of etcd, checkout and tarball
+	$(PY) -m bench.tarball $(ARGS)
 
 proto: setup  ## regenerate what the .proto files say
 	$(PY) scripts/generate_proto.py
@@ -80,7 +98,7 @@ docs: $(STAMP)  ## build the documentation site into build/site
 	@echo 'built build/site; to read it: $(PY) -m http.server -d build/site'
 
 kubernetes:  ## regenerate which fields Kubernetes' objects have (needs Go)
-	cd scripts/kubernetes && go run . >../../src/pyetcd/cli/etcdctl/kubernetes_tables.py
+	cd scripts/kubernetes && go run . >../../src/pyetcd/decoding/kubernetes_tables.py
 
 raft-vectors: setup  ## run etcd-raft's transcripts from $$RAFT_VECTORS
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)

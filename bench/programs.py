@@ -21,15 +21,19 @@ class NotBuilt(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """`goetcd` runs a member alone, `etcd` is the executable with all its flags, for clusters."""
+    """`goetcd` runs a member alone, `etcd` is the executable with all its flags, for clusters.
+
+    `pyetcd` is the folder with our executables.
+    """
 
     goetcd: Path
     etcd: Path
     load: Path
     go_version: str
+    pyetcd: Path = REPOSITORY / ".venv" / "bin"
 
 
-def build() -> Programs:
+def build(*, with_etcdctl: bool = False) -> Programs:
     """Build all programs, which is quick if nothing has changed. Raises NotBuilt."""
     if shutil.which("go") is None:
         raise NotBuilt(
@@ -38,10 +42,14 @@ def build() -> Programs:
         )
     version = subprocess.run(["go", "version"], capture_output=True, text=True, check=True).stdout.split()[2]
     BUILT.mkdir(parents=True, exist_ok=True)
-    built = subprocess.run(
-        ["go", "build", "-o", f"{BUILT}/", "./cmd/..."], cwd=GO_MODULE, capture_output=True, text=True
-    )
-    if built.returncode != 0:
-        last = built.stderr.strip().splitlines()[-1:] or ["no message"]
-        raise NotBuilt(f"{version} could not build the programs in bench/go: {last[0]}")
+    modules = {GO_MODULE: "./cmd/..."}
+    if with_etcdctl:
+        modules[REPOSITORY / "tests" / "cli" / "etcdctl" / "go"] = "go.etcd.io/etcd/etcdctl/v3"
+    for module, packages in modules.items():
+        command = ["go", "build", "-o", f"{BUILT}/", packages]
+        built = subprocess.run(command, cwd=module, capture_output=True, text=True)
+        if built.returncode != 0:
+            last = built.stderr.strip().splitlines()[-1:] or ["no message"]
+            place = module.relative_to(REPOSITORY)
+            raise NotBuilt(f"{version} could not build the programs in {place}: {last[0]}")
     return Programs(BUILT / "goetcd", BUILT / "etcd", BUILT / "load", version)

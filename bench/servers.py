@@ -18,7 +18,7 @@ from contextlib import nullcontext
 from pathlib import Path
 
 from bench.process import Threads, cpu_seconds, thread_seconds, throttled
-from bench.programs import REPOSITORY, Programs
+from bench.programs import Programs
 
 QUOTA_BYTES = 8 << 30
 SNAPSHOT_COUNT = 10_000
@@ -97,7 +97,7 @@ class Server:
         if self.kind == GO:  # it derives the other flags from these, and logs at warn
             return [str(self._programs.goetcd), *common]
         return [
-            str(REPOSITORY / ".venv" / "bin" / "etcd"),
+            str(self._programs.pyetcd / "etcd"),
             *common,
             f"--advertise-client-urls={client}",
             f"--initial-advertise-peer-urls={peer}",

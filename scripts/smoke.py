@@ -21,7 +21,8 @@ SECONDS = 60
 
 def run(program: str, *arguments: str) -> str:
     command = [str(BIN / program), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
+    foreign = {"PYTHONHOME": "/nowhere"}  # the launcher hides it from the interpreter
+    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS, env=foreign)
     assert done.returncode == 0, f"{command} ended with {done.returncode}: {done.stderr}"
     return done.stdout
 

@@ -17,22 +17,23 @@ import base64
 import hashlib
 import os
 import re
-import shutil
+import stat
 import subprocess
 import sys
 import sysconfig
 import tempfile
-import tomllib
 import zipfile
 from pathlib import Path
 
 from compile import ROOT, SOURCE, is_compiled, sources, stale
+from release import launcher
+from release.project import DIST, PROGRAMS, PROJECT, VERSION
 
-DIST = ROOT / "dist"
+INFO = f"pyetcd-{VERSION}.dist-info"
+SCRIPTS = f"pyetcd-{VERSION}.data/scripts"
 NATIVE = ".abi3.so"
 OLDEST_GLIBC = 17  # manylinux2014
 _GLIBC = re.compile(rb"GLIBC_2\.(\d+)\0")
-_WHEEL = re.compile(r"(?P<name>[^-]+-[^-]+)-(?P<python>[^-]+)-(?P<abi>[^-]+)-(?P<platform>.+)\.whl")
 
 
 def native_wheel(directory: Path) -> Path:
@@ -50,56 +51,49 @@ def native_wheel(directory: Path) -> Path:
     return made
 
 
-def compiled_wheel(native: Path, directory: Path) -> Path:
-    """Copy the interpreted wheel, add the compiled modules, and tag it for this Python."""
+def with_launchers(native: Path) -> dict[str, bytes]:
+    """Return the files of maturin's wheel, with the launcher in front of each console script."""
+    with zipfile.ZipFile(native) as wheel:
+        files = {name: wheel.read(name) for name in wheel.namelist() if name != f"{INFO}/RECORD"}
+    for program in PROGRAMS:
+        launcher.build(native.with_name(program))
+        files[f"{SCRIPTS}/{program}"] = native.with_name(program).read_bytes()
+    entry_points = f"{INFO}/entry_points.txt"
+    files[entry_points] = re.sub(rb"(?m)^(etcd\w* ?= ?pyetcd\.cli\.)", rb"pyetcd-\1", files[entry_points])
+    return files
+
+
+def compiled_modules() -> dict[str, bytes]:
     objects = sorted(path for path in SOURCE.rglob("*.so") if not path.name.endswith(NATIVE))
     made_for = sysconfig.get_config_var("EXT_SUFFIX")
     assert all(path.name.endswith(made_for) for path in objects), "compiled for another Python"
     assert len(objects) > len(sources()), "every hot module, and what they share"
-    parts = _WHEEL.fullmatch(native.name)
-    assert parts is not None, native.name
-    python = f"cp{sys.version_info.major}{sys.version_info.minor}"
-    platform = f"manylinux_2_{max(glibc(native), *map(glibc, objects))}_{os.uname().machine}"
-    target = directory / f"{parts['name']}-{python}-{python}-{platform}.whl"
-    records: list[str] = []
-    with zipfile.ZipFile(native) as source, zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as wheel:
+    return {str(path.relative_to(SOURCE)): path.read_bytes() for path in objects}
 
-        def add(name: str, data: bytes) -> None:
+
+def write_wheel(files: dict[str, bytes], python_and_abi: str) -> Path:
+    """Write `files` as a wheel in dist/, with its tag and its record."""
+    binaries = {name for name in files if name.endswith(".so") or name.startswith(SCRIPTS)}
+    glibc = max(OLDEST_GLIBC, *(int(minor) for name in binaries for minor in _GLIBC.findall(files[name])))
+    tag = f"{python_and_abi}-manylinux_2_{glibc}_{os.uname().machine}"
+    about = [line for line in files[f"{INFO}/WHEEL"].splitlines() if line and not line.startswith(b"Tag:")]
+    files = files | {f"{INFO}/WHEEL": b"\n".join([*about, f"Tag: {tag}\n".encode()])}
+    target = DIST / f"pyetcd-{VERSION}-{tag}.whl"
+    records: list[str] = []
+    with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as wheel:
+        for name, data in files.items():
             entry = zipfile.ZipInfo(name, (2000, 1, 1, 0, 0, 0))
-            entry.external_attr = (0o755 if name.endswith(".so") else 0o644) << 16
-            entry.compress_type = zipfile.ZIP_DEFLATED
-            wheel.writestr(entry, data)
+            entry.external_attr = (stat.S_IFREG | (0o755 if name in binaries else 0o644)) << 16
+            wheel.writestr(entry, data, zipfile.ZIP_DEFLATED)
             digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).rstrip(b"=").decode()
             records.append(f"{name},sha256={digest},{len(data)}")
-
-        for name in source.namelist():
-            data = source.read(name)
-            if name.endswith(".dist-info/RECORD"):
-                record = name
-            elif name.endswith(".dist-info/WHEEL"):
-                lines = [line for line in data.decode().splitlines() if line and not line.startswith("Tag:")]
-                add(name, "\n".join([*lines, f"Tag: {python}-{python}-{platform}", ""]).encode())
-            else:
-                add(name, data)
-        for path in objects:
-            add(str(path.relative_to(SOURCE)), path.read_bytes())
-        wheel.writestr(record, "\n".join([*records, f"{record},,", ""]))
+        wheel.writestr(f"{INFO}/RECORD", "\n".join([*records, f"{INFO}/RECORD,,", ""]))
     return target
-
-
-def glibc(path: Path) -> int:
-    """Return the highest x of glibc 2.x that a shared object, or those in a wheel, require."""
-    data = [path.read_bytes()]
-    if path.suffix == ".whl":
-        with zipfile.ZipFile(path) as wheel:
-            data = [wheel.read(name) for name in wheel.namelist() if name.endswith(".so")]
-    return max((int(minor) for each in data for minor in _GLIBC.findall(each)), default=OLDEST_GLIBC)
 
 
 def oldest_packages() -> list[str]:
     """The oldest versions that pyproject.toml promises to work with."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    return [requirement.replace(">=", "==") for requirement in project["dependencies"]]
+    return [requirement.replace(">=", "==") for requirement in PROJECT["dependencies"]]
 
 
 def prove(wheel: Path, packages: list[str]) -> None:
@@ -123,10 +117,13 @@ def main() -> None:
     arguments = parser.parse_args()
     if not is_compiled() or stale():
         sys.exit("make setup comes first: the hot rooms have to be compiled")
-    shutil.rmtree(DIST, ignore_errors=True)
-    DIST.mkdir()
-    wheels = [native_wheel(DIST)]
-    wheels.append(compiled_wheel(wheels[0], DIST))
+    DIST.mkdir(exist_ok=True)
+    for older in DIST.glob("*.whl"):
+        older.unlink()
+    with tempfile.TemporaryDirectory(prefix="pyetcd-wheel-") as made:
+        files = with_launchers(native_wheel(Path(made)))
+    python = f"cp{sys.version_info.major}{sys.version_info.minor}"
+    wheels = [write_wheel(files, "cp311-abi3"), write_wheel(files | compiled_modules(), f"{python}-{python}")]
     for wheel, packages in zip(wheels, (oldest_packages(), []), strict=True):
         print(f"{wheel.relative_to(ROOT)} ({wheel.stat().st_size >> 10} KiB)", flush=True)
         if not arguments.skip_proof:

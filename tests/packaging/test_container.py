@@ -5,44 +5,27 @@ from __future__ import annotations
 
 import json
 import os
-import re
-import shlex
-import socket
 import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+import pytest
+from dockerfile_steps import CONTAINER, instructions, of_the_image
+from ports import free_port
+
 BIN = Path(sys.executable).parent
 KNOWN = {
-    *("FROM", "COPY", "RUN", "ENV", "USER", "WORKDIR", "VOLUME", "EXPOSE", "STOPSIGNAL", "HEALTHCHECK", "CMD")
+    *("FROM", "COPY", "RUN", "ENV", "USER", "WORKDIR", "VOLUME", "EXPOSE", "STOPSIGNAL", "HEALTHCHECK"),
+    *("ENTRYPOINT", "CMD"),
 }
+DATA, ANYWHERE = "/var/lib/etcd", "http://0.0.0.0:2379"
 
 
-def instructions() -> list[tuple[str, str]]:
-    text = (ROOT / "packaging/container/Dockerfile").read_text()
-    lines = "\n".join(line for line in text.splitlines() if not line.startswith("#")).replace("\\\n", " ")
-    return [
-        (word, rest.strip()) for word, rest in (line.split(" ", 1) for line in lines.splitlines() if line)
-    ]
-
-
-def of_the_image(name: str) -> list[str]:
-    """The last stage's."""
-    found = instructions()
-    last = max(at for at, (word, _) in enumerate(found) if word == "FROM")
-    return [rest for word, rest in found[last:] if word == name]
-
-
-def variables() -> dict[str, str]:
-    return dict(pair.split("=", 1) for line in of_the_image("ENV") for pair in shlex.split(line))
-
-
-def test_the_file_has_known_instructions_and_ends_without_rights() -> None:
+def test_the_file_has_known_instructions_and_suits_kubeadms_manifest() -> None:
     assert {word for word, _ in instructions()} == KNOWN
-    (user,) = of_the_image("USER")
-    assert re.fullmatch(r"[1-9]\d+:[1-9]\d+", user), "a number: Kubernetes can tell that it is not root"
-    assert of_the_image("VOLUME") == [variables()["ETCD_DATA_DIR"]]
+    assert of_the_image("USER") == ["0:0"], "the manifest mounts keys that only root can read"
+    assert "ETCD_" not in " ".join(of_the_image("ENV")), "etcd refuses a flag whose variable is set"
+    assert of_the_image("VOLUME") == [DATA]
     assert of_the_image("STOPSIGNAL") == ["SIGTERM"]
 
 
@@ -54,31 +37,34 @@ def test_every_shell_step_is_shell() -> None:
             ), rest
 
 
-def test_the_wheel_it_copies_is_the_one_that_make_wheel_makes() -> None:
-    sys.path.insert(0, str(ROOT / "scripts"))
-    import wheel
-
-    copied = next(rest for word, rest in instructions() if word == "COPY").split()[0]
-    assert copied == "dist/*-cp311-cp311-*.whl"
-    name = "pyetcd-0.1.0-cp311-cp311-manylinux_2_34_x86_64.whl"
-    assert wheel._WHEEL.fullmatch(name) is not None
-    assert Path("dist", name).match(copied)
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("$0 etcd", f"{DATA},"),
+        ("$0 etcd --advertise-client-urls http://a:1", f"{DATA},{ANYWHERE}"),
+        ("$0 --advertise-client-urls=http://a:1 -data-dir d", f",{ANYWHERE}"),
+        ("ETCD_DATA_DIR=d $0 ./etcd --advertise-client-urls a --listen-client-urls=b", "d,"),
+        ("mkdir default.etcd; $0 etcd", ","),
+    ],
+)
+def test_the_entry_point_fills_in_only_what_is_not_given(tmp_path: Path, line: str, expected: str) -> None:
+    (tmp_path / "etcd").write_text('#!/bin/sh\necho "$ETCD_DATA_DIR,$ETCD_LISTEN_CLIENT_URLS"')
+    (tmp_path / "etcd").chmod(0o755)
+    command = ["sh", "-c", line.replace("$0", '"$0"'), CONTAINER / "with-defaults"]
+    shown = subprocess.check_output(command, cwd=tmp_path, env={"PATH": f"{tmp_path}:/usr/bin:/bin"})
+    assert shown.decode().strip() == expected
 
 
 def test_its_command_serves_with_its_variables(tmp_path: Path) -> None:
     (command,) = (json.loads(each) for each in of_the_image("CMD"))
     check = json.loads(of_the_image("HEALTHCHECK")[0].partition("CMD ")[2])
-    ports = []
-    for _ in range(2):
-        with socket.create_server(("127.0.0.1", 0)) as listener:
-            ports.append(listener.getsockname()[1])
-    environment = {**variables(), "HOME": str(tmp_path), "LANG": os.environ.get("LANG", "C.UTF-8")}
+    ports = free_port(), free_port()
+    environment = {"HOME": str(tmp_path), "LANG": os.environ.get("LANG", "C.UTF-8")}
     environment |= {"ETCD_DATA_DIR": str(tmp_path / "data"), "PATH": f"{BIN}:/usr/bin:/bin"}
-    listen = environment["ETCD_LISTEN_CLIENT_URLS"].replace("2379", str(ports[0]))
-    environment |= {"ETCD_LISTEN_CLIENT_URLS": listen}
+    environment |= {"ETCD_LISTEN_CLIENT_URLS": f"http://127.0.0.1:{ports[0]}"}
     environment |= {"ETCD_LISTEN_PEER_URLS": f"http://127.0.0.1:{ports[1]}"}
     server = subprocess.Popen(
-        [str(BIN / command[0]), *command[1:]], env=environment, stderr=subprocess.PIPE, text=True
+        [CONTAINER / "with-defaults", *command], env=environment, stderr=subprocess.PIPE, text=True
     )
     try:
         assert server.stderr is not None

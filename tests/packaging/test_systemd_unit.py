@@ -29,7 +29,7 @@ def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
 def test_systemd_takes_the_unit(tmp_path: Path) -> None:
     text = UNIT.read_text()
     installed = tmp_path / "etcd.service"
-    installed.write_text(text.replace("/opt/pyetcd/bin/etcd", str(ETCD)))
+    installed.write_text(text.replace("/usr/local/bin/etcd", str(ETCD)))
     ran = analyze("verify", "--man=no", "--recursive-errors=no", str(installed))
     assert (ran.returncode, ran.stdout, ran.stderr) == (0, "", "")
     installed.write_text(text.replace("Type=notify", "Type=nonsense"))

@@ -1,6 +1,6 @@
 image:
   repository: pyetcd
-  tag: "0.1.0"
+  tag: ""  # the chart's version
   pullPolicy: IfNotPresent
 
 # How many members. Those that come later than the first `initialSize` join as learners and are promoted.

@@ -10,14 +10,23 @@ Before importing anything else, they make the process behave like the Go program
 * Closed standard streams are reopened on /dev/null. Otherwise the next file would get their descriptor.
 * `pidof etcd`, `pgrep -f ^etcd` and `ps -C etcd` find the process and show its arguments.
 
+The tarball's launcher (`packaging/launcher/launcher.c`) covers the environment, the streams and the name
+before Python starts, and holds signals back until their actions are set here.
+
 Scripts call `etcdctl` in loops, so import only modules that are already loaded or very cheap.
 """
 
 from __future__ import annotations
 
 import os
-import signal
 import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import signal
+    from collections.abc import Callable
+else:
+    import _signal as signal  # `signal` imports `enum` and eight more modules
 
 UNNOTICED = (
     signal.SIGUSR1,
@@ -26,8 +35,7 @@ UNNOTICED = (
     signal.SIGVTALRM,
     signal.SIGXCPU,
     signal.SIGIO,
-    signal.SIGPWR,
-    *range(signal.SIGRTMIN, signal.SIGRTMAX + 1),
+    *([signal.SIGPWR, *range(signal.SIGRTMIN, signal.SIGRTMAX + 1)] if sys.platform == "linux" else []),
 )
 """Signals that end a process by default, but not a Go program."""
 
@@ -58,16 +66,31 @@ def etcdutl() -> int:
     return main()
 
 
+def launched(program: Callable[[], int]) -> None:
+    """Run `program` inside the launcher's process, which passes its whole command line after `-c`."""
+    sys.argv = sys.orig_argv = sys.argv[1:]
+    sys.exit(program())
+
+
 def prepare(name: str) -> None:
-    if sys.getfilesystemencoding() != "utf-8":
-        begin_again_in_utf8()
-    foreign = {*os.environ.get("PYTHONPATH", "").split(os.pathsep), os.path.dirname(sys.argv[0])} - {ROOT}
-    sys.path[:] = [entry for entry in sys.path if entry not in foreign]
+    if "launcher" not in sys._xoptions:
+        stand_in_for_launcher(name)
     for number in UNNOTICED:
         signal.signal(number, signal.SIG_IGN)
     if os.getpid() == 1:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: os._exit(2))  # as Go's runtime does
+    elif signal.SIGINT in signal.sigpending() and signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)  # end without a traceback
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+
+
+def stand_in_for_launcher(name: str) -> None:
+    if sys.getfilesystemencoding() != "utf-8":
+        begin_again_in_utf8()
+    if not sys.flags.isolated:
+        foreign = {*os.environ.get("PYTHONPATH", "").split(os.pathsep), os.path.dirname(sys.argv[0])} - {ROOT}
+        sys.path[:] = [entry for entry in sys.path if entry not in foreign]
     open_streams()
     try:
         rename(name)

@@ -44,7 +44,7 @@ http://{{ include "pyetcd.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clu
 {{- end -}}
 
 {{- define "pyetcd.image" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.Version }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

@@ -22,3 +22,4 @@ def _end(number: int) -> None:
     logs.flush()
     signal.signal(number, signal.SIG_DFL)
     os.kill(os.getpid(), number)
+    os._exit(2)  # process 1 of a container survives its own signal

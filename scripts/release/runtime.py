@@ -1,0 +1,97 @@
+"""Assembles the runtime: the interpreter, all modules, and every library that they need except glibc.
+
+All modules share one folder and are stored as bytecode, so an import searches once and opens one file.
+"""
+
+from __future__ import annotations
+
+import os
+import py_compile
+import re
+import shutil
+import sys
+from pathlib import Path
+
+from release.project import OLDEST_GLIBC, TOOLCHAIN, VERSION, copy, files_in, remove, run, tool
+
+PYTHON = f"python3.{sys.version_info.minor}"
+MODULES = f"lib/{PYTHON}"
+PREFIX = "/usr/lib/pyetcd"  # stands for the real place in the libraries and in tracebacks
+UNUSED = (
+    *("__phello__", "_pyrepl", "config-*", "curses", "dbm", "ensurepip", "idlelib", "pydoc_data", "sqlite3"),
+    *("site-packages", "test", "tkinter", "turtle*", "venv", "_sysconfigdata*conda*"),
+    *(f"lib-dynload/{name}*" for name in ("*test", "xx", "_curses", "_interp", "_sqlite", "_tk", "_uuid")),
+    "lib-dynload/readline*",  # it would also put the whole under the GPL
+    "lib-dynload/_codecs_*",  # East Asian encodings
+    *("bin", "pytest_pyetcd", "cffi", "pycparser*"),  # cryptography needs only cffi's backend
+    "*.dist-info/RECORD",  # it has hashes of bin/, whose scripts name this checkout
+)
+BUILD_FILES = ("__pycache__", "*.pyi", "*.pyx", "*.px[di]", "*.[ch]", "*.cc", "*.cpp", "*.orig")
+GLIBC = re.compile(r"(lib(c|dl|m|pthread|rt|util)|ld-linux-x86-64)\.so\.\d")
+
+
+def assemble(runtime: Path, packages: Path, sources: Path, crate: Path) -> list[str]:
+    """Fill the folder `runtime`, and return the file names of the toolchain's libraries in it."""
+    modules = runtime / MODULES
+    for source in (TOOLCHAIN / MODULES, packages, sources):
+        shutil.copytree(source, modules, ignore=shutil.ignore_patterns(*BUILD_FILES), dirs_exist_ok=True)
+    copy(crate, modules / "pyetcd" / "_native.abi3.so")
+    for path in [path for pattern in UNUSED for path in modules.glob(pattern)]:
+        remove(path)
+    for settings in modules.glob("_sysconfigdata*.py"):
+        settings.write_text(settings.read_text().replace(f"{PREFIX}/share/zoneinfo", "/usr/share/zoneinfo"))
+    _to_bytecode(modules)
+    metadata = modules / f"pyetcd-{VERSION}.dist-info" / "METADATA"  # for `etcd --version`
+    metadata.parent.mkdir()
+    metadata.write_text(f"Metadata-Version: 2.1\nName: pyetcd\nVersion: {VERSION}\n")
+    (runtime / "bin").mkdir()
+    (runtime / "bin" / "python3._pth").write_text(f"../{MODULES}\n../{MODULES}/lib-dynload\n")
+    interpreter = f"lib{PYTHON}.so.1.0"
+    copy(TOOLCHAIN / "lib" / interpreter, runtime / "lib" / "libpython.so")
+    libraries = _add_libraries(runtime / "lib")
+    _trust_system_roots(runtime / "lib" / "libcrypto.so.3")
+    return [interpreter, *libraries]
+
+
+def _to_bytecode(modules: Path) -> None:
+    for source in sorted(modules.rglob("*.py")):
+        py_compile.compile(
+            str(source),
+            cfile=f"{source}c",
+            dfile=f"{PREFIX}/{source.relative_to(modules)}",
+            doraise=True,
+            invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH,
+        )
+        source.unlink()
+
+
+def _add_libraries(lib: Path) -> list[str]:
+    """Strip each shared object, copy what it links to into `lib`, and make it look there first."""
+    pending = [path for path in files_in(lib) if ".so" in path.suffixes]
+    added: list[str] = []
+    while pending:
+        path = pending.pop()
+        run(tool("strip"), "--strip-unneeded", path)
+        headers = run(tool("objdump"), "--private-headers", path)
+        glibc = max(map(int, re.findall(r"GLIBC_2\.(\d+)", headers)), default=0)
+        if glibc > OLDEST_GLIBC:
+            sys.exit(f"{path} needs glibc 2.{glibc}, but the tarball promises 2.{OLDEST_GLIBC}")
+        needed = [name for name in re.findall(r"NEEDED +(\S+)", headers) if not GLIBC.fullmatch(name)]
+        search = ("--force-rpath", "--set-rpath", f"$ORIGIN/{os.path.relpath(lib, path.parent)}")
+        run(TOOLCHAIN / "bin" / "patchelf", *(search if needed else ["--remove-rpath"]), path)
+        for name in needed:
+            if name not in added:
+                copy(TOOLCHAIN / "lib" / name, lib / name)
+                added.append(name)
+                pending.append(lib / name)
+    return added
+
+
+def _trust_system_roots(libcrypto: Path) -> None:
+    """Point OpenSSL's built-in paths at Debian's and SUSE's folder of certificates, and at Red Hat's file."""
+    data = libcrypto.read_bytes()
+    for name, system in (("certs", b"/etc/ssl/certs"), ("cert.pem", b"/etc/pki/tls/cert.pem")):
+        built_in = f"{PREFIX}/ssl/{name}\0".encode()
+        assert built_in in data, f"{libcrypto} does not name {built_in!r}"
+        data = data.replace(built_in, system.ljust(len(built_in), b"\0"))
+    libcrypto.write_bytes(data)

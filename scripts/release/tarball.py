@@ -1,0 +1,76 @@
+"""Lays out the tarball's folder and packs it."""
+
+from __future__ import annotations
+
+import gzip
+import sys
+import tarfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from release import launcher, licences, runtime, stages
+from release.project import (
+    BUILD,
+    DIST,
+    EPOCH,
+    PACKAGING,
+    PROGRAMS,
+    ROOT,
+    VERSION,
+    copy,
+    digest,
+    emptied,
+    files_in,
+    tool,
+)
+
+NAME = f"pyetcd-{VERSION}-linux-amd64"
+FOLDER = BUILD / "tarball"
+SIZE_MAX = 40_000_000
+
+
+def build() -> Path:
+    print("building the crate and the hot modules; the first time takes about five minutes", flush=True)
+    with ThreadPoolExecutor() as pool:
+        crate = pool.submit(stages.crate)
+        lay_out(stages.packages(), stages.sources(), crate.result())
+    return pack()
+
+
+def lay_out(packages: Path, sources: Path, crate: Path) -> None:
+    unnamed = emptied(FOLDER) / "lib" / "pyetcd" / "unnamed"
+    libraries = runtime.assemble(unnamed, packages, sources, crate)
+    (unnamed / "LICENSES.txt").write_text(licences.notices(libraries, packages), "utf-8")
+    contents = digest([*files_in(unnamed), PACKAGING / "launcher" / "launcher.c"], ROOT)
+    add_programs(FOLDER, unnamed.rename(unnamed.with_name(f"{VERSION}-{contents[:12]}")), tool("gcc"))
+    for source in (ROOT / "LICENSE", PACKAGING / "systemd" / "etcd.service"):
+        copy(source, FOLDER / source.name)
+    copy(ROOT / "docs" / "install.md", FOLDER / "README.md")
+
+
+def add_programs(folder: Path, runtime_folder: Path, compiler: str) -> None:
+    """Add the executables and scripts, which depend on the runtime's name."""
+    for program in (*PROGRAMS, "python3"):
+        launcher.build(runtime_folder / "bin" / program, runtime_folder.name, compiler)
+    for program in PROGRAMS:
+        copy(runtime_folder / "bin" / program, folder / program)
+    for script in (folder / "install.sh", runtime_folder.with_name("remove-unused")):
+        copy(PACKAGING / "tarball" / script.name, script)
+        script.write_text(script.read_text().replace("@RUNTIME@", runtime_folder.name))
+
+
+def pack() -> Path:
+    packed = BUILD / f"{NAME}.tar.gz"
+    with gzip.GzipFile(packed, "wb", 8, mtime=0) as file, tarfile.open(fileobj=file, mode="w") as archive:
+        archive.add(FOLDER, NAME, filter=_anonymous)
+    if (size := packed.stat().st_size) >= SIZE_MAX:
+        sys.exit(f"{packed} has {size:,} bytes, but must stay under {SIZE_MAX:,}")
+    DIST.mkdir(exist_ok=True)
+    for older in DIST.glob("pyetcd-*-linux-amd64.tar.gz"):  # the Dockerfile expects exactly one
+        older.unlink()
+    return packed.replace(DIST / packed.name)
+
+
+def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    mode = 0o755 if entry.mode & 0o100 else 0o644
+    return entry.replace(mtime=EPOCH, mode=mode, uid=0, gid=0, uname="root", gname="root", deep=False)
