@@ -51,6 +51,7 @@ validation:
   anchors: warn
 nav:
   - Why: index.md
+  - Installing: install.md
   - Tour: tour.md
   - Migrating: migrating.md
   - Operations:
