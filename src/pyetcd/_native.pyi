@@ -385,7 +385,7 @@ class Channel:
     """A blocking gRPC client over one HTTP/2 connection (h2c or TLS, TCP or Unix socket).
 
     It connects on first use and reconnects after a loss. It starts in a few milliseconds, which suits
-    command-line programs.
+    command-line programs. In a forked child it opens a new connection, and inherited streams raise RpcError.
     """
 
     def __init__(
@@ -433,7 +433,7 @@ class ClientStream:
 @final
 class Calls:
     """Non-blocking calls over channels, for an event loop that drains their responses. A stream runs at most
-    16 messages ahead of `read`."""
+    16 messages ahead of `read`. A forked child needs its own `Calls` and `Wake`."""
 
     def __init__(self, wake: Wake) -> None: ...
     def unary(

@@ -49,7 +49,7 @@ def test_a_lease_is_renewed_across_connections_until_it_is_revoked(
 @only_pyetcd
 def test_a_holder_that_is_cut_off_knows_before_its_lease_expires(connect, relay, other):
     losses = queue.Queue()
-    lease = connect(relay.url).lease(1, on_lost=losses.put)
+    lease = connect(relay.url).lease(2, on_lost=losses.put)
     relay.silent = True
     until(lambda: lease.id not in other.leases.ids())
     assert lease.lost

@@ -43,6 +43,7 @@ def test_state_and_changes_join_up_while_connections_break(connect, relay, other
     assert [*seen, int(next(watch).value)] == list(range(101))
 
 
+@pytest.mark.parametrize("server", ["pyetcd", "etcd3.5"], indirect=True)  # 3.7 takes 5 s to stop
 def test_a_watch_that_has_seen_no_event_survives_a_restart(client, server):
     watch = client.watch("k")
     server.restart()

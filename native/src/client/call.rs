@@ -54,7 +54,7 @@ impl Request {
         metadata: &[(String, String)],
         timeout: Option<Duration>,
     ) -> Result<Self, String> {
-        let uri = Uri::builder().scheme(link.scheme()).authority(link.authority.clone()).path_and_query(path);
+        let uri = Uri::builder().scheme(link.scheme()).authority(link.route.authority.clone()).path_and_query(path);
         let mut head = http::Request::new(());
         *head.method_mut() = Method::POST;
         *head.version_mut() = Version::HTTP_2;

@@ -13,8 +13,9 @@ use pyo3::types::PyBytes;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::Semaphore;
 
-use super::call::{self, Failure, Outgoing, Request};
-use super::{duration, rpc_error, runtime, Abort, Channel};
+use super::call::{self, Failure, Outgoing};
+use super::process::{runtime, Local};
+use super::{inherited, rpc_error, Abort, Channel};
 use crate::grpc::Status;
 use crate::wake::{Bell, Wake};
 
@@ -60,7 +61,7 @@ struct Table {
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Calls {
     queue: Arc<Queue>,
-    table: Mutex<Table>,
+    table: Local<Mutex<Table>>,
 }
 
 /// `(call, message, code, text, unsent)`; no message: the call is over.
@@ -71,7 +72,7 @@ impl Calls {
     #[new]
     fn new(wake: &Wake) -> Self {
         let queue = Queue { bell: wake.bell.clone(), news: Mutex::default() };
-        Self { queue: Arc::new(queue), table: Mutex::default() }
+        Self { queue: Arc::new(queue), table: Local::new(Mutex::default()) }
     }
 
     /// Begin a unary call.
@@ -85,10 +86,10 @@ impl Calls {
         metadata: Vec<(String, String)>,
         timeout: Option<f64>,
     ) -> PyResult<u64> {
-        let request = channel.request(path, &metadata, timeout)?;
+        let (link, request) = channel.request(path, &metadata, timeout)?;
         let message = call::frame(payload).map_err(|status| rpc_error(py, status))?;
-        let (link, queue) = (channel.link.clone(), self.queue.clone());
-        self.begin(None, |number, _| async move {
+        let queue = self.queue.clone();
+        self.begin(py, None, |number, _| async move {
             queue.push(
                 number,
                 match call::unary(link, request, message).await {
@@ -103,16 +104,16 @@ impl Calls {
     #[pyo3(signature = (channel, path, metadata = Vec::new(), timeout = None))]
     fn open(
         &self,
+        py: Python<'_>,
         channel: &Channel,
         path: &str,
         metadata: Vec<(String, String)>,
         timeout: Option<f64>,
     ) -> PyResult<u64> {
-        duration("timeout", timeout)?;
-        let request: Request = channel.request(path, &metadata, timeout)?;
-        let (link, queue) = (channel.link.clone(), self.queue.clone());
+        let (link, request) = channel.request(path, &metadata, timeout)?;
+        let queue = self.queue.clone();
         let (outgoing, to_send) = mpsc::channel(UNSENT);
-        self.begin(Some(outgoing), |number, credits| async move {
+        self.begin(py, Some(outgoing), |number, credits| async move {
             let (received, incoming) = mpsc::channel(1);
             tokio::join!(call::stream(link, request, to_send, received), hand_over(&queue, number, incoming, &credits));
         })
@@ -121,7 +122,7 @@ impl Calls {
     /// Queue a message on a stream. Returns false if the send queue is full or the stream has ended.
     fn send(&self, py: Python<'_>, call: u64, payload: &[u8]) -> PyResult<bool> {
         let message = call::frame(payload).map_err(|status| rpc_error(py, status))?;
-        let table = self.table();
+        let Some(table) = self.table() else { return Ok(false) };
         let Some(Live { outgoing, .. }) = table.live.get(&call) else { return Ok(false) };
         let Some(outgoing) = outgoing else { return Err(PyValueError::new_err("send after half_close")) };
         Ok(outgoing.try_send(Outgoing(message)).is_ok())
@@ -129,37 +130,39 @@ impl Calls {
 
     /// Send no more on a stream.
     fn half_close(&self, call: u64) {
-        if let Some(live) = self.table().live.get_mut(&call) {
+        let Some(mut table) = self.table() else { return };
+        if let Some(live) = table.live.get_mut(&call) {
             live.outgoing = None;
         }
     }
 
     /// Acknowledge `count` messages of a stream, so that as many more may be delivered.
     fn read(&self, call: u64, count: usize) {
-        if let Some(live) = self.table().live.get(&call) {
+        let Some(table) = self.table() else { return };
+        if let Some(live) = table.live.get(&call) {
             live.credits.add_permits(count);
         }
     }
 
     /// Cancel a call. Nothing further is delivered for it.
     fn cancel(&self, call: u64) {
-        let live = self.table().live.remove(&call);
+        let live = self.table().and_then(|mut table| table.live.remove(&call));
         drop(live);
     }
 
     /// How many calls are under way.
     fn under_way(&self) -> usize {
-        self.table().live.len()
+        self.table().map_or(0, |table| table.live.len())
     }
 
     /// Up to `max_news` of `(call, message, code, text, unsent)`. An item without a message ends its call with that
     /// status. A unary call also ends with its message.
     fn drain<'py>(&self, py: Python<'py>, max_news: usize) -> Vec<Told<'py>> {
+        let Some(mut table) = self.table() else { return Vec::new() };
         let mut news = self.queue.news.lock().expect("nobody panics while holding it");
         let count = news.len().min(max_news);
         let taken: Vec<(u64, News)> = news.drain(..count).collect();
         drop(news);
-        let mut table = self.table();
         let mut told = Vec::with_capacity(taken.len());
         for (call, news) in taken {
             if !table.live.contains_key(&call) {
@@ -183,18 +186,24 @@ impl Calls {
 }
 
 impl Calls {
-    fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().expect("nobody panics while holding it")
+    /// The calls, or None in a forked child.
+    fn table(&self) -> Option<MutexGuard<'_, Table>> {
+        self.table.get().map(|table| table.lock().expect("nobody panics while holding it"))
     }
 
     /// Assign a call number, spawn `task` with it and register the call.
-    fn begin<F>(&self, outgoing: Option<Sender<Outgoing>>, task: impl FnOnce(u64, Arc<Semaphore>) -> F) -> PyResult<u64>
+    fn begin<F>(
+        &self,
+        py: Python<'_>,
+        outgoing: Option<Sender<Outgoing>>,
+        task: impl FnOnce(u64, Arc<Semaphore>) -> F,
+    ) -> PyResult<u64>
     where
         F: std::future::Future<Output = ()> + Send + 'static,
     {
         let credits = Arc::new(Semaphore::new(AHEAD));
         let runtime = runtime()?;
-        let mut table = self.table();
+        let mut table = self.table().ok_or_else(|| inherited(py))?;
         table.next += 1;
         let number = table.next;
         let task = runtime.spawn(task(number, credits.clone()));

@@ -1,5 +1,6 @@
 //! Opens and monitors a channel's connection. The error texts are grpc-go's.
 
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::dial::{Proxies, Proxy, Target, Tls};
 use crate::error_text::words;
 use crate::grpc::Status;
+use crate::socket::Socket;
 
 pub const UNAVAILABLE: u32 = 14;
 
@@ -42,14 +44,34 @@ struct Present {
     failure: Option<(u32, String)>,
 }
 
-/// A channel's connection, present or to be made.
-pub struct Link {
+/// Where and how a channel connects.
+pub struct Route {
     target: Target,
     proxy: Option<Proxy>,
-    tls: Option<Mutex<Arc<Tls>>>,
     connect_timeout: Duration,
     keep_alive: Option<KeepAlive>,
     pub authority: Authority,
+}
+
+impl Route {
+    pub fn new(
+        target: Target,
+        authority: Option<String>,
+        connect_timeout: Duration,
+        keep_alive: Option<KeepAlive>,
+    ) -> Result<Self, String> {
+        let authority = authority.unwrap_or_else(|| target.authority());
+        let authority = Authority::try_from(authority.clone()).map_err(|_| format!("bad authority {authority:?}"))?;
+        // gRPC also tunnels plaintext connections through the proxy.
+        let proxy = Proxies::from_environment().toward(&target);
+        Ok(Self { target, proxy, connect_timeout, keep_alive, authority })
+    }
+}
+
+/// A channel's connection, present or to be made.
+pub struct Link {
+    pub route: Arc<Route>,
+    tls: Option<Mutex<Arc<Tls>>>,
     /// Held by each call, and by the link.
     pub users: Arc<()>,
     /// Held while dialling, so that calls at the same time share one connection, or its failure.
@@ -60,20 +82,9 @@ pub struct Link {
 }
 
 impl Link {
-    pub fn new(
-        target: Target,
-        authority: Option<String>,
-        tls: Option<Tls>,
-        connect_timeout: Duration,
-        keep_alive: Option<KeepAlive>,
-    ) -> Result<Self, String> {
-        let authority = authority.unwrap_or_else(|| target.authority());
-        let authority = Authority::try_from(authority.clone()).map_err(|_| format!("bad authority {authority:?}"))?;
-        let tls = tls.map(|tls| Mutex::new(Arc::new(tls)));
-        // gRPC also tunnels plaintext connections through the proxy.
-        let proxy = Proxies::from_environment().toward(&target);
+    pub fn new(route: Arc<Route>, tls: Option<Arc<Tls>>) -> Self {
         let (users, present, dialled, driver) = Default::default();
-        Ok(Self { target, proxy, tls, connect_timeout, keep_alive, authority, users, present, dialled, driver })
+        Self { route, tls: tls.map(Mutex::new), users, present, dialled, driver }
     }
 
     pub fn scheme(&self) -> Scheme {
@@ -88,9 +99,9 @@ impl Link {
         self.tls.as_ref().map(|tls| tls.lock().expect("nobody panics while holding it").clone())
     }
 
-    /// Use another link's certificates for future connections. A plaintext link stays plaintext.
-    pub fn adopt(&self, other: &Link) {
-        if let (Some(own), Some(fresh)) = (&self.tls, other.certificates()) {
+    /// Use these certificates for future connections. A plaintext link stays plaintext.
+    pub fn adopt(&self, fresh: Arc<Tls>) {
+        if let Some(own) = &self.tls {
             *own.lock().expect("nobody panics while holding it") = fresh;
         }
     }
@@ -109,8 +120,8 @@ impl Link {
                 return Err(Status { code, message });
             }
         }
-        let attempt = timeout(self.connect_timeout, self.connect()).await;
-        let attempt = attempt.unwrap_or_else(|_| Err(dialling(&self.target.failure("i/o timeout"))));
+        let attempt = timeout(self.route.connect_timeout, self.connect()).await;
+        let attempt = attempt.unwrap_or_else(|_| Err(dialling(&self.route.target.failure("i/o timeout"))));
         self.dialled.fetch_add(1, Ordering::SeqCst);
         present.failure = attempt.as_ref().err().map(|status| (status.code, status.message.clone()));
         let fresh = attempt?;
@@ -119,10 +130,15 @@ impl Link {
     }
 
     async fn connect(&self) -> Result<SendRequest<Bytes>, Status> {
-        let socket = self.target.connect(None, self.proxy.as_ref()).await.map_err(|what| dialling(&what))?;
+        let socket =
+            self.route.target.connect(None, self.route.proxy.as_ref()).await.map_err(|what| dialling(&what))?;
+        let descriptor = match &socket {
+            Socket::Tcp(socket) => socket.as_raw_fd(),
+            Socket::Unix(socket) => socket.as_raw_fd(),
+        };
         let wire: Box<dyn Wire> = match self.certificates() {
             None => Box::new(socket),
-            Some(tls) => Box::new(tls.shake_hands(&self.target, socket).await.map_err(|what| {
+            Some(tls) => Box::new(tls.shake_hands(&self.route.target, socket).await.map_err(|what| {
                 let text = format!("connection error: desc = \"transport: authentication handshake failed: {what}\"");
                 Status::new(UNAVAILABLE, text)
             })?),
@@ -133,10 +149,12 @@ impl Link {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .enable_push(false);
         let (sender, mut connection) = builder.handshake(wire).await.map_err(|error| unavailable(&error))?;
-        let pings = self.keep_alive.and_then(|keep| connection.ping_pong().map(|pings| (keep, pings)));
+        let pings = self.route.keep_alive.and_then(|keep| connection.ping_pong().map(|pings| (keep, pings)));
         let users = self.users.clone();
         // The result is dropped because the calls on the connection report its errors.
         let driver = tokio::spawn(async move {
+            let connection = std::pin::pin!(connection);
+            let _hang_up = HangUp(descriptor); // dropped before the connection, which owns the descriptor
             match pings {
                 None => drop(connection.await),
                 Some((keep, pings)) => tokio::select! {
@@ -159,6 +177,16 @@ impl Link {
 impl Drop for Link {
     fn drop(&mut self) {
         self.close();
+    }
+}
+
+/// Shuts a socket down when dropped. Closing it would not reach the server while a forked child holds a copy.
+struct HangUp(RawFd);
+
+impl Drop for HangUp {
+    fn drop(&mut self) {
+        // SAFETY: a plain system call on a descriptor that is still open.
+        unsafe { libc::shutdown(self.0, libc::SHUT_RDWR) };
     }
 }
 

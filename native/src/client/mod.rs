@@ -6,27 +6,28 @@
 mod call;
 mod calls;
 mod link;
+mod process;
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use pyo3::create_exception;
-use pyo3::exceptions::{PyException, PyOSError, PyTimeoutError, PyValueError};
+use pyo3::exceptions::{PyException, PyTimeoutError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinError};
 
 use crate::crypto::Choice;
-use crate::dial::{Target, TlsOptions};
+use crate::dial::{Target, Tls, TlsOptions};
 use crate::grpc::Status;
 use crate::x509::Allowed;
 use call::{Failure, Outgoing, Request};
 pub use calls::Calls;
-use link::{KeepAlive, Link};
+use link::{KeepAlive, Link, Route, UNAVAILABLE};
+use process::{runtime, Local};
 
 create_exception!(pyetcd._native, RpcError, PyException, "A gRPC status other than OK.");
 
@@ -55,21 +56,6 @@ const CODE_NAMES: [&str; 17] = [
     "DataLoss",
     "Unauthenticated",
 ];
-
-/// The thread that drives every channel, started by the first.
-fn runtime() -> PyResult<&'static Handle> {
-    static RUNTIME: OnceLock<Handle> = OnceLock::new();
-    if let Some(handle) = RUNTIME.get() {
-        return Ok(handle);
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let handle = runtime.handle().clone();
-    if RUNTIME.set(handle).is_ok() {
-        let forever = move || runtime.block_on(std::future::pending::<()>());
-        std::thread::Builder::new().name("pyetcd-client".into()).spawn(forever)?;
-    }
-    RUNTIME.get().ok_or_else(|| PyOSError::new_err("the client's thread could not be started"))
-}
 
 /// Wait for a future on the client's thread. Returns None on timeout, and an error if a signal handler raises.
 fn wait<F>(py: Python<'_>, limit: Option<Duration>, future: F) -> PyResult<Option<F::Output>>
@@ -111,6 +97,11 @@ fn lost(error: &JoinError) -> Status {
     Status::new(13, format!("client task failed: {error}"))
 }
 
+/// The error for a stream or a table of calls that a forked child has inherited.
+fn inherited(py: Python<'_>) -> PyErr {
+    rpc_error(py, Status::new(UNAVAILABLE, "the call belongs to the parent process"))
+}
+
 fn duration(name: &str, seconds: Option<f64>) -> PyResult<Option<Duration>> {
     seconds
         .map(|seconds| {
@@ -123,7 +114,10 @@ fn duration(name: &str, seconds: Option<f64>) -> PyResult<Option<Duration>> {
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Channel {
-    link: Arc<Link>,
+    route: Arc<Route>,
+    /// The link's certificates, kept here for the link of a forked child.
+    tls: Option<Mutex<Arc<Tls>>>,
+    link: Mutex<Option<Local<Arc<Link>>>>,
 }
 
 #[pymethods]
@@ -168,8 +162,8 @@ impl Channel {
         let every = duration("keepalive_time", Some(keepalive_time))?.filter(|every| !every.is_zero());
         let patience = duration("keepalive_timeout", Some(keepalive_timeout))?.unwrap_or(Duration::MAX);
         let keep_alive = every.map(|every| KeepAlive { every, patience, idle: keepalive_idle });
-        let link = Link::new(target, authority, tls, connect_timeout, keep_alive).map_err(PyValueError::new_err)?;
-        Ok(Self { link: Arc::new(link) })
+        let route = Route::new(target, authority, connect_timeout, keep_alive).map_err(PyValueError::new_err)?;
+        Ok(Self { route: Arc::new(route), tls: tls.map(|tls| Mutex::new(Arc::new(tls))), link: Mutex::default() })
     }
 
     /// One call. RpcError on any failure; a timeout is code 4 with `context deadline exceeded`.
@@ -182,9 +176,9 @@ impl Channel {
         metadata: Vec<(String, String)>,
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyBytes>> {
-        let request = self.request(path, &metadata, timeout)?;
+        let (link, request) = self.request(path, &metadata, timeout)?;
         let message = call::frame(payload).map_err(|status| rpc_error(py, status))?;
-        let task = runtime()?.spawn(call::unary(self.link.clone(), request, message));
+        let task = runtime()?.spawn(call::unary(link, request, message));
         let guard = Abort(task.abort_handle());
         let answer = wait(py, None, task)?;
         drop(guard);
@@ -199,29 +193,54 @@ impl Channel {
     /// Open a stream. Its `recv` reports any failure.
     #[pyo3(signature = (path, metadata = Vec::new(), timeout = None))]
     fn stream(&self, path: &str, metadata: Vec<(String, String)>, timeout: Option<f64>) -> PyResult<ClientStream> {
-        let request = self.request(path, &metadata, timeout)?;
+        let (link, request) = self.request(path, &metadata, timeout)?;
         let (outgoing, to_send) = mpsc::channel(QUEUE_MESSAGES);
         let (received, incoming) = mpsc::channel(QUEUE_MESSAGES);
-        let task = runtime()?.spawn(call::stream(self.link.clone(), request, to_send, received));
+        let task = runtime()?.spawn(call::stream(link, request, to_send, received));
         let task = Abort(task.abort_handle());
         let incoming = tokio::sync::Mutex::new(incoming);
-        Ok(ClientStream { outgoing: Mutex::new(Some(outgoing)), incoming, end: Mutex::new(None), task })
+        let stream = Stream { outgoing: Mutex::new(Some(outgoing)), incoming, end: Mutex::new(None), task };
+        Ok(ClientStream(Local::new(stream)))
     }
 
     /// Use another channel's certificates for future connections. The open connection is kept.
     fn adopt(&self, other: &Channel) {
-        self.link.adopt(&other.link);
+        if let (Some(own), Some(fresh)) = (&self.tls, other.certificates()) {
+            *own.lock().expect("nobody panics while holding it") = fresh.clone();
+            self.link().adopt(fresh);
+        }
     }
 
     fn close(&self) {
-        self.link.close();
+        self.link().close();
     }
 }
 
 impl Channel {
-    fn request(&self, path: &str, metadata: &[(String, String)], timeout: Option<f64>) -> PyResult<Request> {
-        let timeout = duration("timeout", timeout)?;
-        Request::new(&self.link, path, metadata, timeout).map_err(PyValueError::new_err)
+    fn certificates(&self) -> Option<Arc<Tls>> {
+        self.tls.as_ref().map(|tls| tls.lock().expect("nobody panics while holding it").clone())
+    }
+
+    /// This process's link, made on first use.
+    fn link(&self) -> Arc<Link> {
+        let mut made = self.link.lock().expect("nobody panics while holding it");
+        if let Some(link) = made.as_ref().and_then(Local::get) {
+            return link.clone();
+        }
+        let link = Arc::new(Link::new(self.route.clone(), self.certificates()));
+        *made = Some(Local::new(link.clone()));
+        link
+    }
+
+    fn request(
+        &self,
+        path: &str,
+        metadata: &[(String, String)],
+        timeout: Option<f64>,
+    ) -> PyResult<(Arc<Link>, Request)> {
+        let link = self.link();
+        let request = Request::new(&link, path, metadata, duration("timeout", timeout)?);
+        Ok((link, request.map_err(PyValueError::new_err)?))
     }
 }
 
@@ -235,7 +254,9 @@ impl Drop for Abort {
 }
 
 #[pyclass(frozen, module = "pyetcd._native")]
-pub struct ClientStream {
+pub struct ClientStream(Local<Stream>);
+
+struct Stream {
     outgoing: Mutex<Option<mpsc::Sender<Outgoing>>>,
     incoming: tokio::sync::Mutex<mpsc::Receiver<Result<Bytes, Status>>>,
     /// How the stream ended, once it is known: every later `recv` says the same.
@@ -247,8 +268,9 @@ pub struct ClientStream {
 impl ClientStream {
     /// Queue one message, and block while the queue is full. On an ended stream this does nothing; `recv` tells why.
     fn send(&self, py: Python<'_>, payload: &[u8]) -> PyResult<()> {
+        let stream = self.0.get().ok_or_else(|| inherited(py))?;
         let message = call::frame(payload).map_err(|status| rpc_error(py, status))?;
-        let sender = self.outgoing.lock().expect("nobody panics while holding it").clone();
+        let sender = stream.outgoing.lock().expect("nobody panics while holding it").clone();
         let Some(sender) = sender else { return Err(PyValueError::new_err("send after half_close")) };
         wait(py, None, async move { sender.send(Outgoing(message)).await.is_ok() })?;
         Ok(())
@@ -256,22 +278,24 @@ impl ClientStream {
 
     /// Send no more.
     fn half_close(&self) {
-        self.outgoing.lock().expect("nobody panics while holding it").take();
+        let Some(stream) = self.0.get() else { return };
+        stream.outgoing.lock().expect("nobody panics while holding it").take();
     }
 
     /// The next message, or None if the call ended with OK. Raises RpcError for another status, or TimeoutError.
     #[pyo3(signature = (timeout = None))]
     fn recv<'py>(&self, py: Python<'py>, timeout: Option<f64>) -> PyResult<Option<Bound<'py, PyBytes>>> {
+        let stream = self.0.get().ok_or_else(|| inherited(py))?;
         let limit = duration("timeout", timeout)?;
-        if let Some(end) = self.end.lock().expect("nobody panics while holding it").clone() {
+        if let Some(end) = stream.end.lock().expect("nobody panics while holding it").clone() {
             return end.map(|()| None).map_err(|(code, message)| rpc_error(py, Status { code, message }));
         }
-        let next = async { self.incoming.lock().await.recv().await };
+        let next = async { stream.incoming.lock().await.recv().await };
         match wait(py, limit, next)? {
             None => Err(PyTimeoutError::new_err("timed out")),
             Some(Some(Ok(message))) => Ok(Some(PyBytes::new(py, &message))),
             Some(Some(Err(status))) => {
-                *self.end.lock().expect("nobody panics while holding it") =
+                *stream.end.lock().expect("nobody panics while holding it") =
                     Some(Err((status.code, status.message.clone())));
                 Err(rpc_error(py, status))
             }
@@ -281,9 +305,10 @@ impl ClientStream {
 
     /// Cancel the stream. A later `recv` raises RpcError.
     fn cancel(&self) {
-        let mut end = self.end.lock().expect("nobody panics while holding it");
+        let Some(stream) = self.0.get() else { return };
+        let mut end = stream.end.lock().expect("nobody panics while holding it");
         end.get_or_insert_with(|| Err((1, "context canceled".into())));
         drop(end);
-        self.task.0.abort();
+        stream.task.0.abort();
     }
 }

@@ -84,7 +84,7 @@ class Config:
             raise TypeError(f"unknown option {min(unknown)!r}: the options are endpoints, {known}")
         if endpoints is None and not options.get("discovery_srv"):
             endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "").strip() or DEFAULT_ENDPOINT
-            options = _with_environment(options)
+            options = merge(_environment(), options)
         if domain := options.get("discovery_srv"):
             endpoints = _discover(domain, options)
             options = options | {"discovery_srv": None}
@@ -107,21 +107,26 @@ class Config:
         return self.tls
 
 
-def _with_environment(options: Options) -> Options:
-    merged: dict[str, object] = {name: value for name, value in options.items() if value is not None}
-    overridden = set(merged)
-    if "user" in merged:
-        overridden |= {"password", "token"}
+def merge(defaults: Options, options: Options) -> Options:
+    """Fill in the options that are missing or None. A user never inherits another's password or token."""
+    given = {name: value for name, value in options.items() if value is not None}
+    if "user" in given:
+        defaults = defaults | {"password": None, "token": None}
+    return defaults | cast(Options, given)
+
+
+def _environment() -> Options:
+    options: dict[str, object] = {}
     for variable, (name, parse) in _VARIABLES.items():
         text = os.environ.get(variable, "")
         if name not in ("user", "password"):  # a password may end in a blank
             text = text.strip()
-        if text and name not in overridden:
+        if text:
             try:
-                merged[name] = parse(text)
+                options[name] = parse(text)
             except ValueError as error:
                 raise ValueError(f"{variable}: {error}") from None
-    return cast(Options, merged)
+    return cast(Options, options)
 
 
 def _discover(domain: str, options: Options) -> list[str]:

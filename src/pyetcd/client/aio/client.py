@@ -22,7 +22,7 @@ from pyetcd.client.arguments import (
     to_key,
     to_span,
 )
-from pyetcd.client.config import Config, Options
+from pyetcd.client.config import Config, Options, merge
 from pyetcd.client.policy import HAS_QUORUM, RESPONDS, Rpc, backoff
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
 from pyetcd.client.txn import Operation, Txn, TxnResult
@@ -56,7 +56,7 @@ def connect_async(endpoints: str | Sequence[str] | None = None, **options: Unpac
     return AsyncClient(endpoints, **options)
 
 
-class AsyncClient:
+class AsyncClient(runtime.Startable):
     """A client for one etcd cluster. Create one and share it; it also works after a fork.
 
     Keys and values are bytes, and text is encoded as UTF-8. These arguments recur:
@@ -72,6 +72,7 @@ class AsyncClient:
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         self.config = Config(endpoints, options)
         self._connection = Connection(self.config)
+        super().__init__()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {','.join(self.endpoints)}>"
@@ -82,7 +83,7 @@ class AsyncClient:
 
     def at(self, endpoints: str | Sequence[str], **options: Unpack[Options]) -> Self:
         """Return a separate client for other endpoints, with this one's options as defaults."""
-        return type(self)(endpoints, **(self.config.options | options))
+        return type(self)(endpoints, **merge(self.config.options, options))
 
     async def close(self) -> None:
         """End all watches, release all locks, revoke the leases that are kept alive, and disconnect."""

@@ -24,7 +24,6 @@ from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, UNAVAILAB
 AUTHENTICATE = Rpc("Auth/Authenticate", repeatable=True)
 QUIET_SECONDS = 1.0
 VERDICT_POLL_SECONDS = 0.05
-CLOSE_SECONDS = 3.0  # for revoking leases, which expire anyway
 
 
 class Resource(Protocol):
@@ -169,7 +168,7 @@ class Connection:
         return True
 
     async def close(self) -> None:
-        deadline = Deadline(CLOSE_SECONDS)
+        deadline = self.deadline()
         try:
             while self.resources:
                 try:

@@ -15,7 +15,7 @@ from typing import Self
 from pyetcd.client import errors
 from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio.connection import CLOSE_SECONDS, Connection
+from pyetcd.client.aio.connection import Connection
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.dialing import Deadline
 from pyetcd.client.log import logger
@@ -28,6 +28,7 @@ RENEW = Rpc("Lease/LeaseKeepAlive", HAS_QUORUM, repeatable=True)  # a stream of 
 TIME_TO_LIVE = Rpc("Lease/LeaseTimeToLive", HAS_QUORUM, repeatable=True)
 LIST = Rpc("Lease/LeaseLeases", repeatable=True)
 RENEWALS_PER_TTL = 3
+REVOKE_SECONDS_MIN = 1.0
 CLIENT_CLOSED = "the client was closed"
 
 OnLost = Callable[[errors.LeaseLost], object]
@@ -128,9 +129,9 @@ class AsyncLease(runtime.Startable):
         """Stop renewing, end the lease and delete its keys. If the call fails, the lease expires."""
         if not self.lost:
             self._ended.set()
-        self._connection.resources.discard(self)
         if self._id and not (self._inherited or self._connection.closed):
             await self._calls.revoke(self._id, timeout=timeout)
+        self._connection.resources.discard(self)
 
     async def __aenter__(self) -> Self:
         return await self._start()
@@ -141,7 +142,7 @@ class AsyncLease(runtime.Startable):
                 with suppress(errors.EtcdError):  # without an answer, the clock decides
                     await self._verify()
         finally:
-            await self._discard(CLOSE_SECONDS if kind or self.lost else None)
+            await self._discard()
         if kind is None and not self._inherited:
             self.check()
 
@@ -150,8 +151,9 @@ class AsyncLease(runtime.Startable):
             sent_at = monotonic()
             lease = await self._calls.grant(self.ttl)
             if monotonic() - sent_at > self.ttl / 3:  # retries have used up much of the first TTL
-                sent_at = monotonic()
-                self.ttl = await self._calls.renew(lease)
+                with suppress(errors.LeaseNotFound):  # then it is lost from the start
+                    renewed_at = monotonic()
+                    self.ttl, sent_at = await self._calls.renew(lease), renewed_at
             self._id, self._expires_at = lease, sent_at + self.ttl
             self._connection.resources.add(self)
             runtime.spawn(self._keep_alive, "pyetcd-lease")
@@ -197,7 +199,7 @@ class AsyncLease(runtime.Startable):
     async def _verify(self) -> None:
         """Ask the server about a loss that has not been noticed yet."""
         try:
-            await self._calls.renew(self._id, timeout=CLOSE_SECONDS)
+            await self._calls.renew(self._id)
         except errors.LeaseNotFound:
             self._lose("it has expired or was revoked")
 
@@ -209,14 +211,20 @@ class AsyncLease(runtime.Startable):
     def _error(self) -> errors.LeaseLost:
         return errors.LeaseLost(f"lease {self._id:x} is lost: {self._loss}")
 
-    async def _discard(self, timeout: float | None) -> None:
-        """Revoke the lease if possible. Otherwise it expires."""
-        with suppress(errors.EtcdError):
-            await self.revoke(timeout=timeout)
+    async def _discard(self, deadline: Deadline | None = None) -> None:
+        """Revoke the lease if possible. Otherwise it expires, so there is no use in trying for longer."""
+        seconds = max(self._expires_at - monotonic(), REVOKE_SECONDS_MIN)
+        timeout = (deadline or self._connection.deadline()).cap(seconds)
+
+        async def revoke() -> None:
+            with suppress(errors.EtcdError):
+                await self.revoke(timeout=timeout)
+
+        await runtime.shielded(revoke)
 
     async def _shut_down(self, deadline: Deadline) -> None:
         self._lose(CLIENT_CLOSED)
-        await self._discard(deadline.left())
+        await self._discard(deadline)
 
     def _after_fork(self) -> None:
         self._inherited, self._ended = True, runtime.Flag()

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Self
 
 from pyetcd.client import errors, txn
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio.connection import CLOSE_SECONDS
 from pyetcd.client.aio.leases import AsyncLease, OnLost
 from pyetcd.client.aio.watch import AsyncWatch
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
@@ -120,7 +119,7 @@ class _Claim(AsyncLease):
                 self._lose(f"its key cannot be watched: {error}")
 
     async def _verify(self) -> None:
-        if not await self._client.txn(txn.when(self.guard).then(txn.get(self.key)), timeout=CLOSE_SECONDS):
+        if not await self._client.txn(txn.when(self.guard).then(txn.get(self.key))):
             self._lose("its key was deleted")
 
     async def revoke(self, *, timeout: float | None = None) -> None:
@@ -219,10 +218,12 @@ class AsyncLock:
             return False
         claim = None
         try:
-            claim = self._claim = await self._contend(deadline)
+            claim = await self._contend(deadline)
         finally:
             if claim is None:
                 turn.release()
+            else:
+                self._claim = claim
         return claim is not None
 
     async def release(self) -> None:
@@ -250,7 +251,7 @@ class AsyncLock:
                 won = await claim.win(self._value, deadline, self._on_lost)
             finally:
                 if not won:
-                    await claim._discard(CLOSE_SECONDS)
+                    await claim._discard()
             if won or deadline.passed():
                 return claim if won else None
 

@@ -178,18 +178,24 @@ class Startable:
 
     async def _start(self) -> Self:
         """Start the resource, unless that has been done."""
-        raise NotImplementedError
+        return self
 
     def __await__(self) -> Generator[Any, None, Self]:
         return self._start().__await__()
 
 
-def spawn(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+def spawn(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.Task[None]:
     """Run `work` in the background."""
     reactor = _reactor()
     task = reactor.loop.create_task(work(), name=name)
     reactor.tasks.add(task)
     task.add_done_callback(reactor.tasks.discard)
+    return task
+
+
+async def shielded(cleanup: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    """Run `cleanup`. It goes on in the background if the caller is cancelled."""
+    await asyncio.shield(spawn(cleanup, "pyetcd-cleanup"))
 
 
 async def invoke(callback: Callable[[T], object], argument: T) -> None:

@@ -100,7 +100,7 @@ class Balancer:
 
     def _find_better(self, suspect: Endpoint, probe: Probe) -> Endpoint | None:
         """Return an endpoint that passes the probe while `suspect` does not."""
-        deadline = Deadline(self._check_seconds)
+        began_at, deadline = monotonic(), Deadline(self._check_seconds)
         metadata = retries.metadata("", has_leader=probe.needs_leader)
         with ExitStack() as calls:
 
@@ -115,7 +115,9 @@ class Balancer:
             while others:
                 runtime.sleep(self.step_seconds)
                 replies = {endpoint: call.wait(0) for endpoint, call in others.items()}
-                if is_healthy(own.wait(0)):
+                verdict = own.wait(0)
+                merely_busy = verdict is None and suspect.replied_at > began_at
+                if is_healthy(verdict) or merely_busy:
                     break
                 for endpoint, reply in replies.items():
                     if is_healthy(reply):

@@ -23,7 +23,7 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.blocking.transaction import SnapshotCompacted, Transaction
 from pyetcd.client.blocking.watch import RANGE, Watch
-from pyetcd.client.config import Config, Options
+from pyetcd.client.config import Config, Options, merge
 from pyetcd.client.policy import HAS_QUORUM, RESPONDS, Rpc, backoff
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
 from pyetcd.client.txn import Operation, Txn, TxnResult
@@ -57,7 +57,7 @@ def connect(endpoints: str | Sequence[str] | None = None, **options: Unpack[Opti
     return Client(endpoints, **options)
 
 
-class Client:
+class Client(runtime.Startable):
     """A client for one etcd cluster. Create one and share it; it also works after a fork.
 
     Keys and values are bytes, and text is encoded as UTF-8. These arguments recur:
@@ -73,6 +73,7 @@ class Client:
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         self.config = Config(endpoints, options)
         self._connection = Connection(self.config)
+        super().__init__()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {','.join(self.endpoints)}>"
@@ -83,7 +84,7 @@ class Client:
 
     def at(self, endpoints: str | Sequence[str], **options: Unpack[Options]) -> Self:
         """Return a separate client for other endpoints, with this one's options as defaults."""
-        return type(self)(endpoints, **(self.config.options | options))
+        return type(self)(endpoints, **merge(self.config.options, options))
 
     def close(self) -> None:
         """End all watches, release all locks, revoke the leases that are kept alive, and disconnect."""

@@ -17,7 +17,7 @@ from pyetcd.client import errors
 from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking.connection import CLOSE_SECONDS, Connection
+from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.dialing import Deadline
 from pyetcd.client.log import logger
 from pyetcd.client.policy import HAS_QUORUM, PAUSE_SECONDS_MAX, Rpc
@@ -29,6 +29,7 @@ RENEW = Rpc("Lease/LeaseKeepAlive", HAS_QUORUM, repeatable=True)  # a stream of 
 TIME_TO_LIVE = Rpc("Lease/LeaseTimeToLive", HAS_QUORUM, repeatable=True)
 LIST = Rpc("Lease/LeaseLeases", repeatable=True)
 RENEWALS_PER_TTL = 3
+REVOKE_SECONDS_MIN = 1.0
 CLIENT_CLOSED = "the client was closed"
 
 OnLost = Callable[[errors.LeaseLost], object]
@@ -129,9 +130,9 @@ class Lease(runtime.Startable):
         """Stop renewing, end the lease and delete its keys. If the call fails, the lease expires."""
         if not self.lost:
             self._ended.set()
-        self._connection.resources.discard(self)
         if self._id and not (self._inherited or self._connection.closed):
             self._calls.revoke(self._id, timeout=timeout)
+        self._connection.resources.discard(self)
 
     def __enter__(self) -> Self:
         return self._start()
@@ -142,7 +143,7 @@ class Lease(runtime.Startable):
                 with suppress(errors.EtcdError):  # without an answer, the clock decides
                     self._verify()
         finally:
-            self._discard(CLOSE_SECONDS if kind or self.lost else None)
+            self._discard()
         if kind is None and not self._inherited:
             self.check()
 
@@ -151,8 +152,9 @@ class Lease(runtime.Startable):
             sent_at = monotonic()
             lease = self._calls.grant(self.ttl)
             if monotonic() - sent_at > self.ttl / 3:  # retries have used up much of the first TTL
-                sent_at = monotonic()
-                self.ttl = self._calls.renew(lease)
+                with suppress(errors.LeaseNotFound):  # then it is lost from the start
+                    renewed_at = monotonic()
+                    self.ttl, sent_at = self._calls.renew(lease), renewed_at
             self._id, self._expires_at = lease, sent_at + self.ttl
             self._connection.resources.add(self)
             runtime.spawn(self._keep_alive, "pyetcd-lease")
@@ -198,7 +200,7 @@ class Lease(runtime.Startable):
     def _verify(self) -> None:
         """Ask the server about a loss that has not been noticed yet."""
         try:
-            self._calls.renew(self._id, timeout=CLOSE_SECONDS)
+            self._calls.renew(self._id)
         except errors.LeaseNotFound:
             self._lose("it has expired or was revoked")
 
@@ -210,14 +212,20 @@ class Lease(runtime.Startable):
     def _error(self) -> errors.LeaseLost:
         return errors.LeaseLost(f"lease {self._id:x} is lost: {self._loss}")
 
-    def _discard(self, timeout: float | None) -> None:
-        """Revoke the lease if possible. Otherwise it expires."""
-        with suppress(errors.EtcdError):
-            self.revoke(timeout=timeout)
+    def _discard(self, deadline: Deadline | None = None) -> None:
+        """Revoke the lease if possible. Otherwise it expires, so there is no use in trying for longer."""
+        seconds = max(self._expires_at - monotonic(), REVOKE_SECONDS_MIN)
+        timeout = (deadline or self._connection.deadline()).cap(seconds)
+
+        def revoke() -> None:
+            with suppress(errors.EtcdError):
+                self.revoke(timeout=timeout)
+
+        runtime.shielded(revoke)
 
     def _shut_down(self, deadline: Deadline) -> None:
         self._lose(CLIENT_CLOSED)
-        self._discard(deadline.left())
+        self._discard(deadline)
 
     def _after_fork(self) -> None:
         self._inherited, self._ended = True, runtime.Flag()

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Self
 from pyetcd.client import errors, txn
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
 from pyetcd.client.blocking import runtime
-from pyetcd.client.blocking.connection import CLOSE_SECONDS
 from pyetcd.client.blocking.leases import Lease, OnLost
 from pyetcd.client.blocking.watch import Watch
 from pyetcd.client.dialing import Deadline
@@ -121,7 +120,7 @@ class _Claim(Lease):
                 self._lose(f"its key cannot be watched: {error}")
 
     def _verify(self) -> None:
-        if not self._client.txn(txn.when(self.guard).then(txn.get(self.key)), timeout=CLOSE_SECONDS):
+        if not self._client.txn(txn.when(self.guard).then(txn.get(self.key))):
             self._lose("its key was deleted")
 
     def revoke(self, *, timeout: float | None = None) -> None:
@@ -220,10 +219,12 @@ class Lock:
             return False
         claim = None
         try:
-            claim = self._claim = self._contend(deadline)
+            claim = self._contend(deadline)
         finally:
             if claim is None:
                 turn.release()
+            else:
+                self._claim = claim
         return claim is not None
 
     def release(self) -> None:
@@ -251,7 +252,7 @@ class Lock:
                 won = claim.win(self._value, deadline, self._on_lost)
             finally:
                 if not won:
-                    claim._discard(CLOSE_SECONDS)
+                    claim._discard()
             if won or deadline.passed():
                 return claim if won else None
 

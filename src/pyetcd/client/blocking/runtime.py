@@ -25,7 +25,6 @@ IDLE_POLLERS_MAX = 64
 POLL_SECONDS_MAX = 86_400.0  # `poll` counts milliseconds in 32 bits
 
 CANCELLED: tuple[type[BaseException], ...] = ()  # the interruptions that occur only at a wait
-sleep = time.sleep
 current_task = threading.current_thread
 at_exit = atexit.register
 Flag = threading.Event
@@ -177,12 +176,21 @@ class Startable:
 
     def _start(self) -> Self:
         """Start the resource, unless that has been done."""
-        raise NotImplementedError
+        return self
+
+
+def sleep(seconds: float) -> None:
+    time.sleep(seconds)  # looked up on each call, because gevent may patch it after our import
 
 
 def spawn(work: Callable[[], None], name: str) -> None:
     """Run `work` in the background."""
     threading.Thread(target=work, name=name, daemon=True).start()
+
+
+def shielded(cleanup: Callable[[], None]) -> None:
+    """Run `cleanup`. A thread cannot be cancelled."""
+    cleanup()
 
 
 def invoke(callback: Callable[[T], object], argument: T) -> None:

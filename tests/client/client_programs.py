@@ -1,0 +1,100 @@
+"""Programs that need a process of their own: `client_programs.py NAME HOST:PORT`."""
+
+import asyncio
+import os
+import signal
+import sys
+import threading
+from contextlib import suppress
+
+import pyetcd
+from pyetcd._native import Channel, RpcError
+
+STATUS = "/etcdserverpb.Maintenance/Status"
+LONG = 600
+
+
+def in_child(work):
+    """Run `work` in a forked child, which then unwinds its stack and runs its exit handlers."""
+    if child := os.fork():
+        assert os.waitpid(child, 0)[1] == 0
+        return
+    signal.alarm(60)
+    work()
+    sys.exit(0)
+
+
+def a_channel_reconnects_after_a_fork(endpoint):
+    channel = Channel(endpoint)
+    stream = channel.stream("/etcdserverpb.Lease/LeaseKeepAlive")
+    channel.unary(STATUS, b"")
+
+    def child():
+        assert channel.unary(STATUS, b"")
+        in_child(lambda: channel.unary(STATUS, b""))
+        with suppress(RpcError):
+            stream.recv()
+            raise AssertionError("an inherited stream works")
+        stream.cancel()
+        channel.close()
+
+    in_child(child)
+    stream.send(b"")
+    assert stream.recv()
+
+
+def a_child_uses_the_client_but_not_its_parents_lock(endpoint):
+    client = pyetcd.connect(endpoint, timeout=60)
+    watch, done = client.watch("k"), threading.Event()
+
+    def keep_busy():
+        while not done.is_set():
+            client.get("k")
+
+    def child():
+        assert not lock.held
+        assert not lock.try_acquire()
+        with client.lock("own", ttl=LONG):
+            assert client.put("k", "v").revision == next(watch).revision
+
+    busy = threading.Thread(target=keep_busy, daemon=True)
+    busy.start()
+    with client.lock("job", ttl=LONG) as lock:
+        for version in range(1, 6):
+            in_child(child)
+            assert next(watch).kv.version == version
+    done.set()
+    busy.join()
+    client.delete("k")
+
+
+def an_async_client_moves_between_loops_and_processes(endpoint):
+    client = pyetcd.connect_async(endpoint, timeout=60)
+    asyncio.run(client.put("k", "v"))
+    in_child(lambda: asyncio.run(client.delete("k")))
+    assert asyncio.run(client.get("k")) is None
+
+
+def exiting_revokes_leases_and_locks(endpoint):
+    client = pyetcd.connect(endpoint, timeout=60)
+    client.put("k", "v", lease=client.lease(LONG))
+    client.lock("job", ttl=LONG).acquire()
+    threading.Thread(target=list, args=(client.watch("k"),), daemon=True).start()
+
+
+def ctrl_c_takes_a_waiter_out_of_the_queue(endpoint):
+    client = pyetcd.connect(endpoint, timeout=60)
+    with client.lock("job", ttl=LONG), client.watch("job/", prefix=True) as queue:
+
+        def interrupt():
+            next(queue)
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+
+        threading.Thread(target=interrupt).start()
+        with suppress(KeyboardInterrupt):
+            client.lock("job", ttl=LONG).acquire()
+        assert queue.next(60).type == "delete"
+
+
+if __name__ == "__main__":
+    globals()[sys.argv[1]](sys.argv[2])

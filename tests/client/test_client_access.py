@@ -1,0 +1,155 @@
+"""Users, certificates, environment variables and DNS discovery."""
+
+import os
+from contextlib import closing
+
+import pytest
+from client_harness import PATIENCE
+from issued import Form, issue
+from servers import Etcd
+
+import pyetcd
+from pyetcd.cluster import dns
+
+
+@pytest.fixture(autouse=True)
+def no_variables(monkeypatch):
+    for name in [name for name in os.environ if name.startswith("ETCDCTL_")]:
+        monkeypatch.delenv(name)
+
+
+@pytest.fixture
+def root(server, other, connect):
+    """A client that was connected before authentication was enabled. The user `app` may use `app/`."""
+    client = connect(server.client_url, user="root:se:cret")
+    auth = client.auth
+    assert not auth.enabled()
+    for name, password in (("root", "se:cret"), ("app", "pw")):
+        auth.add_user(name, password)
+        auth.add_role(name)
+        auth.grant_role(name, name)
+    auth.grant_permission("app", "readwrite", "app/", prefix=True)
+    auth.enable()
+    yield client
+    auth.disable()
+    for name in ("root", "app"):
+        auth.delete_user(name)
+        auth.delete_role(name)
+
+
+def test_users_and_roles_are_administered(root, other):
+    auth = root.auth
+    assert auth.users() == auth.roles() == ["app", "root"]
+    assert (auth.enabled(), other.auth.enabled(), auth.roles_of("app")) == (True, True, ["app"])
+    (permission,) = auth.permissions("app")
+    assert permission == ("readwrite", b"app/", b"app0")
+    assert [permission.covers(key) for key in ("app", "app/x", "app0")] == [False, True, False]
+    auth.revoke_permission("app", permission.key, end=permission.end)
+    auth.revoke_role("app", "app")
+    assert auth.permissions("app") == auth.roles_of("app") == []
+    assert b"".join(root.maintenance.snapshot())
+
+
+def test_calls_and_watches_renew_their_token(root, connect, relay):
+    app = connect(relay.url, user="app", password="pw")
+    watch = app.watch("app/k")
+    root.auth.change_password("app", "pw")  # invalidates the user's tokens
+    relay.cut()
+    root.put("app/k", "1")
+    assert next(watch).text == "1"
+    root.auth.change_password("app", "pw")
+    app.put("app/k", "2")
+    with app.lock("app/lock", ttl=600):
+        assert app.get("app/k").version == 2
+
+
+def test_missing_rights_and_wrong_credentials_raise(root, connect, server):
+    app = connect(server.client_url, user="app:pw")
+    for call in (app.get, app.delete, app.watch):
+        with pytest.raises(pyetcd.PermissionDenied):
+            call("secret")
+    for options, words in [
+        ({}, "user name is empty"),
+        ({"user": "app:pw\r"}, "ends with a line break"),
+        ({"token": "stale.1"}, "invalid auth token"),
+    ]:
+        with pytest.raises(pyetcd.AuthenticationFailed, match=words):
+            connect(server.client_url, **options).put("app/k", "v")
+
+
+class SecureEtcd(Etcd):
+    @property
+    def client_url(self):
+        return f"https://127.0.0.1:{self.port}"
+
+
+def test_certificates_are_verified_and_read_again(connect, tmp_path):
+    def save(name, issued, encoding="utf-8"):
+        files = tmp_path / f"{name}.pem", tmp_path / f"{name}.key"
+        for file, pem in zip(files, (issued.pem, issued.key_pem), strict=True):
+            file.write_text(pem.decode(), encoding, newline="\r\n")
+        return files
+
+    ca, stranger = (issue(Form(name, authority=True)) for name in ("ca", "stranger"))
+    cert, key = save("server", issue(Form(hosts=["127.0.0.1"]), ca))
+    flags = {"cert_file": cert, "key_file": key, "trusted_ca_file": save("ca", ca)[0]}
+    with closing(SecureEtcd(tmp_path, client_cert_auth="true", unsafe_no_fsync="true", **flags)) as server:
+        with pytest.raises(pyetcd.Unavailable, match="unknown authority"):
+            connect(server.client_url, cacert=stranger.pem, timeout=PATIENCE * 10).put("k", "v")
+        cert, key = save("client", issue(Form(), stranger))
+        client = connect(f"127.0.0.1:{server.port}", cacert=ca.pem, cert=cert, key=key)
+        with pytest.raises(pyetcd.Unavailable):
+            client.put("k", "v", timeout=1)
+        save("client", issue(Form(), ca), "utf-16")
+        client.put("k", "v")
+
+
+def test_the_environment_counts_only_without_endpoints(monkeypatch):
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "a.test:1, b.test:2\r")
+    monkeypatch.setenv("ETCDCTL_USER", "app")
+    monkeypatch.setenv("ETCDCTL_PASSWORD", "pw ")
+    monkeypatch.setenv("ETCDCTL_COMMAND_TIMEOUT", "1m30s\r")
+    client = pyetcd.connect()  # it does not dial yet
+    assert client.endpoints == ["a.test:1", "b.test:2"]
+    assert (client.config.password, client.at("c.test:3").config.timeout) == ("pw ", 90)
+    assert pyetcd.connect(user="me:mine").config.password == "mine"
+    assert client.at("c.test:3", user="me:mine").config.password == "mine"
+    assert pyetcd.connect("c.test:3").config.user == ""
+    monkeypatch.setenv("ETCDCTL_DIAL_TIMEOUT", "5")
+    with pytest.raises(ValueError, match=r"ETCDCTL_DIAL_TIMEOUT: .*missing unit"):
+        pyetcd.connect()
+
+
+def test_srv_records_supply_the_endpoints(monkeypatch):
+    def lookup(name, servers):
+        ports = {"_etcd-client-ssl._tcp.example.test": 1, "_etcd-client._tcp.example.test": 2}
+        if name not in ports:
+            raise dns.LookupFailed(f"lookup {name}: no such host")
+        return [dns.Record(priority=0, weight=0, port=ports[name], target="a.test")]
+
+    monkeypatch.setattr(dns, "lookup", lookup)
+    assert pyetcd.connect(discovery_srv="example.test").endpoints == ["https://a.test:1", "http://a.test:2"]
+    ca = issue(Form(authority=True)).pem
+    secure = pyetcd.connect(discovery_srv="example.test", insecure_discovery=False, cacert=ca)
+    assert (secure.endpoints, secure.config.tls.server_name) == (["https://a.test:1"], "example.test")
+    with pytest.raises(pyetcd.Unavailable, match="no such host"):
+        pyetcd.connect(discovery_srv="example.test", discovery_srv_name="other")
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "words"),
+    [
+        ({"endpoints": "a.test"}, ValueError, "expected host:port"),
+        ({"endpoints": []}, ValueError, "empty"),
+        ({"endpoints": ("a.test", 1)}, TypeError, "strings"),
+        ({"endpoints": "http://me:pw@a.test:1"}, ValueError, "credentials"),
+        ({"host": "a.test"}, TypeError, "unknown option 'host'"),
+        ({"user": "me"}, ValueError, "password"),
+        ({"timeout": "5s"}, TypeError, "timeout"),
+        ({"cacert": "absent.pem"}, FileNotFoundError, "absent.pem"),
+        ({"cacert": b"ca.pem"}, ValueError, "cacert contains no PEM"),
+    ],
+)
+def test_bad_settings_are_refused_at_once(options, error, words):
+    with pytest.raises(error, match=words):
+        pyetcd.connect(**options)

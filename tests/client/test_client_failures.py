@@ -1,0 +1,139 @@
+"""Failover and retries: a read is repeated, and a write only if it had no effect."""
+
+import pickle
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from client_harness import PATIENCE, only_pyetcd, prefer, until
+from cluster import Cluster
+from ports import free_port
+from programs import GO, OURS
+from proxies import State
+
+import pyetcd
+from pyetcd.client import policy
+from pyetcd.client.txn import get, put, when
+
+LONG = 600
+
+
+@pytest.fixture
+def lose_response(relay):
+    """Run a call, and break its connection once the server has got the request that contains "marked"."""
+
+    def run(call, applied=lambda: True):
+        relay.mute_after = b"marked"
+        with ThreadPoolExecutor() as pool:
+            calling = pool.submit(call)
+            until(lambda: relay.mute_after is None and applied())
+            relay.cut()
+            return calling.result()
+
+    return run
+
+
+def test_a_write_whose_response_is_lost_is_not_repeated(connect, relay, other, lose_response):
+    client = connect(relay.url)
+    nested = when().then(when().then(put("marked", "v")))
+    for write in (lambda: client.put("marked", "v"), lambda: client.txn(nested)):
+        other.delete("marked")
+        with pytest.raises(pyetcd.OutcomeUnknown, match="outcome unknown"):
+            lose_response(write, lambda: other.exists("marked"))
+        assert client.get("marked").version == 1
+
+
+def test_reads_and_locks_survive_a_lost_response(relay, connect, other, lose_response):
+    client = connect(relay.url)
+    assert lose_response(lambda: client.get("marked")) is None
+    assert lose_response(lambda: client.txn(when().then(get("marked"))))
+    revision = lose_response(client.lock("marked", ttl=LONG).acquire, other.count)
+    assert [item.create_revision for item in other.list()] == [revision]
+
+
+@only_pyetcd
+def test_a_write_waits_for_a_server_that_is_down(connect, relay, other):
+    relay.down = True
+    with ThreadPoolExecutor() as pool:
+        writing = pool.submit(connect([f"127.0.0.1:{free_port()}", relay.url]).put, "k", "v")
+        until(lambda: relay.accepted > 2)
+        relay.down = False
+        assert writing.result().revision == other.get("k").create_revision
+
+
+def test_an_unreachable_cluster_is_unavailable(connect):
+    endpoint = f"127.0.0.1:{free_port()}"
+    client = connect(endpoint, timeout=0.1)
+    with pytest.raises(pyetcd.Unavailable, match=endpoint):
+        client.put("k", "v")
+    for call in (client.get, client.watch, lambda name: client.lock(name).acquire()):
+        with pytest.raises(pyetcd.Unavailable):
+            call("k")
+
+
+@only_pyetcd
+def test_calls_leave_a_silent_member(connect, relays, other):
+    reader, writer = (connect([relay.url for relay in relays], failover_timeout=0.15) for _ in range(2))
+    for client in (reader, writer):
+        prefer(client, relays[0].url)
+    reader.get("k")
+    relays[0].silent = True
+    writer.put("k", "v")
+    assert reader.get("k").version == 1
+
+
+@only_pyetcd
+def test_a_write_to_a_member_that_falls_silent_ends_early(connect, relays, other):
+    client = connect([relay.url for relay in relays], failover_timeout=0.15)
+    for relay in relays:
+        relay.mute_after = b"marked"
+    with pytest.raises(pyetcd.OutcomeUnknown, match="stopped serving"):
+        client.put("marked", "v")
+
+
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path):
+    def write(key):
+        while not client.exists(key):
+            try:
+                client.create(key, "v", timeout=2)
+            except (pyetcd.OutcomeUnknown, pyetcd.Unavailable):
+                continue
+
+    flags = {"heartbeat_interval": 50, "election_timeout": 500, "unsafe_no_fsync": "true"}
+    with (
+        Cluster(tmp_path, [kind] * 3, proxied=True, **flags) as cluster,
+        pyetcd.connect([member.client_url for member in cluster.members], timeout=PATIENCE) as client,
+    ):
+        first = cluster.follower()
+        prefer(client, first.client_url)
+        with client.lock("job", ttl=LONG), client.watch("k", prefix=True) as watch:
+            cluster.isolate(first, State.CUT)
+            write("k1")
+            assert next(watch).key == b"k1"
+            cluster.heal()
+            target = cluster.follower()
+
+            def has_moved():
+                try:
+                    with client.at(client.endpoints, timeout=5) as impatient:
+                        impatient.cluster.move_leader(cluster.id_of(target))
+                except pyetcd.EtcdError:  # a busy machine may cause an election meanwhile
+                    return False
+                return cluster.leader() is target
+
+            until(has_moved)
+            target.kill()
+            write("k2")
+            assert next(watch).key == b"k2"
+
+
+def test_pauses_follow_whole_rounds_and_stay_short():
+    pauses = [policy.backoff(failures, 3) for failures in range(1, 10_000)]
+    assert not any(pauses[0::3] + pauses[1::3])
+    assert 0 < pauses[2] < pauses[8] < pauses[-1] <= max(pauses) <= 0.5
+
+
+def test_exceptions_cross_process_boundaries():
+    for error in (pyetcd.Compacted("gone", revision=7), pyetcd.LockTimeout("late", 4)):
+        copy = pickle.loads(pickle.dumps(error))
+        assert (type(copy), str(copy), vars(copy)) == (type(error), error.message, vars(error))
