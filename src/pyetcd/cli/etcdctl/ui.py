@@ -1,0 +1,69 @@
+"""`ui`: serves a page for the cluster on this machine, and opens it in the browser."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+import threading
+import webbrowser
+from functools import partial
+
+from pyetcd import explore
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.session import typed_client
+from pyetcd.cli.etcdctl.settings import Settings
+from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import EtcdError, PermissionDenied
+from pyetcd.listen import PORT_MAX
+from pyetcd.ui.actions import start_action
+from pyetcd.ui.context import Context
+from pyetcd.ui.server import PageServer
+
+# Without one of these, Python would start a text browser. That takes the terminal and cannot run the page.
+DESKTOP_VARIABLES = ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
+
+
+def ui(call: Invocation) -> None:
+    port, may_write = call.number("port"), call.on("write")
+    if call.args:
+        raise Exit(BAD_ARGS, "ui command accepts no arguments")
+    if not 0 <= port <= PORT_MAX:
+        raise Exit(BAD_ARGS, f"--port must be between 0 and {PORT_MAX}")
+    client = typed_client(Settings(call))
+    _check_connection(client)
+    try:
+        server = PageServer(port, partial(start_action, Context(client, explore.Monitor(client), may_write)))
+    except OSError as error:
+        raise Exit(ERROR, f"cannot serve the page: {error.strerror}") from None
+    asyncio.run(_serve(server, call))
+
+
+def _check_connection(client: Client) -> None:
+    """Report a wrong endpoint, certificate or password in the terminal, where the user can correct it."""
+    try:
+        client.range(b"\0", serializable=True, count_only=True)  # needs no quorum
+    except PermissionDenied:
+        pass  # the cluster knows the user
+    except EtcdError as error:
+        raise Exit(ERROR, str(error)) from None
+
+
+async def _serve(server: PageServer, call: Invocation) -> None:
+    interrupted = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, interrupted.set)
+    server.start()
+    mode = (
+        "The page can change the cluster."
+        if call.on("write")
+        else "The page only reads; --write allows changes."
+    )
+    print(f"Open {server.address}\nThe address works once. {mode} Ctrl-C quits.", flush=True)
+    has_desktop = sys.platform == "darwin" or any(os.environ.get(name) for name in DESKTOP_VARIABLES)
+    if has_desktop and not call.on("no-browser"):
+        threading.Thread(target=webbrowser.open, args=(server.address,), daemon=True).start()
+    await interrupted.wait()
+    os._exit(0)  # nothing needs saving, and a worker thread may wait for the cluster for minutes

@@ -1,0 +1,62 @@
+"""The actions that move files: snapshot, export and import.
+
+Files pass through the browser in Base64. The process reads and writes no path that the page names.
+"""
+
+from __future__ import annotations
+
+import base64
+import secrets
+
+from pyetcd import explore
+from pyetcd.ui.context import Context
+from pyetcd.ui.messages import Id, Steps, fields, file_part
+from pyetcd.ui.values import preview
+
+
+def snapshot(context: Context, *, member: Id) -> Steps:
+    maintenance = context.monitor.client_of(member).maintenance
+    done, total = 0, maintenance.status().db_size
+    for part in maintenance.snapshot():
+        done += len(part)
+        yield file_part(done, max(done, total), part)
+
+
+def export(context: Context, *, prefix: bytes, format: str) -> Steps:
+    for step in explore.export(context.client, prefix, format):
+        yield file_part(step.done, step.total, step.result)
+
+
+def compare(
+    context: Context, *, name: str, data: str, format: str | None, prefix: bytes, separator: bytes
+) -> Steps:
+    """Compare a file with the cluster. Later actions refer to the result by its plan ID and row numbers."""
+    content = base64.b64decode(data, validate=True)
+    imported = explore.parse_import(content, name=name, format=format, prefix=prefix, separator=separator)
+    plan = secrets.token_hex(8)
+    changes: list[explore.Change] = []
+    for step in explore.compare(context.client, imported.items):
+        changes += step.result
+        rows = [
+            fields(change, "action", "read_only") | {"old": preview(change.old), "new": preview(change.new)}
+            for change in step.result
+        ]
+        yield explore.Progress(step.done, step.total, {"plan": plan, "rows": rows})
+    context.compared = {plan: changes}
+
+
+def compared_diff(context: Context, *, plan: str, row: int) -> object:
+    (change,) = _chosen(context, plan, [row])
+    return explore.diff(change.old, change.new)
+
+
+def write_compared(context: Context, *, plan: str, rows: list[int]) -> Steps:
+    yield from explore.write(context.client, _chosen(context, plan, rows))
+
+
+def _chosen(context: Context, plan: str, rows: list[int]) -> list[explore.Change]:
+    try:
+        changes = context.compared[plan]
+        return [changes[row] for row in sorted(set(rows))]
+    except LookupError:
+        raise explore.Refused("This comparison is out of date. Compare the file again.") from None

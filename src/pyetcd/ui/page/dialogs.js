@@ -1,0 +1,62 @@
+// Modal dialogs. The browser's <dialog> holds the focus, and returns it afterwards.
+
+import { fill, h } from "./dom.js";
+import { button, failure, field, form, input, notice } from "./widgets.js";
+import { withProgress } from "./work.js";
+
+/**
+ * Open a dialog. Without `run`, it only shows `content`.
+ *
+ * `run(values, { signal, report })` is called when the user presses `confirm`. If it throws or returns false, the
+ * dialog stays open with what was typed. `phrase` must be typed first, and arrives as `values.typed`.
+ * `stopped` makes the work stoppable, and is shown after a stop. `unsaved()` says whether closing would lose work.
+ */
+export function dialog({ title, content, confirm, run, danger, phrase, stopped, unsaved }) {
+  const closed = new AbortController();
+  const status = h("div");
+  const submit = run && h(`button.primary${danger ? ".danger" : ""}`, { disabled: Boolean(phrase) }, confirm);
+  const cancel = button(run ? "Cancel" : "Close", () => mayClose() && element.close());
+  const mayClose = () => !cancel.disabled && (!unsaved?.() || window.confirm("Discard your changes?"));
+  const oninput = (event) => (submit.disabled = event.target.value !== phrase);
+
+  async function onSubmit(values) {
+    if (submit.ariaBusy) return;
+    submit.ariaBusy = cancel.disabled = true; // closing would not take back a request that was sent
+    try {
+      const options = { label: "Working", stoppable: Boolean(stopped) };
+      const outcome = await withProgress(status, closed.signal, (work) => run(values, work), options);
+      if (outcome !== false) element.close();
+    } catch (error) {
+      fill(status, failure(error) || notice("warn", stopped));
+    }
+    submit.ariaBusy = null;
+    cancel.disabled = false;
+  }
+
+  const element = h(
+    "dialog",
+    {
+      "aria-label": title,
+      oncancel: (event) => mayClose() || event.preventDefault(),
+      onclose() {
+        closed.abort();
+        element.remove();
+      },
+      onkeydown(event) {
+        if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) submit?.click();
+      },
+    },
+    form(
+      ".stack",
+      onSubmit,
+      h("h2", title),
+      content,
+      phrase && field(["Type ", h("code", phrase), " to confirm"], input("typed", "", { oninput })),
+      status,
+      h("div.row.end", cancel, submit),
+    ),
+  );
+  addEventListener("beforeunload", (event) => unsaved?.() && event.preventDefault(), { signal: closed.signal });
+  document.body.appendChild(element).showModal();
+  return element;
+}

@@ -1,0 +1,49 @@
+// History: the versions of a key that are not compacted, newest first, each with what it changed.
+
+import { call, steps } from "../api.js";
+import { h } from "../dom.js";
+import { putBack } from "../editing.js";
+import { size } from "../format.js";
+import { diffBlock } from "../values.js";
+import { badge, card, changeBadge, empty, notice, writeButton } from "../widgets.js";
+import { loader } from "../work.js";
+import { keyHeading } from "./key.js";
+
+const VERSIONS_PER_LOAD = 20;
+
+export async function historyView({ key = "" }, signal) {
+  const current = await call("get", { key }, signal);
+  const list = h("div.stack");
+  let before = 0;
+
+  async function load({ signal }) {
+    let count = 0;
+    for await (const version of steps("history", { key, before, limit: VERSIONS_PER_LOAD }, signal)) {
+      list.append(versionCard(key, version, current));
+      if (version.cut) return void list.append(notice("plain", "Older versions have been compacted."));
+      before = version.revision;
+      count++;
+    }
+    if (!before) list.append(h("div.card", empty("The cluster has no version of this key.")));
+    return count === VERSIONS_PER_LOAD;
+  }
+
+  return [keyHeading("history", key), list, loader(signal, load)];
+}
+
+function versionCard(key, version, current) {
+  const { revision } = version;
+  const restore =
+    version.restorable &&
+    writeButton("Put back", () => putBack(key, revision, current), { label: `Put back revision ${revision}` });
+  return card(
+    h(
+      "span.row",
+      `Revision ${revision}`,
+      changeBadge(version.change),
+      version.size !== null && h("small", size(version.size)),
+    ),
+    revision === current?.mod_revision ? badge("current") : restore,
+    diffBlock(version.diff),
+  );
+}

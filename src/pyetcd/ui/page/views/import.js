@@ -1,0 +1,171 @@
+// Import: a file beside the cluster. The user chooses which of its keys to write.
+
+import { call, session, steps } from "../api.js";
+import { dialog } from "../dialogs.js";
+import { fill, h } from "../dom.js";
+import { number, plural, size } from "../format.js";
+import { separator } from "../prefixes.js";
+import { diffBlock } from "../values.js";
+import {
+  badge,
+  button,
+  card,
+  empty,
+  field,
+  form,
+  heading,
+  input,
+  keyLink,
+  notice,
+  select,
+  table,
+  tableRows,
+} from "../widgets.js";
+import { loader } from "../work.js";
+
+const ROWS_PER_LOAD = 200;
+const CONFLICTS_SHOWN = 20;
+const FORMATS = { "": "Detect", json: "JSON", yaml: "YAML", env: "KEY=value", etcd: "etcd export" };
+const STATES = { create: ["new", "good"], update: ["different", "warn"], same: ["same"] };
+
+const isWritable = (row) => row.action !== "same" && !row.read_only;
+
+export function importView(_, leaving) {
+  const result = h(
+    "div.stack",
+    h("div.card", empty("Choose a file: JSON, YAML, KEY=value lines, or an export of another etcd.")),
+  );
+  let replaced;
+
+  function compare({ file, format, prefix }) {
+    replaced?.abort();
+    const shown = AbortSignal.any([leaving, (replaced = new AbortController()).signal]);
+    async function load({ signal, report }) {
+      const parameters = {
+        name: file.name,
+        data: await base64Of(file),
+        format: format || null,
+        prefix,
+        separator: separator(),
+      };
+      const rows = [];
+      let step;
+      for await (step of steps("compare", parameters, signal)) {
+        report(step);
+        for (const row of step.result.rows) rows.push({ ...row, index: rows.length, chosen: isWritable(row) });
+      }
+      fill(
+        result,
+        rows.length ? comparison(step.result.plan, rows, result, shown) : notice("warn", "The file has no keys."),
+      );
+    }
+    fill(result, loader(shown, load, "Comparing"));
+  }
+
+  return [
+    heading("Import", "Compare a file with the cluster, then choose what to write"),
+    form(
+      ".toolbar",
+      compare,
+      field("File", input("file", "", { type: "file", required: true })),
+      field("Format", select("format", FORMATS)),
+      field("Prefix to add", input("prefix")),
+      h("button", "Compare"),
+    ),
+    result,
+  ];
+}
+
+function base64Of(file) {
+  if (file.size > session.import_bytes_max)
+    throw new Error(`${file.name} has ${size(file.size)}. The limit is ${session.import_bytes_max / 2 ** 20} MiB.`);
+  return new Promise((resolve, reject) => {
+    const reader = new FileReader();
+    reader.onload = () => resolve(reader.result.split(",")[1] ?? "");
+    reader.onerror = () => reject(new Error(`${file.name} has changed or cannot be read. Choose it again.`));
+    reader.readAsDataURL(file);
+  });
+}
+
+function comparison(plan, rows, result, signal) {
+  const chosen = () => rows.filter((row) => row.chosen);
+  const write = button("", () => confirmWrite(plan, chosen(), result), { look: ".primary" });
+  const showCount = () => (fill(write, `Write ${plural(chosen().length, "key")}`).disabled = !chosen().length);
+
+  function checkbox(row) {
+    function onchange(event) {
+      row.chosen = event.target.checked;
+      showCount();
+    }
+    return (
+      isWritable(row) &&
+      h("input", { type: "checkbox", checked: row.chosen, "aria-label": `Write ${row.key}`, onchange })
+    );
+  }
+
+  function chooseAll(value) {
+    for (const row of rows) row.chosen = value && isWritable(row);
+    for (const box of list.querySelectorAll("input")) box.checked = value;
+    showCount();
+  }
+
+  const columns = [
+    session.write && ["Write", checkbox, ".narrow"],
+    ["Key", (row) => h("code", row.key)],
+    ["State", (row) => (row.read_only ? badge("read-only") : badge(...STATES[row.action])), ".narrow"],
+    ["In the cluster", (row) => h("code", row.old), ".preview.half.optional"],
+    ["In the file", (row) => h("code", row.new), ".preview.half.optional"],
+    ["", (row) => row.action !== "same" && button("Diff", () => showDiff(plan, row), { look: ".quiet" }), ".narrow"],
+  ];
+  const list = table(columns);
+  function showMore() {
+    const { length } = list.tBodies[0].rows;
+    list.tBodies[0].append(...tableRows(columns, rows.slice(length, length + ROWS_PER_LOAD)));
+    return length + ROWS_PER_LOAD < rows.length;
+  }
+
+  showCount();
+  const counts = Object.entries(STATES).map(
+    ([action, [text]]) => `${number(rows.filter((row) => row.action === action).length)} ${text}`,
+  );
+  const actions = [
+    button("All", () => chooseAll(true), { look: ".quiet" }),
+    button("None", () => chooseAll(false), { look: ".quiet" }),
+    write,
+  ];
+  return card(
+    counts.join(", "),
+    session.write ? actions : h("small", "Start etcdctl ui with --write to import."),
+    list,
+    loader(signal, showMore),
+  );
+}
+
+async function showDiff(plan, row) {
+  dialog({ title: row.key, content: h("div.card", diffBlock(await call("compared_diff", { plan, row: row.index }))) });
+}
+
+function confirmWrite(plan, rows, result) {
+  const replaced = rows.filter((row) => row.action === "update").length;
+  dialog({
+    title: `Write ${plural(rows.length, "key")}?`,
+    content: h(
+      "p",
+      `This replaces ${plural(replaced, "value")}. A key that has changed since the comparison is skipped.`,
+    ),
+    confirm: "Write",
+    stopped: "Stopped. Some keys may have been written; compare again to see which.",
+    async run(_, { signal, report }) {
+      let step;
+      for await (step of steps("write_compared", { plan, rows: rows.map((row) => row.index) }, signal)) report(step);
+      const { count, conflicts } = step.result;
+      const skipped = conflicts.slice(0, CONFLICTS_SHOWN).map((key) => [" ", keyLink(key)]);
+      fill(
+        result,
+        notice("good", `Wrote ${plural(count, "key")}.`),
+        conflicts.length > 0 &&
+          notice("warn", [`Skipped ${plural(conflicts.length, "key")} that changed meanwhile:`, skipped]),
+      );
+    },
+  });
+}

@@ -1,0 +1,126 @@
+// Leases: their time left and their keys, and the locks and elections that rest on them.
+
+import { call, session, steps } from "../api.js";
+import { dialog } from "../dialogs.js";
+import { fill, h } from "../dom.js";
+import { duration, number, plural } from "../format.js";
+import { rightsNotice } from "../prefixes.js";
+import { href, reload } from "../routes.js";
+import { badge, bar, button, card, empty, heading, keyLink, table, tableRows, toast } from "../widgets.js";
+import { every, loader } from "../work.js";
+
+const KEYS_UNFOLDED = 3;
+const POLL_MS = 1000;
+
+const revokeColumn = (leaseOf) =>
+  session.write && ["", (item) => button("Revoke", () => revoke(leaseOf(item)), { look: ".quiet.danger" }), ".narrow"];
+
+export function leasesView(_, signal) {
+  return [
+    heading("Leases", "Time left, keys, and the holders of locks", button("Refresh", reload)),
+    rightsNotice(signal),
+    locksCard(signal),
+    leasesCard(signal),
+  ];
+}
+
+/** `keys` are the first of `count` keys. */
+function keyList(keys, count) {
+  if (!count) return h("span.muted", count === null ? "no permission" : "none");
+  const links = keys.map((key) => h("div", keyLink(key)));
+  if (count <= KEYS_UNFOLDED) return h("div", links);
+  return h(
+    "details",
+    h("summary", plural(count, "key")),
+    links,
+    count > keys.length && h("small", `and ${number(count - keys.length)} more`),
+  );
+}
+
+function locksCard(signal) {
+  const columns = [
+    ["Name", (queue) => h("code", queue.name)],
+    ["Kind", (queue) => badge(queue.kind, "accent")],
+    [
+      "Holder",
+      ({ holder }) =>
+        h("a", { href: href("key", { key: holder.key }) }, h("code", holder.preview || `lease ${holder.lease}`)),
+    ],
+    ["Waiting", (queue) => keyList(queue.waiters, queue.waiting)],
+    revokeColumn((queue) => queue.holder.lease),
+  ];
+  const body = h("div");
+  async function load({ signal, report }) {
+    for await (const step of steps("locks", {}, signal)) {
+      report(step);
+      fill(body, step.result.length > 0 && table(columns, step.result, ".stacked"));
+    }
+    if (!body.firstChild) fill(body, empty("Nobody holds a lock or leads an election."));
+  }
+  return card("Locks and elections", null, body, loader(signal, load));
+}
+
+/** Return a function that makes a lease's cell. Leases get renewed, so the cells in view ask the cluster. */
+function countdowns(signal) {
+  const leases = new Map();
+  const timeLeft = ({ ttl, granted_ttl }) => [
+    duration(ttl),
+    h("span.muted", ` of ${duration(granted_ttl)}`),
+    bar(ttl, granted_ttl),
+  ];
+  every(POLL_MS, signal, async () => {
+    for (const [cell, lease] of leases) {
+      const { top, bottom } = cell.getBoundingClientRect();
+      if (bottom <= 0 || top > innerHeight) continue;
+      const show = (info) => fill(cell, info ? timeLeft({ ...lease, ...info }) : badge("ended"));
+      await call("lease", { id: lease.id }, signal).then(show, () => fill(cell, "unknown"));
+    }
+  });
+  return (lease) => {
+    const cell = h("div.countdown", timeLeft(lease));
+    leases.set(cell, lease);
+    return cell;
+  };
+}
+
+function leasesCard(signal) {
+  const columns = [
+    ["ID", (lease) => h("code", lease.id)],
+    ["Time left", countdowns(signal)],
+    ["Keys", (lease) => keyList(lease.keys, lease.key_count)],
+    revokeColumn((lease) => lease.id),
+  ];
+  const list = Object.assign(table(columns, [], ".stacked"), { hidden: true });
+  const total = h("small");
+  let start = null;
+  async function load({ signal }) {
+    const page = await call("leases", { start }, signal);
+    list.tBodies[0].append(...tableRows(columns, page.leases));
+    list.hidden = false;
+    if (!page.total) list.replaceWith(empty("There are no leases."));
+    fill(total, plural(page.total, "lease"));
+    start = page.next;
+    return start !== null;
+  }
+  return card("All leases", total, list, loader(signal, load));
+}
+
+async function revoke(id) {
+  const lease = await call("lease", { id, with_keys: true });
+  if (!lease) return toast("This lease has already ended.");
+  dialog({
+    title: `Revoke lease ${id}?`,
+    content: [
+      h("p", `This deletes ${plural(lease.key_count, "key")}.`),
+      h("pre", lease.keys.slice(0, KEYS_UNFOLDED).join("\n"), lease.key_count > KEYS_UNFOLDED && "\n…"),
+    ],
+    phrase: lease.key_count > 1 && id,
+    confirm: "Revoke",
+    danger: true,
+    async run({ typed }) {
+      await call("revoke_lease", { id, typed });
+      toast(`Revoked lease ${id}`);
+      reload();
+    },
+  });
+}
