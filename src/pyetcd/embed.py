@@ -35,9 +35,10 @@ from pyetcd.cli.etcd.flags import FlagError, HelpWanted, parse_arguments
 from pyetcd.cli.etcd.log_setup import set_up_logs
 from pyetcd.cli.etcd.no_effect import warn_of_no_effect
 from pyetcd.cli.etcd.run import run
+from pyetcd.daemon_pool import DaemonPool
 from pyetcd.forks import kept_from_children
 from pyetcd.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, command_line
-from pyetcd.loop import run as run_loop
+from pyetcd.loop import Loop
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import ConfigError, check_start, validate
 from pyetcd.storage.files import OsFiles
@@ -188,6 +189,18 @@ def configured(arguments: list[str]) -> ServerConfig:
     return config
 
 
+class _Loop(Loop):
+    """A loop that also runs and closes after the main thread has returned."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._pool: Final = DaemonPool(4, "etcd-loop")
+        self.set_default_executor(self._pool)
+
+    async def shutdown_default_executor(self, timeout: float | None = None) -> None:
+        self._pool.shutdown()  # uvloop starts a thread for this, which Python 3.12 refuses at exit
+
+
 class _Thread:
     """The `Host` of an embedded member. `decided` is set once the member serves or has ended."""
 
@@ -202,8 +215,8 @@ class _Thread:
 
     def run(self, config: ServerConfig) -> None:
         try:
-            with kept_from_children(config):
-                run_loop(self._run(config))
+            with kept_from_children(config), asyncio.Runner(loop_factory=_Loop) as runner:
+                runner.run(self._run(config))
         except BaseException as error:  # every error must reach the caller
             self.failed(error)
         finally:
@@ -213,7 +226,7 @@ class _Thread:
 
     async def _run(self, config: ServerConfig) -> None:
         loop = asyncio.get_running_loop()
-        task = asyncio.ensure_future(run(config, self))
+        task = asyncio.ensure_future(run(config, self, DaemonPool))
         with self._lock:
             self._loop = loop
             self._end = task.cancel  # a member that is still waiting for peers needs no graceful stop

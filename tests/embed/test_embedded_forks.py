@@ -1,4 +1,4 @@
-"""Programs that fork while they have an embedded member."""
+"""Programs that fork or end while they have an embedded member."""
 
 from __future__ import annotations
 
@@ -76,3 +76,19 @@ assert member.failure is None
 """
     run(tmp_path, program)
     assert (tmp_path / "data" / "own").read_text() == "child\n"
+
+
+def test_the_member_serves_threads_and_exit_handlers_after_the_main_thread(tmp_path: Path) -> None:
+    program = """
+import atexit, threading
+
+def work():
+    threading.main_thread().join()
+    client.maintenance.defragment(timeout=60)
+    print(client.put("k", "v").revision)
+
+client = member.client(timeout=60)
+threading.Thread(target=work).start()
+atexit.register(lambda: print(member.stop(), member.failure))
+"""
+    assert run(tmp_path, program) == "2\nNone None\n"
