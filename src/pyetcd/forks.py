@@ -15,7 +15,7 @@ import os
 import socket
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -23,6 +23,7 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.member.config import ServerConfig
 
 _DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
+_DESCRIPTORS_TRIED: Final = 1 << 14
 _EVERY_HOST: Final = ("", "0.0.0.0", "::")
 
 Address = str | tuple[str, int]
@@ -69,14 +70,21 @@ def _release() -> None:
     timeout = socket.getdefaulttimeout()
     socket.setdefaulttimeout(None)  # with a timeout, examining a socket would make it non-blocking
     with open(os.devnull, "rb") as null:
-        for fd in map(int, os.listdir(_DESCRIPTORS)):
-            with suppress(OSError):  # the listing's own descriptor is closed by now
+        for fd in _descriptors():
+            with suppress(OSError):  # it may not be open
                 found = os.fstat(fd)
                 if _is_served(fd) if stat.S_ISSOCK(found.st_mode) else (found.st_dev, found.st_ino) in files:
                     os.dup2(null.fileno(), fd, inheritable=False)
     socket.setdefaulttimeout(timeout)
     _directories.clear()
     _addresses.clear()
+
+
+def _descriptors() -> Iterable[int]:
+    try:
+        return map(int, os.listdir(_DESCRIPTORS))
+    except OSError:  # a chroot without /proc
+        return range(_DESCRIPTORS_TRIED)
 
 
 def _files() -> Iterator[tuple[int, int]]:

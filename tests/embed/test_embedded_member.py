@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import os
 import resource
 import socket
 import threading
@@ -230,6 +231,8 @@ def test_a_member_serves_without_the_calls_that_macos_lacks(
     for name in ("os.fdatasync", "os.posix_fadvise", "os.sched_getaffinity", "time.CLOCK_BOOTTIME"):
         monkeypatch.delattr(name)
     monkeypatch.setattr("sys.platform", "other")
+    exists = os.path.lexists
+    monkeypatch.setattr("os.path.lexists", lambda path: not str(path).startswith("/proc") and exists(path))
     with embed.Member(tmp_path / "data") as member:
         assert put(member, b"k", b"v") == 2
         with urllib.request.urlopen(f"{member.client_url}/metrics", timeout=SECONDS) as answer:
