@@ -97,7 +97,10 @@ if not TYPE_CHECKING:  # a type checker would accept every misspelled name
     def __getattr__(name: str) -> object:
         for module, names in _EXPORTS.items():
             if name in names:
-                value = globals()[name] = getattr(__import__(f"pyetcd.client.{module}", fromlist=names), name)
+                path = f"pyetcd.client.{module}"
+                # A finalizer may ask for an exception class at exit, when importing no longer works.
+                loaded = getattr(globals().get("client"), module, None) or __import__(path, fromlist=names)
+                value = globals()[name] = getattr(loaded, name)
                 return value
         raise AttributeError(f"module 'pyetcd' has no attribute {name!r}")
 

@@ -129,6 +129,14 @@ class Watch(runtime.Startable):
     def closed(self) -> bool:
         return self._closed
 
+    def request_progress(self) -> None:
+        """Ask the server to bring `revision` up to date. The reply is handled when the watch is next read.
+
+        Before etcd 3.4.31 and 3.5.13 the reply can overtake events, and a reconnect would then skip them.
+        """
+        if (subscription := self._subscription) is not None and subscription.created:
+            subscription.stream.send(codec.PROGRESS_REQUEST)
+
     def next(self, timeout: float | None = None) -> Event | None:
         """Return the next event, or None after `timeout` seconds or once the watch is closed."""
         events = self._take(timeout, 1)

@@ -1,0 +1,31 @@
+"""User code for type checkers; it is never run. Each `ignore` marks a mistake that they must report."""
+
+# pyright: strict, reportUnnecessaryTypeIgnoreComment=true
+
+from typing import assert_type
+
+import pyetcd
+from pyetcd.client.txn import delete, get, put, value, version, when
+
+
+def blocking(client: pyetcd.Client) -> None:
+    assert_type(client.get("k"), pyetcd.KeyValue | None)
+    assert_type(client.get_text("k", None), str | None)
+    assert_type(client.list("k", keys_only=True), list[pyetcd.KeyValue])
+    read, nested = get("k"), when(value("k") != b"v").then(delete("k"))
+    result = client.txn(when(version("k") == 0).then(put("k", "v"), nested).otherwise(read))
+    assert_type(result[read], pyetcd.RangeResult)
+    assert_type(result[nested], pyetcd.TxnResult)
+    assert_type(client.transact(lambda transaction: transaction.get("k")), pyetcd.KeyValue | None)
+    client.put("k", 1)  # type: ignore[arg-type]
+    client.list("k", key_only=True)  # type: ignore[call-arg]
+    when(version("k") > "1")  # type: ignore[operator]
+    pyetcd.connect(timeout="5s")  # type: ignore[arg-type]
+    pyetcd.conect()  # type: ignore[attr-defined]
+
+
+async def concurrent(client: pyetcd.AsyncClient) -> None:
+    assert_type(await client.lease(10), pyetcd.AsyncLease)
+    assert_type(await client.election("e").campaign(), int)
+    async for event in client.watch("k"):
+        assert_type(event, pyetcd.Event)
