@@ -54,7 +54,8 @@ async def archive(seed: int, directory: Path, timeline: Timeline) -> dict[int, d
                 await twin.rest()
                 states[member.store.revision] = contents(member.backend)
             if chance.random() < 0.2 or log.last >= ENTRIES:
-                backlog.record(log.last, member.store.revision, 0)
+                backlog.note(log.last, member.store.revision, 0)
+    backlog.record()
     batches = backlog.next_segment(start)
     timeline.write_segment(Segment(1, "", 1, start, batches[-1].end, "", 0), batches)
     return states

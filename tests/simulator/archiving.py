@@ -219,7 +219,7 @@ async def archive_under_a_jumping_clock(stage: Stage) -> None:
     early, early_ms = await write(stage, machine, 20), now_ms(stage) - 50
     await write(stage, machine, 60)
     twice_ms = now_ms(stage) - 1000
-    for error in (-4.0, 365 * DAY, -365 * DAY, 0.0):
+    for error in (-4.0, 365 * DAY, 730 * DAY, -365 * DAY, 0.0):
         machine.clock_error_seconds = error
         await write(stage, machine, 45)
         if error == -4.0:

@@ -39,6 +39,7 @@ from pyetcd.proto.errors import EtcdError
 TAKE_OVER_INTERVALS: Final = 2
 GAP_INTERVALS: Final = 4
 QUORUM_SECONDS: Final = 1.0  # without a quorum, applied entries are archived after this wait
+RECORD_SECONDS: Final = 0.05
 STOP_SECONDS: Final = 5.0
 BASE_RETRY_SECONDS_MAX: Final = 3600.0
 HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
@@ -66,6 +67,7 @@ class Archiver:
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
         self._wake_at_bytes = 0
+        self._recorded_at = 0.0
         self._is_stopping = False
         self._is_copying = False
         self._is_expiring = False
@@ -78,9 +80,13 @@ class Archiver:
         self._hashed_at = self._clock()
 
     def applied(self, index: int, revision: int) -> None:
-        self._backlog.record(index, revision, int(self._unix() * 1000))
-        if self._backlog.size_bytes > self._wake_at_bytes:
-            self._wake.set()
+        now = self._unix()
+        self._backlog.note(index, revision, now)
+        if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self._wake_at_bytes:
+            self._recorded_at = now
+            self._backlog.record()
+            if self._backlog.size_bytes > self._wake_at_bytes:
+                self._wake.set()
 
     def leader_changed(self) -> None:
         self._wake.set()
@@ -153,14 +159,15 @@ class Archiver:
 
     async def _catch_up(self) -> int:
         """Return a time before which all acknowledged writes are applied here, or 0 without a quorum."""
-        now_ms = int(self._unix() * 1000)
+        now_ms, current_ms = int(self._unix() * 1000), 0
         if not self._is_stopping:
             with suppress(EtcdError, TimeoutError):
                 async with asyncio.timeout(QUORUM_SECONDS):
                     await self._member.current()
-                if self._backlog.recorded == self._member.applied_index:  # no batch is partly applied
-                    return now_ms
-        return 0
+                current_ms = now_ms
+        self._backlog.record()
+        is_between_batches = self._backlog.recorded == self._member.applied_index
+        return current_ms if is_between_batches else 0
 
     # Which timeline, and whose turn
 
@@ -271,6 +278,7 @@ class Archiver:
         if base_ms and abs(self._unix() - base_ms / 1000) < self._config.base_interval_seconds:
             return
         await self._member.backend.commit()
+        self._backlog.record()
         copy = BaseCopy(self._member, self._executor, tip)
         moment = self._backlog.moment_at(copy.index, tip.segment.end)
         if moment is None:

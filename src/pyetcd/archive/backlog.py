@@ -11,7 +11,7 @@ from collections import deque
 from typing import Final
 
 from pyetcd.archive.layout import Batch, Moment
-from pyetcd.raft import Compacted, MemoryStorage
+from pyetcd.raft import Compacted, Entry, MemoryStorage
 
 BATCH_OVERHEAD_BYTES: Final = 320  # the memory that a batch's objects take
 SEGMENT_BYTES: Final = 4 << 20
@@ -30,20 +30,33 @@ class Backlog:
         self._log = log
         self._bytes_max = bytes_max
         self._batches: deque[Batch] = deque()
-        self.recorded = log.first_index() - 1
+        self.recorded = self._noted_index = log.first_index() - 1
+        self._noted: list[tuple[int, int, float, list[Entry]]] = []
         self._trailing: list[bytes] = []  # entries without a request wait here, because no batch ends in one
 
-    def record(self, index: int, revision: int, unix_ms: int) -> None:
-        """Add the entries up to `index`, which have just been applied."""
-        if not self.recorded < index <= self._log.last_index():
-            return
-        first, self.recorded = self.recorded + 1, index
-        try:
-            entries = [b"" if entry.type else entry.data for entry in self._log.entries(first, index + 1)]
-        except Compacted:  # a leader's snapshot has replaced them
+    def note(self, index: int, revision: int, unix: float) -> None:
+        """Hold on to the entries up to `index`, which have just been applied. They count after `record`."""
+        if self._noted_index < index <= self._log.last_index():
+            try:
+                entries = self._log.entries(self._noted_index + 1, index + 1)
+            except Compacted:
+                entries = []
+            self._noted.append((index, revision, unix, entries))
+            self._noted_index = index
+
+    def record(self) -> None:
+        """Turn the noted entries into batches. This is cheaper for many at once, while the code is cached."""
+        noted, self._noted = self._noted, []
+        for index, revision, unix, entries in noted:
+            self._add(
+                index, revision, int(unix * 1000), [b"" if each.type else each.data for each in entries]
+            )
+            self.recorded = index
+
+    def _add(self, index: int, revision: int, unix_ms: int, entries: list[bytes]) -> None:
+        if not entries:  # a leader's snapshot has replaced them
             self._batches.clear()
             self._trailing, self.size_bytes = [], 0
-            return
         if self._trailing:
             entries, self._trailing = self._trailing + entries, []
         while entries and not entries[-1]:

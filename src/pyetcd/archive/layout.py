@@ -99,7 +99,13 @@ class Timeline:
         return int(self.name.partition("-")[2])
 
     def log_sizes(self) -> dict[str, int]:
-        return self.store.sizes(f"{self.name}/log")
+        sizes = self.store.sizes(f"{self.name}/log")
+        numbers = segment_numbers(sizes)
+        if not numbers or numbers[-1] - numbers[0] < len(numbers):
+            return sizes
+        # A listing may have skipped a segment that was created meanwhile, and still show a later one.
+        again = self.store.sizes(f"{self.name}/log")
+        return {name: size for name, size in again.items() if number_in(name) <= numbers[-1]}
 
     def base_sizes(self) -> dict[str, int]:
         return self.store.sizes(f"{self.name}/bases")
@@ -113,9 +119,9 @@ class Timeline:
     def write_segment(self, segment: Segment, batches: Iterable[Batch]) -> None:
         parts: list[bytes] = []
         for end, lengths, data in batches:
-            parts += (_BATCH.pack(*end, len(lengths), len(data)), lengths, data)
+            parts += (_BATCH.pack(*end, len(lengths), len(data)) + lengths, data)
         header = json.dumps(segment._asdict()).encode()
-        self._objects.create(self.segment_name(segment.number), header, b"".join(parts))
+        self._objects.create(self.segment_name(segment.number), header, *parts)
 
     def header(self, number: int) -> Segment:
         return _segment(self._objects.read(self.segment_name(number), with_body=False)[0])

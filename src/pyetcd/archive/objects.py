@@ -15,7 +15,10 @@ from contextlib import suppress
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers import Cipher
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.ciphers.algorithms import AES
+from cryptography.hazmat.primitives.ciphers.modes import GCM
 
 from pyetcd._native import crc32c
 from pyetcd.archive.errors import ArchiveError, Damaged
@@ -58,8 +61,11 @@ def open_objects(place: str, key_file: str = "", *, may_create: bool = False) ->
     return Objects(open_store(place, may_create=may_create), read_key(key_file) if key_file else b"")
 
 
-def _checksum(data: bytes, context: bytes = b"") -> bytes:
-    return crc32c(data, crc32c(context)).to_bytes(_CRC_BYTES, "little")
+def _checksum(*pieces: bytes) -> bytes:
+    crc = 0
+    for piece in pieces:
+        crc = crc32c(piece, crc)
+    return crc.to_bytes(_CRC_BYTES, "little")
 
 
 class Objects:
@@ -70,16 +76,20 @@ class Objects:
         self._key = key
         self._key_id = hmac.digest(key, b"id", "sha256")[:8] if key else _NO_KEY
 
-    def create(self, name: str, header: bytes, body: bytes = b"") -> None:
+    def create(self, name: str, header: bytes, *body: bytes) -> None:
+        """`body` comes in pieces, because joining them would cost as much CPU as writing them."""
         salt, added = os.urandom(16), _TAG_BYTES if self._key else _CRC_BYTES
-        preamble = _PREAMBLE.pack(MAGIC, VERSION, self._key_id, salt, len(header) + added, len(body) + added)
+        lengths = len(header) + added, sum(map(len, body)) + added
+        preamble = _PREAMBLE.pack(MAGIC, VERSION, self._key_id, salt, *lengths)
         context = preamble + name.encode()
         parts = [preamble, _checksum(preamble)]
-        for nonce, data in ((_HEADER_NONCE, header), (_BODY_NONCE, body)):
+        for nonce, pieces in ((_HEADER_NONCE, (header,)), (_BODY_NONCE, body)):
             if self._key:
-                parts.append(self._cipher(salt).encrypt(nonce, data, context))
+                sealing = Cipher(AES(self._key_for(salt)), GCM(nonce)).encryptor()
+                sealing.authenticate_additional_data(context)
+                parts += [*map(sealing.update, pieces), sealing.finalize(), sealing.tag]
             else:
-                parts += [data, _checksum(data, context)]
+                parts += [*pieces, _checksum(context, *pieces)]
         self.store.create(name, parts)
 
     def read(self, name: str, *, with_body: bool = True) -> tuple[bytes, bytes]:
@@ -102,16 +112,16 @@ class Objects:
         def opened(nonce: bytes, block: bytes) -> bytes:
             if self._key:
                 with suppress(InvalidTag):
-                    return self._cipher(salt).decrypt(nonce, block, context)
-            elif block[-_CRC_BYTES:] == _checksum(plain := block[:-_CRC_BYTES], context):
+                    return AESGCM(self._key_for(salt)).decrypt(nonce, block, context)
+            elif block[-_CRC_BYTES:] == _checksum(context, plain := block[:-_CRC_BYTES]):
                 return plain
             raise Damaged(f"{name} is damaged: its checksum does not match")
 
         header = opened(_HEADER_NONCE, data[start:middle])
         return header, opened(_BODY_NONCE, data[middle:]) if with_body else b""
 
-    def _cipher(self, salt: bytes) -> AESGCM:
-        return AESGCM(hmac.digest(self._key, salt, "sha256"))
+    def _key_for(self, salt: bytes) -> bytes:
+        return hmac.digest(self._key, salt, "sha256")
 
     def _check_key(self, name: str, key_id: bytes) -> None:
         if key_id == self._key_id:
