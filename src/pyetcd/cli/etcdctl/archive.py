@@ -6,11 +6,11 @@ import json
 import sys
 
 from pyetcd.cli.etcdctl.maintenance import asked_endpoints, settings_of
-from pyetcd.cli.etcdctl.metrics import Unknown, fetch
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.table import table
 from pyetcd.cluster.endpoints import Target
+from pyetcd.explore.metrics import Unknown, fetch
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
