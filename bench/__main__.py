@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from importlib.metadata import version
 from pathlib import Path
 
-from bench import plot, starts
+from bench import archive, plot, starts
 from bench.elections import elections
 from bench.large import expire, large
 from bench.load import LoadFailed
@@ -27,6 +27,7 @@ from bench.results import Run
 from bench.rounds import Settings, progress, repeated
 from bench.servers import ServerFailed
 from bench.workloads import (
+    ARCHIVE,
     CLUSTERED,
     ELECT,
     EXPIRE,
@@ -58,7 +59,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     failure: Exception | None = None
     try:
-        measure(Settings(programs, options.rounds, options.seconds, options.keys), options.only, run)
+        settings = Settings(programs, options.rounds, options.seconds, options.keys)
+        measure(settings, options.only, run)
+        if ARCHIVE in options.only:
+            print(archive.measure(settings, run.machine, options.out))
     except (ServerFailed, LoadFailed) as error:
         failure = error
     if run.comparisons:  # what was measured before a failure is kept

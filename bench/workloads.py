@@ -101,6 +101,7 @@ CLUSTERED = tuple(
     for one in REPEATED
     if one.name in _SPREAD
 )
+ARCHIVE = "archive"  # pyetcd with and without --archive; it has a results file of its own
 ELECT = "cluster-elect"
 ELECT_TITLE = "3 members: a new leader after kill -9"
 ELECTIONS_PER_ROUND = 4  # election timeouts are random, from one to two seconds, so it takes many
@@ -128,7 +129,7 @@ LEASES_PER_KEY = 1 / 20  # 50,000 at a million keys
 
 ALONE = (FIRST_START, SLOW_START, *(workload.name for workload in REPEATED), *LARGE, EXPIRE)
 CLUSTERS = (*(workload.name for workload in CLUSTERED), ELECT, TOGETHER)
-NAMES = (*ALONE, *CLUSTERS)
+NAMES = (*ALONE, *CLUSTERS, ARCHIVE)
 GROUPS = {"alone": ALONE, "clusters": CLUSTERS}
 
 
