@@ -17,6 +17,7 @@ would leave a gap waits longest, because another may still have the entries.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
@@ -311,6 +312,7 @@ class Archiver:
             with suppress(Taken):  # by an earlier attempt whose answer was lost
                 await aside(tip.timeline.write_base, base)
             self._uploaded, self._completed = None, base
+            self._hashed_at, self._hashed_revision = -math.inf, 0  # every base gets a hash after it
             self._wake.set()
             _log.info("archived a base", {"name": base.name, "revision": base.moment.revision})
             if self._config.retention_seconds and not self._is_expiring and not self._is_stopping:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from utl_runner import Utl
 
-ROOT_USAGE = "Usage:\n  etcdutl [command]\n\nAvailable Commands:\n  bbolt       "
+ROOT_USAGE = "Usage:\n  etcdutl [command]\n\nAvailable Commands:\n  archive     "
 GLOBAL_FLAGS = "\n\nGlobal Flags:\n      --timeout duration   "
 
 
@@ -23,7 +23,7 @@ def test_help_is_the_usage_and_no_more(utl: Utl, arguments: list[str]) -> None:
     assert ran.out.startswith(ROOT_USAGE)
     names = [line.split()[0] for line in ran.out.splitlines() if line.startswith("  ") and line[2] != " "]
     commands = ["bbolt", "check", "completion", "defrag", "hashkv", "help", "migrate", "snapshot", "version"]
-    assert names[1:10] == commands
+    assert names[1:11] == ["archive", *commands]
     assert "  -w, --write-out string   " in ran.out
     assert ran.out.endswith('\n\nUse "etcdutl [command] --help" for more information about a command.\n')
 
@@ -39,7 +39,7 @@ def test_a_commands_flags_are_shown_with_their_defaults(utl: Utl) -> None:
     text = utl("snapshot", "restore", "--help").out
     assert text.startswith(
         "Usage:\n  etcdutl snapshot restore <filename> --data-dir {output dir} [options] [flags]\n\nFlags:\n"
-        "      --bump-revision uint                   "
+        "      --archive-key-file string              "
     )
     for default in ('"default=http://localhost:2380"', '"etcd-cluster"', "10737418240", '"default"'):
         assert f" (default {default})\n" in text
