@@ -31,8 +31,9 @@ WITHOUT_OBJECT = {"v2-deprecation"}  # etcd ignores it too; it has its own warni
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcd]:
-    """A member at log level debug, because some paths exist only then."""
-    etcd = Etcd(tmp_path_factory.mktemp("member"), metrics="extensive", log_level="debug")
+    """A member at log level debug with an archive, because some paths and metrics exist only then."""
+    directory = tmp_path_factory.mktemp("member")
+    etcd = Etcd(directory, metrics="extensive", log_level="debug", archive=directory / "archive")
     yield etcd
     etcd.close()
 
