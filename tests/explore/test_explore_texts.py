@@ -29,6 +29,8 @@ BAD = {
     "YAML in line 2": b"a: 1\nb: c: d",
     "'a' appears twice": b"a: 1\na: 2",
     "a/b appears twice": b'{"a/b": 1, "a": {"b": 2}}',
+    "comma": b'{"a": 1,\n}',
+    "not tabs": b"a:\n\tb: 1",
     "a list": b"[1]",
     "empty key": b'{"": 1}',
     "half of a character": rb'{"a": "\ud800"}',

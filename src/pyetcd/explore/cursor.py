@@ -4,8 +4,8 @@ Pages start small, and grow as long as they stay below PAGE_BYTES.
 
 Go etcd counts all keys of a range whatever the limit, so paging to a fixed end takes quadratic time. In a
 large range the cursor therefore asks for a window. It reads keys as numbers, and sizes the window by how far
-the last page has advanced. An exhausted window is followed by a wider one. The estimate affects only the
-speed, because every request starts where the previous one has ended.
+the last two pages have advanced. An exhausted window is followed by a wider one. The estimate affects only
+the speed, because every request starts where the previous one has ended.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from pyetcd.explore.work import Progress
 PAGE_KEYS_MIN, PAGE_KEYS_MAX = 8, 256
 PAGE_BYTES = 2 << 20
 WINDOWS_FROM_KEYS = 5000  # counting fewer costs less than one more request
-WINDOW_PAGES = 8
+WINDOW_FACTOR = 4
 NUMBER_BYTES = 256  # of a key
 
 T = TypeVar("T")
@@ -53,7 +53,7 @@ class Cursor:
         self._limit = PAGE_KEYS_MIN
         self._previous: bytes | None = None  # the first key of the last full page
         self._width = 0  # of the window; 0 means none
-        self._growth = WINDOW_PAGES
+        self._growth = WINDOW_FACTOR
 
     @property
     def position(self) -> bytes | None:
@@ -110,11 +110,10 @@ class Cursor:
             self._limit = max(PAGE_KEYS_MIN, min(self._limit * 2, PAGE_KEYS_MAX, PAGE_BYTES // largest))
         if not is_full:
             self._width *= self._growth
-            self._growth *= WINDOW_PAGES
+            self._growth *= WINDOW_FACTOR
         elif self.total >= WINDOWS_FROM_KEYS:
-            if self._previous is not None:
-                self._width = WINDOW_PAGES * (_number(page[0].key) - _number(self._previous))
-            self._previous, self._growth = page[0].key, WINDOW_PAGES
+            self._width = WINDOW_FACTOR * (_number(page[-1].key) - _number(self._previous or page[0].key))
+            self._previous, self._growth = page[0].key, WINDOW_FACTOR
 
 
 def _number(key: bytes) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import TypeAlias
 
 import yaml
@@ -15,6 +16,7 @@ import yaml
 from pyetcd.explore.work import Refused
 
 DEPTH_MAX = 100
+NODES_MAX = 700_000  # in YAML
 ALIASED_MAX = 2_000_000  # characters and nodes that aliases may add
 TOO_DEEP = f"the document is nested more than {DEPTH_MAX} levels deep"
 _JSON_LITERAL = re.compile(r"true|false|-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
@@ -26,15 +28,21 @@ Tree: TypeAlias = "str | bool | list[Tree] | dict[str, Tree] | None"
 class Bare(str):
     """A number or boolean, which JSON writes without quotes."""
 
+    __slots__ = ()
+
 
 def parse_json(text: str) -> Tree:
     """Raises Refused."""
+    bare = lru_cache(Bare)  # shares frequent numbers
     try:
         tree: Tree = json.loads(
-            text, parse_int=Bare, parse_float=Bare, parse_constant=_no_constant, object_pairs_hook=_mapping
+            text, parse_int=bare, parse_float=bare, parse_constant=_no_constant, object_pairs_hook=_mapping
         )
     except json.JSONDecodeError as error:
-        raise Refused(f"invalid JSON in line {error.lineno}, column {error.colno}: {error.msg}") from None
+        problem = error.msg + _excerpt(text, error.pos)
+        if text[: error.pos].rstrip().endswith(",") and text.startswith(("}", "]"), error.pos):
+            problem = "remove the comma before this bracket"
+        raise Refused(f"invalid JSON in line {error.lineno}, column {error.colno}: {problem}") from None
     except RecursionError:
         raise Refused(TOO_DEEP) from None
     return tree
@@ -61,10 +69,17 @@ def parse_yaml(text: str, *, any_tag: bool = False) -> list[Tree]:
     try:
         return [builder.node(event, 0) for event in events if isinstance(event, yaml.NodeEvent)]
     except yaml.MarkedYAMLError as error:
-        line = error.problem_mark.line + 1 if error.problem_mark else 1
-        raise Refused(f"invalid YAML in line {line}: {error.problem}") from None
+        line, at = (error.problem_mark.line + 1, error.problem_mark.index) if error.problem_mark else (1, 0)
+        problem = "use spaces, not tabs" if text.startswith("\t", at) else error.problem
+        if ":\xa0" in text:
+            problem = f"{problem} (a colon in the file is followed by a no-break space)"
+        raise Refused(f"invalid YAML in line {line}: {problem}{_excerpt(text, at)}") from None
     except yaml.YAMLError as error:
         raise Refused(f"invalid YAML: {str(error).splitlines()[0]}") from None
+
+
+def _excerpt(text: str, at: int) -> str:
+    return f", at {text[at : at + 20]!r}" if at < len(text) else ", at the end"
 
 
 def _no_constant(name: str) -> None:
@@ -85,6 +100,7 @@ class _Builder:
         self._events = events
         self._any_tag = any_tag
         self._anchors: dict[str | None, tuple[Tree, int]] = {}  # with the expanded size
+        self._nodes = 0
         self._size = 0
         self._aliased = 0
 
@@ -93,6 +109,9 @@ class _Builder:
             return self._alias(event)
         if depth > DEPTH_MAX:
             raise Refused(TOO_DEEP)
+        self._nodes += 1
+        if self._nodes > NODES_MAX:
+            raise Refused(f"the document has more than {NODES_MAX} values")
         tag = (getattr(event, "tag", None) or "").replace("tag:yaml.org,2002:", "!!")
         if tag not in ("", "!!str", "!!map", "!!seq") and not self._any_tag:
             raise _invalid(event, f"the tag {tag} is not supported")

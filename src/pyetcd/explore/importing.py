@@ -78,7 +78,7 @@ def _text(data: bytes) -> str:
 
 
 def _guess(text: str) -> str:
-    if text.lstrip().startswith(("{", "[")):
+    if text.lstrip().startswith(("{", "[", "// ", "/*")):
         return "json"
     name = env_files.NAME.match(text, env_files.skip_comments(text))
     return "env" if name and not name[1].endswith(":") else "yaml"

@@ -11,7 +11,7 @@ from pyetcd.client.results import KeyValue
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.work import Refused, Work
 
-PAGE_SECONDS = 0.4  # after this time, a listing returns the entries that it has
+PAGE_SECONDS = 0.4  # this long after its first keys, a listing returns the entries that it has
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ def list_keys(
         at = kv.key.find(separator, len(prefix)) if separator else -1
         return b"" if at < 0 else kv.key[: at + len(separator)]
 
-    deadline = time.monotonic() + PAGE_SECONDS
+    deadline = 0.0
     cursor = Cursor(client, prefix, start=start)
     entries: list[Entry] = []
     for page in cursor.pages():
@@ -81,6 +81,7 @@ def list_keys(
                 cursor.skip(folder)
             else:
                 entries.append(Entry(folder, True, len(kvs)))
+        deadline = deadline or time.monotonic() + PAGE_SECONDS
         if len(entries) > limit or (entries and time.monotonic() > deadline):
             break
     following = entries[limit].key if len(entries) > limit else cursor.position

@@ -1,7 +1,8 @@
 """Samples all members of a cluster, for the figures that `etcdctl top` shows.
 
 The client's own endpoints come first, because advertised URLs are often out of reach, for example behind a
-tunnel. Each endpoint is sampled in a thread of its own. A slow one keeps its previous sample meanwhile.
+tunnel. Each endpoint is sampled in a thread of its own. A slow one keeps its previous sample for up to
+SILENCE_SECONDS.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ from pyetcd.explore.work import Refused
 
 WAIT_SECONDS = 0.5
 READ_SECONDS = 1.0
+METRICS_SECONDS = 2.0
+SILENCE_SECONDS = 4.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +80,7 @@ class _Endpoint(metrics.Rates[_Sample]):
         super().__init__(_Sample(), None)
         self.client = client
         self.is_busy = False
+        self.asked_at = 0.0
 
 
 class Monitor:
@@ -138,9 +142,14 @@ class Monitor:
 
         idle = [endpoint for endpoint in endpoints if not endpoint.is_busy]
         for endpoint in idle:
-            endpoint.is_busy = True
+            endpoint.is_busy, endpoint.asked_at = True, time.monotonic()
             Thread(target=run, args=(endpoint,), daemon=True).start()
         self._sampled.wait_for(lambda: not any(endpoint.is_busy for endpoint in idle), WAIT_SECONDS)
+        for endpoint in endpoints:
+            is_silent = endpoint.is_busy and time.monotonic() - endpoint.asked_at > SILENCE_SECONDS
+            if is_silent and endpoint.last.status:
+                silence = Unavailable(f"{endpoint.client.endpoints[0]} does not respond")
+                endpoint.last = _Sample(error=silence)
 
     def _discover(self) -> list[_Endpoint]:
         """Update the member list. Return new endpoints for the members that no endpoint serves."""
@@ -198,7 +207,7 @@ def _take_sample(client: Client) -> _Sample:
     sample = _Sample(time.monotonic())
     try:
         status = sample.status = client.maintenance.status()
-        sample.counters = metrics.counters(client.endpoints[0], client.config.tls, client.config.timeout)
+        sample.counters = metrics.counters(client.endpoints[0], client.config.tls, METRICS_SECONDS)
         if not status.is_learner:  # a learner serves neither request
             sample.members = client.cluster.members(serializable=True)
             began = time.monotonic()
