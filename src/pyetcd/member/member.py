@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Sequence
-from typing import Protocol
 
 from pyetcd import logs
 from pyetcd.auth.passwords import effective_cost
@@ -20,6 +19,7 @@ from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
 from pyetcd.member.alarms import name_of
 from pyetcd.member.apply import Applier
+from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.chores import chores
 from pyetcd.member.config import ServerConfig
@@ -46,14 +46,7 @@ from pyetcd.member.retention import Retention
 from pyetcd.member.slow_requests import SlowRequests
 from pyetcd.member.snapshot_in import Incoming, Installer
 from pyetcd.member.snapshot_out import SnapshotSender
-from pyetcd.member.state import (
-    Database,
-    Effect,
-    MembershipChanged,
-    NewTerm,
-    ReplicatedState,
-    VersionSet,
-)
+from pyetcd.member.state import Database, Effect, MembershipChanged, NewTerm, ReplicatedState, VersionSet
 from pyetcd.member.ticker import Ticker
 from pyetcd.member.token_waits import TokenWaits
 from pyetcd.member.transfer import Transfer
@@ -78,16 +71,6 @@ MAX_INT64 = (1 << 63) - 1
 
 _log = logs.get("member")
 _HEALTH = RangeRequest(limit=1, keys_only=True, serializable=True)
-
-
-class Archive(Protocol):
-    """The continuous archive (`archive/archiver.py`)."""
-
-    def applied(self, index: int, revision: int) -> None: ...
-    def leader_changed(self) -> None: ...
-    def report(self) -> dict[str, object]: ...
-    async def run(self) -> None: ...
-    async def close(self) -> None: ...
 
 
 class Member:
