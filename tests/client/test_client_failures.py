@@ -1,11 +1,15 @@
 """Failover and retries: a read is repeated, and a write only if it had no effect."""
 
 import pickle
+import subprocess
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import grpc
 import pytest
 from client_harness import PATIENCE, only_pyetcd, prefer, until
 from cluster import Cluster
+from go_programs import go_program
 from ports import free_port
 from programs import GO, OURS
 from proxies import State
@@ -13,6 +17,7 @@ from proxies import State
 import pyetcd
 from pyetcd.client import policy
 from pyetcd.client.txn import get, put, when
+from pyetcd.proto.errors import LEADER_CHANGED, NO_LEADER
 
 LONG = 600
 
@@ -125,6 +130,53 @@ def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path
             target.kill()
             write("k2")
             assert next(watch).key == b"k2"
+
+
+@pytest.mark.parametrize("cause", [LEADER_CHANGED, NO_LEADER])
+def test_a_write_that_a_failed_leader_has_swallowed_ends_after_the_election(connect, cause):
+    puts, refusals, done = [], [cause.message], threading.Event()
+
+    def swallow(request, context):
+        puts.append(request)
+        done.wait()
+        return b""
+
+    def read(request, context):
+        if puts and refusals:
+            context.abort(grpc.StatusCode.UNAVAILABLE, refusals.pop())
+        return b""
+
+    handler = grpc.unary_unary_rpc_method_handler
+    service = grpc.method_handlers_generic_handler(
+        "etcdserverpb.KV", {"Put": handler(swallow), "Range": handler(read)}
+    )
+    follower, dead = grpc.server(ThreadPoolExecutor(4), [service]), f"127.0.0.1:{free_port()}"
+    port = follower.add_insecure_port(f"127.0.0.1:{free_port()}")
+    follower.start()
+    try:
+        client = connect([f"127.0.0.1:{port}", dead], failover_timeout=0.15, dial_timeout=PATIENCE)
+        with pytest.raises(pyetcd.OutcomeUnknown, match="leader changed"):
+            client.put("k", "v")
+        assert len(puts) == 1
+    finally:
+        done.set()
+        follower.stop(None).wait()
+
+
+@only_pyetcd
+def test_a_lease_is_renewed_through_gos_proxy(connect, server, tmp_path):
+    address = f"127.0.0.1:{free_port()}"
+    flags = [
+        f"--endpoints={server.client_url}",
+        f"--listen-addr={address}",
+        f"--advertise-client-url={address}",
+    ]
+    with subprocess.Popen([go_program("etcd"), "grpc-proxy", "start", *flags], cwd=tmp_path) as proxy:
+        try:
+            leases = connect(address).leases
+            assert leases.renew(leases.grant(LONG)) == LONG
+        finally:
+            proxy.kill()
 
 
 def test_pauses_follow_whole_rounds_and_stay_short():

@@ -39,9 +39,10 @@ class Probe:
 RESPONDS = Probe(retries.HEALTH, b"", needs_leader=False)
 HAS_LEADER = Probe(retries.HEALTH, b"", needs_leader=True)
 STREAMS = Probe(retries.HEALTH, b"", needs_leader=True)  # the same, on the slower schedule of idle watches
-# A linearizable read of the key "\0". It exposes a partition before the member itself notices. Writes do not
-# use it, because a slow disk also delays it, and leaving a member makes a write's outcome unknown.
+# A linearizable read of the key "\0". It exposes a partition before the member itself notices. A slow disk
+# also delays it, so its silence is no reason to give up a write that has been sent.
 HAS_QUORUM = Probe("/etcdserverpb.KV/Range", b"\x0a\x01\x00", needs_leader=True)
+ELECTION = Probe(HAS_QUORUM.path, HAS_QUORUM.request, needs_leader=True)  # a change of leader fails the read
 
 
 class Rpc:

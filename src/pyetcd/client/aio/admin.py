@@ -151,7 +151,8 @@ class AsyncMaintenance:
         connection.discard_token(await connection.token(connection.deadline()))  # a stream is not retried
         metadata = retries.metadata(await connection.token(connection.deadline()))
         with closing(runtime.Stream(connection.balancer.current.channel(), SNAPSHOT, metadata)) as stream:
-            stream.send(b"", last=True)
+            stream.send(b"")
+            stream.half_close()
             while True:
                 reply = await stream.receive(connection.config.timeout)
                 _, message, code, text, _ = reply or failure("the snapshot stream has stalled")

@@ -8,6 +8,9 @@ that each take a third of `failover_timeout`:
 2. A background check probes the member.
 3. The check probes the other members too. If one responds and the suspect still has not, it has failed.
 
+A follower loses the writes that it has forwarded to a failed leader, and tells their callers only after about
+7 s. A second check ends them as soon as a new leader serves.
+
 Threads share this state without locks. A race costs at most one more probe or connection.
 """
 
@@ -22,11 +25,13 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.dialing import Deadline, open_channel
 from pyetcd.client.log import logger
-from pyetcd.client.policy import Probe, is_healthy
+from pyetcd.client.policy import ELECTION, HAS_LEADER, Probe, is_healthy
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto import retries
+from pyetcd.proto.errors import LEADER_CHANGED, NO_LEADER
 
 NEVER = float("-inf")
+CHECK_STEPS = 2.3  # the two steps of a check, and a margin
 PING_SECONDS = 10.0  # by default, etcd disconnects clients that ping more often than every 5 s
 
 
@@ -38,7 +43,7 @@ class Endpoint:
         self._target = target
         self._config = config
         self._channel: Channel | None = open_channel(target, config.tls, config.dial_timeout, PING_SECONDS)
-        self.replied_at = NEVER
+        self.replied_at = self.leader_changed_at = NEVER
         self.failed_at: dict[Probe, float] = {}
         self.next_check_at: dict[Probe, float] = {}
 
@@ -48,6 +53,16 @@ class Endpoint:
             channel = open_channel(self._target, config.reload_tls(), config.dial_timeout, PING_SECONDS)
             self._channel = channel
         return channel
+
+    def probe(self, probe: Probe, deadline: Deadline) -> runtime.Call:
+        metadata = retries.metadata("", has_leader=probe.needs_leader)
+        return runtime.Call(self.channel(), probe.path, probe.request, metadata, deadline.left())
+
+    def verdict(self, needs: Probe, sent_at: float) -> str | None:
+        """Return why a call sent at that time should wait no longer, if a check has found a reason."""
+        if self.failed_at.get(needs, NEVER) > sent_at:
+            return "the member has stopped serving"
+        return LEADER_CHANGED.message if needs is HAS_LEADER and self.leader_changed_at > sent_at else None
 
     def reset(self) -> None:
         """Make the next call use a new connection. Calls in flight keep the old one."""
@@ -65,6 +80,7 @@ class Balancer:
     def __init__(self, config: Config) -> None:
         self.endpoints = [Endpoint(target, config) for target in config.targets]
         self.current = self.endpoints[int.from_bytes(os.urandom(2)) % len(self.endpoints)]  # spreads the load
+        self.moved_at = NEVER
         self.can_fail_over = len(self.endpoints) > 1
         self.step_seconds = config.failover_timeout / 3
         self._check_seconds = config.failover_timeout + config.dial_timeout
@@ -75,10 +91,11 @@ class Balancer:
             endpoint.reset()
         if self.current is endpoint:
             self.current = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
+            self.moved_at = monotonic()
             logger().debug("%s failed: %s", endpoint.url, reason)
 
     def suspect(self, endpoint: Endpoint, probe: Probe, interval: float) -> None:
-        """Check a silent endpoint in the background, at most once per `interval`. See its `failed_at`."""
+        """Check a silent endpoint in the background, at most once per `interval`. See its `verdict`."""
         now = monotonic()
         if not self.can_fail_over or now < endpoint.next_check_at.get(probe, NEVER):
             return
@@ -86,26 +103,40 @@ class Balancer:
 
         async def check() -> None:
             try:
-                better = await self._find_better(endpoint, probe)
+                if probe is ELECTION:
+                    await self._follow_election(endpoint)
+                elif better := await self._find_better(endpoint, probe):
+                    if self.current is endpoint:
+                        self.current = better
+                    self.moved_at = endpoint.failed_at[probe] = monotonic()
+                    logger().info("%s has stopped serving; failing over to %s", endpoint.url, better.url)
             finally:
                 endpoint.next_check_at[probe] = now + interval
-            if better is not None:
-                if self.current is endpoint:
-                    self.current = better
-                endpoint.failed_at[probe] = monotonic()
-                logger().info("%s has stopped serving; failing over to %s", endpoint.url, better.url)
 
         runtime.spawn(check, "pyetcd-probe")
+        if probe is HAS_LEADER:
+            self.suspect(endpoint, ELECTION, interval)
+
+    async def _follow_election(self, endpoint: Endpoint) -> None:
+        """Record a change of leader, once the member has applied all writes that have survived it."""
+        deadline, changed_at = Deadline(self._check_seconds), endpoint.leader_changed_at
+        while self.can_fail_over and not deadline.passed():
+            with closing(endpoint.probe(ELECTION, deadline)) as call:
+                reply = await call.wait(None)
+            if reply is None or reply[3] not in (LEADER_CHANGED.message, NO_LEADER.message):
+                if is_healthy(reply):
+                    endpoint.leader_changed_at = changed_at
+                return
+            changed_at = monotonic()
+            await runtime.sleep(self.step_seconds)
 
     async def _find_better(self, suspect: Endpoint, probe: Probe) -> Endpoint | None:
         """Return an endpoint that passes the probe while `suspect` does not."""
         began_at, deadline = monotonic(), Deadline(self._check_seconds)
-        metadata = retries.metadata("", has_leader=probe.needs_leader)
         with ExitStack() as calls:
 
             def send(endpoint: Endpoint) -> runtime.Call:
-                call = runtime.Call(endpoint.channel(), probe.path, probe.request, metadata, deadline.left())
-                return calls.enter_context(closing(call))
+                return calls.enter_context(closing(endpoint.probe(probe, deadline)))
 
             own = send(suspect)
             if is_healthy(await own.wait(self.step_seconds)) or not self.can_fail_over:

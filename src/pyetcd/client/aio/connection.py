@@ -1,7 +1,7 @@
 """Sends a client's requests: logs in, enforces deadlines, retries by `policy`, and cleans up.
 
-A write into a dead connection has an unknown outcome. So if an endpoint has been quiet, the client probes it
-before it sends a write.
+A write has an unknown outcome if it goes into a dead connection, or a follower forwards it to a dead leader.
+So the client sends a probe first if the endpoint has been quiet, or if another one has just failed.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from time import monotonic
 from typing import Protocol
 from weakref import WeakSet
 
+from pyetcd._native import Channel
 from pyetcd.client import errors, policy
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio.balancer import NEVER, Balancer, Endpoint
+from pyetcd.client.aio.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.config import Config
 from pyetcd.client.dialing import Deadline
@@ -23,7 +24,9 @@ from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, UNAVAILAB
 
 AUTHENTICATE = Rpc("Auth/Authenticate", repeatable=True)
 QUIET_SECONDS = 1.0
-VERDICT_POLL_SECONDS = 0.05
+KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
+END_SECONDS = 0.1
+ELECTION_SECONDS = 3.0  # how long after a failure the cluster may still lack a leader
 
 
 class Resource(Protocol):
@@ -31,6 +34,29 @@ class Resource(Protocol):
 
     async def _shut_down(self, deadline: Deadline) -> None: ...
     def _after_fork(self) -> None: ...
+
+
+class _Exchange(runtime.Stream):
+    """One request and its reply on a stream that stays open. Go's gRPC proxy cancels a half-closed one."""
+
+    def __init__(
+        self,
+        channel: Channel,
+        path: str,
+        request: bytes,
+        metadata: list[tuple[str, str]],
+        timeout: float | None,
+    ) -> None:
+        super().__init__(channel, path, metadata, timeout)
+        self.send(request)
+
+    async def wait(self, seconds: float | None) -> Reply | None:
+        reply = await self.receive(seconds)
+        if reply is not None and reply[1] is not None:
+            # End the stream in order, or the server counts and logs it as a failure.
+            self.half_close()
+            await self.receive(END_SECONDS)
+        return reply
 
 
 class Connection:
@@ -99,8 +125,11 @@ class Connection:
         self, endpoint: Endpoint, rpc: Rpc, request: bytes, token: str, deadline: Deadline
     ) -> Reply:
         if not rpc.repeatable:
-            if monotonic() - endpoint.replied_at > QUIET_SECONDS:
-                reply = await self.send(endpoint, retries.HEALTH, b"", rpc.needs, "", deadline)
+            now = monotonic()
+            unsettled = rpc.needs.needs_leader and now - self.balancer.moved_at < ELECTION_SECONDS
+            if unsettled or now - endpoint.replied_at > QUIET_SECONDS:
+                probe = policy.HAS_QUORUM if unsettled else rpc.needs
+                reply = await self.send(endpoint, probe.path, probe.request, probe, "", deadline)
                 if not policy.is_healthy(reply):
                     return 0, None, reply[2], reply[3], True
             if deadline.passed():
@@ -113,14 +142,18 @@ class Connection:
         """Send a request once. Wait until it is answered, it times out, or the endpoint has failed."""
         balancer, sent_at = self.balancer, monotonic()
         metadata = retries.metadata(token, has_leader=needs.needs_leader)
-        call = runtime.Call(endpoint.channel(), path, request, metadata, deadline.left())
+        kind = _Exchange if path == KEEP_ALIVE else runtime.Call
+        call = kind(endpoint.channel(), path, request, metadata, deadline.left())
         try:
             reply = await call.wait(balancer.step_seconds if balancer.can_fail_over else None)
+            seen_at = NEVER
             while reply is None:
-                if endpoint.failed_at.get(needs, NEVER) > sent_at:
-                    return policy.failure("the member has stopped serving")
+                if verdict := endpoint.verdict(needs, sent_at):
+                    return policy.failure(verdict)
                 balancer.suspect(endpoint, needs, balancer.step_seconds)
-                reply = await call.wait(VERDICT_POLL_SECONDS)
+                # Sleep through a whole check unless its verdict is overdue. Thousands of calls may wait.
+                overdue, seen_at = endpoint.replied_at < seen_at, monotonic()
+                reply = await call.wait(balancer.step_seconds * (1 if overdue else CHECK_STEPS))
         finally:
             call.close()
         if reply[1] is not None:

@@ -113,17 +113,20 @@ class Call(_Inbox):
 class Stream:
     """A streaming call. It is cancelled when it is closed or garbage-collected."""
 
-    def __init__(self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]]) -> None:
+    def __init__(
+        self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]], timeout: float | None = None
+    ) -> None:
         reactor = _reactor()
         self._calls = reactor.calls
-        self._inbox = _Inbox(reactor, self._calls.open(channel, path, metadata))
+        self._inbox = _Inbox(reactor, self._calls.open(channel, path, metadata, timeout))
 
-    def send(self, request: bytes, *, last: bool = False) -> None:
+    def send(self, request: bytes) -> None:
         self._calls.send(self._inbox.number, request)
-        if last:
-            self._calls.half_close(self._inbox.number)
 
-    async def receive(self, seconds: float) -> Reply | None:
+    def half_close(self) -> None:
+        self._calls.half_close(self._inbox.number)
+
+    async def receive(self, seconds: float | None) -> Reply | None:
         """Return the next reply, or None after `seconds`. A reply without a message ends the stream."""
         if self._inbox.reactor is not _reactor():
             return failure("the stream belongs to another event loop")

@@ -152,7 +152,8 @@ class Maintenance:
         connection.discard_token(connection.token(connection.deadline()))  # a stream is not retried
         metadata = retries.metadata(connection.token(connection.deadline()))
         with closing(runtime.Stream(connection.balancer.current.channel(), SNAPSHOT, metadata)) as stream:
-            stream.send(b"", last=True)
+            stream.send(b"")
+            stream.half_close()
             while True:
                 reply = stream.receive(connection.config.timeout)
                 _, message, code, text, _ = reply or failure("the snapshot stream has stalled")

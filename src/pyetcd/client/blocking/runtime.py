@@ -56,12 +56,13 @@ class _Reactor:
         self._poller: _Poller | None = None
 
     def stream_calls(self) -> Calls:
-        """Return the table of streams, and start its thread if necessary. The caller holds the lock."""
-        if self._poller is None:
-            poller = _Poller()
-            spawn(lambda: self._deliver(poller), "pyetcd-streams")
-            self._poller = poller
-        return self._poller.calls
+        """Return the table of streams, and start its thread if necessary."""
+        with self.lock:
+            if self._poller is not None:
+                return self._poller.calls
+            poller = self._poller = _Poller()
+        spawn(lambda: self._deliver(poller), "pyetcd-streams")  # gevent switches here, so hold no lock
+        return poller.calls
 
     def _deliver(self, poller: _Poller) -> None:
         while self is _reactor:  # a greenlet, unlike a thread, survives a fork
@@ -120,20 +121,23 @@ class Call:
 class Stream:
     """A streaming call. It is cancelled when it is closed or garbage-collected."""
 
-    def __init__(self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]]) -> None:
+    def __init__(
+        self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]], timeout: float | None = None
+    ) -> None:
         self._reactor = _reactor
         self._inbox: queue.SimpleQueue[Reply] = queue.SimpleQueue()
+        self._calls = _reactor.stream_calls()
         with _reactor.lock:
-            self._calls = _reactor.stream_calls()
-            self._number = self._calls.open(channel, path, metadata)
+            self._number = self._calls.open(channel, path, metadata, timeout)
             _reactor.inboxes[self._number] = self._inbox
 
-    def send(self, request: bytes, *, last: bool = False) -> None:
+    def send(self, request: bytes) -> None:
         self._calls.send(self._number, request)
-        if last:
-            self._calls.half_close(self._number)
 
-    def receive(self, seconds: float) -> Reply | None:
+    def half_close(self) -> None:
+        self._calls.half_close(self._number)
+
+    def receive(self, seconds: float | None) -> Reply | None:
         """Return the next reply, or None after `seconds`. A reply without a message ends the stream."""
         if self._reactor is not _reactor:
             return failure("the stream belongs to the parent process")
