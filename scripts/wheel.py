@@ -109,6 +109,8 @@ def prove(wheel: Path, packages: list[str]) -> None:
         smoke = Path(__file__).with_name("smoke.py")
         expected = "interpreted" if "-abi3-" in wheel.name else "compiled"
         subprocess.run([str(python), "-I", str(smoke), expected], check=True, env=environment, cwd=made)
+        examples = Path(__file__).with_name("client_examples.py")
+        subprocess.run([str(python), "-I", str(examples)], check=True, env=environment, cwd=made)
 
 
 def main() -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-import shutil
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from release.project import BUILD, OLDEST_GLIBC, PROJECT, ROOT, copy, digest, emptied, files_in, run, tool
@@ -37,43 +37,47 @@ def crate() -> Path:
     return BUILD / "crate" / "release" / "lib_native.so"
 
 
-def compiler() -> Path:
-    """Install mypyc and the type stubs that it needs."""
-    return _install("mypyc", ["mypy", "setuptools", "types-PyYAML", "types-protobuf"])
-
-
 def sources() -> Path:
     """Copy src/, compile its hot modules for the bundled interpreter, and return the copy."""
-    project = BUILD / "project"
-    for path in files_in(project / "src"):
-        if path.suffix != ".so":
-            path.unlink()
-    built = shutil.ignore_patterns("*.so", "__pycache__", "*.egg-info", ".*")
-    shutil.copytree(ROOT / "src", project / "src", ignore=built, dirs_exist_ok=True)
-    for name in ("pyproject.toml", "scripts/compile.py"):
-        copy(ROOT / name, project / name)
-    run(
-        sys.executable,
-        project / "scripts" / "compile.py",
-        PYTHONPATH=f"{compiler()}:{packages()}",
-        CC=tool("gcc"),
-        CFLAGS=f"-DNDEBUG -fno-strict-overflow -ffile-prefix-map={BUILD}=.",
-        LDSHARED=f"{tool('gcc')} -shared",
-    )
-    return project / "src"
+    # Every source counts, because mypyc inlines constants from modules that it does not compile.
+    inputs = [path for path in files_in(ROOT / "src") if path.suffix not in (".so", ".pyc")]
+    inputs += [ROOT / "pyproject.toml", ROOT / "scripts" / "compile.py"]
+
+    def build(project: Path) -> None:
+        for path in inputs:
+            copy(path, project / path.relative_to(ROOT))
+        mypyc = _install("mypyc", ["mypy", "setuptools", "types-PyYAML", "types-protobuf"])
+        run(
+            sys.executable,
+            project / "scripts" / "compile.py",
+            PYTHONPATH=f"{mypyc}:{packages()}",
+            CC=tool("gcc"),
+            CFLAGS=f"-DNDEBUG -fno-strict-overflow -ffile-prefix-map={BUILD}=.",
+            LDSHARED=f"{tool('gcc')} -shared",
+        )
+
+    return _cached("project", inputs, build) / "src"
 
 
 def _install(name: str, requirements: list[str]) -> Path:
     """Install the locked versions of `requirements`, from wheels that run on the oldest glibc."""
-    target, stamp = BUILD / name, BUILD / f"{name}.made-of"
-    made_of = f"{requirements} {digest([LOCK], ROOT)}"
-    if not stamp.exists() or stamp.read_text() != made_of:
-        stamp.unlink(missing_ok=True)
-        tags = [*(f"manylinux_2_{minor}" for minor in range(OLDEST_GLIBC, 16, -1)), "manylinux2014"]
+    tags = [*(f"manylinux_2_{minor}" for minor in range(OLDEST_GLIBC, 16, -1)), "manylinux2014"]
+
+    def build(target: Path) -> None:
         run(
             *(sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--root-user-action=ignore"),
             *("--only-binary=:all:", *(f"--platform={tag}_x86_64" for tag in tags)),
-            *("--require-hashes", "--constraint", LOCK, "--target", emptied(target), *requirements),
+            *("--require-hashes", "--constraint", LOCK, "--target", target, *requirements),
         )
+
+    return _cached(name, [ROOT / "pyproject.toml"], build)
+
+
+def _cached(name: str, inputs: list[Path], build: Callable[[Path], None]) -> Path:
+    """Return the folder `name`, built anew if `inputs`, the lock file or this module have changed."""
+    stamp, made_of = BUILD / f"{name}.made-of", digest([*inputs, LOCK, Path(__file__)], ROOT)
+    if not stamp.exists() or stamp.read_text() != made_of:
+        stamp.unlink(missing_ok=True)
+        build(emptied(BUILD / name))
         stamp.write_text(made_of)
-    return target
+    return BUILD / name

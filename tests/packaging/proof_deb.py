@@ -28,9 +28,9 @@ def serves_pyetcd(machine: Machine) -> bool:
     return "pyetcd" in machine.sh("/proc/$(pidof etcd)/exe --version")
 
 
-def replace_debians(machine: Machine) -> None:
+def replace_debians(machine: Machine, install: str = OURS) -> None:
     machine.sh(f"{DEBIANS}; echo '{SETTINGS}' >/etc/default/etcd; systemctl restart etcd; etcdctl put old 1")
-    assert "Copied the data of etcd 3.4" in machine.sh(OURS)
+    assert "Copied the data of etcd 3.4" in machine.sh(install)
     assert serves_pyetcd(machine)
     assert ", mine, " in machine.sh("etcdctl put new 1; etcdctl member list")
 
@@ -49,7 +49,8 @@ def test_it_serves_once_installed_and_leaves_the_data_when_purged(machine: Machi
 
 
 def test_purging_the_replaced_package_keeps_data_and_settings(machine: Machine) -> None:
-    replace_debians(machine)
+    replace_debians(machine, "dpkg -i /srv/pyetcd.deb")
+    machine.sh("dpkg -i /srv/pyetcd.deb; dpkg-reconfigure pyetcd")
     machine.sh("apt-get purge --yes etcd-server; systemctl is-enabled etcd; systemctl restart etcd")
     assert machine.sh("cat /etc/default/etcd") == SETTINGS
     assert machine.sh(KEYS) == "new old"
