@@ -167,12 +167,17 @@ def test_members_compact_by_size_and_defragment_beside_a_go_member(start: Start)
             {"auto-defrag": "true", "auto-compaction-mode": "size", "auto-compaction-retention": "2MB"}
         )
         cluster.restart(member)
-    cluster.move_leader(ours[0])
+
+    def history_fits() -> bool:
+        if cluster.leader() not in ours:  # a slow disk may cause an election at any time
+            cluster.move_leader(ours[0])
+        return ours[0].client.status().dbSizeInUse <= 2_000_000
+
+    until(history_fits, "the history fits", 3 * UNASKED_SECONDS)
     for member in ours:
         assert member.output.wait("completed auto defragmentation", 3 * UNASKED_SECONDS)
         assert member.client.status().dbSize < 25 * len(VALUE)
         with urlopen(f"{member.peer_url}/pyetcd/defrag") as answer:
             assert answer.read() == b"idle"
-    until(lambda: ours[0].client.status().dbSizeInUse <= 2_000_000, "the history fits", UNASKED_SECONDS)
     revision = ours[0].client.range(b"a").header.revision
     assert ours[0].client.ask("KV/Range", RangeRequest(key=b"a", revision=revision - 1), RangeResponse).kvs
