@@ -19,18 +19,18 @@ class Both:
         self.program = str(real)
         self._ours = Etcdctl("")
 
-    def real(self, *args: str, stdin: bytes = b"") -> Ran:
+    def real(self, *args: str) -> Ran:
         done = subprocess.run(
             [self.program, *args],
-            input=stdin,
+            stdin=subprocess.DEVNULL,
             capture_output=True,
             env=self._ours.variables(),
             timeout=60,
         )
         return Ran(done.returncode, done.stdout, NOTE.sub(b"", done.stderr))
 
-    def ours(self, *args: str, stdin: bytes = b"") -> Ran:
-        return self._ours(*args, stdin=stdin)
+    def ours(self, *args: str) -> Ran:
+        return self._ours(*args)
 
     def same(self, *args: str) -> Ran:
         """Assert that both programs give the same exit code, output and errors. Return that result."""

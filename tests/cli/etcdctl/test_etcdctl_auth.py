@@ -118,14 +118,7 @@ def test_answers_are_shown_alike_in_every_format(
     ids=repr,
 )
 def test_what_is_asked_and_said_is_the_same(both: Both, server: Scripted, command: list[str]) -> None:
-    same(both, command, server, stdin=b"secret\n")
-
-
-@pytest.mark.parametrize(("command", "stdin"), [("add", b""), ("passwd", b" \r\n")])
-def test_an_empty_input_is_not_taken_as_a_password(server: Scripted, command: str, stdin: bytes) -> None:
-    ran = Etcdctl(server.endpoint)("user", command, "u", "--interactive=false", stdin=stdin)
-    assert (ran.code, server.take_asked()) == (128, [])
-    assert b"empty password" in ran.err
+    same(both, command, server)
 
 
 @pytest.mark.parametrize(

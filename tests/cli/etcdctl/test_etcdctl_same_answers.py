@@ -91,13 +91,12 @@ def follower() -> Iterator[Scripted]:
         yield server
 
 
-def same(both: Both, args: list[str], *servers: Scripted, stdin: bytes = b"") -> None:
+def same(both: Both, args: list[str], *servers: Scripted) -> None:
     """The same questions to each of the servers, and the same shown of the answers."""
     asked: list[object] = []
     shown = []
-    endpoints = ",".join(server.endpoint for server in servers)
     for run in (both.real, both.ours):
-        shown.append(run(*args, f"--endpoints={endpoints}", stdin=stdin))
+        shown.append(run(*args, f"--endpoints={','.join(server.endpoint for server in servers)}"))
         asked.append([server.take_asked() for server in servers])
     assert shown[1] == shown[0], args
     assert asked[1] == asked[0], args

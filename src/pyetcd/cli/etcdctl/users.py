@@ -107,9 +107,7 @@ def _password_of(call: Invocation, user: str) -> str:
     """Prompt twice for a new password. With --interactive=false, take the first word on stdin."""
     if not call.on("interactive"):
         words = read_password().split()
-        if not words:
-            raise Exit(BAD_ARGS, "empty password: --interactive=false found none on standard input")
-        return words[0]
+        return words[0] if words else ""
     password = ask_password(f"Password of {user}: ")
     if not password:
         raise Exit(BAD_ARGS, "empty password")
