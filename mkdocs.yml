@@ -58,6 +58,8 @@ nav:
       - operations/index.md
       - Clusters: operations/clusters.md
       - Backup and recovery: operations/backup.md
+      - Continuous archive: operations/archive.md
+      - Working with keys: operations/keys.md
       - Space: operations/space.md
       - Versions: operations/versions.md
       - TLS and users: operations/security.md
@@ -65,7 +67,18 @@ nav:
       - Inspecting a cluster: operations/data.md
       - Tuning and systemd: operations/tuning.md
   - Troubleshooting: troubleshooting.md
-  - In Python: embedding.md
+  - In the browser: ui.md
+  - Python:
+      - python/index.md
+      - Installing: python/install.md
+      - Leases, locks, elections: python/locks.md
+      - Connections: python/connections.md
+      - Administration: python/administration.md
+      - Tests and embedding: embedding.md
+      - Exploring data: explore.md
+      - From python-etcd3: python/from-python-etcd3.md
+      - From aetcd: python/from-aetcd.md
+      - From etcd3gw: python/from-etcd3gw.md
   - Reference:
       - etcd: reference/etcd.md
       - etcdctl: reference/etcdctl.md
