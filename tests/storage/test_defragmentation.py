@@ -319,3 +319,20 @@ def test_another_database_that_takes_the_place_meanwhile_is_copied_instead(tmp_p
         check_file(tmp_path / "db", writer.model)
 
     run(work)
+
+
+def test_a_copy_goes_on_after_a_leaf_that_is_larger_than_a_batch(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(defrag, "COMMIT_BYTES", 1)
+    rows = [(b"%d" % number, bytes(defrag.BATCH_BYTES)) for number in range(9)]
+
+    async def defragment() -> None:
+        backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)
+        for key, value in rows:
+            backend.put(b"lease", key, value)
+        await Defragmentation(OsFiles(), backend, None, sync=False).run()
+        assert backend.scan(b"lease", b"") == rows
+        await backend.close()
+
+    asyncio.run(defragment())

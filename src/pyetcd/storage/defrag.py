@@ -358,7 +358,7 @@ def batches(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[Batch]:
     for keys, values in pin.leaves(bucket, start):
         first = bisect_left(keys, start)
         batch.update(zip(keys[first:], values[first:], strict=True))
-        size += sum(map(len, values))
+        size += sum(map(len, values[first:]))
         if len(batch) >= BATCH_ITEMS or size >= BATCH_BYTES:
             yield batch
             batch, size = {}, 0
