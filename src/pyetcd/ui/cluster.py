@@ -7,7 +7,7 @@ from typing import Final
 from pyetcd import explore
 from pyetcd.client.results import KeyValue
 from pyetcd.ui.context import Context
-from pyetcd.ui.messages import Id, Steps, fields, id_text
+from pyetcd.ui.messages import Id, Steps, fields, id_text, paced
 from pyetcd.ui.values import preview
 
 DEFRAGMENT_SECONDS: Final = 600.0
@@ -60,7 +60,7 @@ def revoke_lease(context: Context, *, id: Id, typed: str = "") -> None:
 
 
 def locks(context: Context) -> Steps:
-    for step in explore.locks(context.client):
+    for step in paced(explore.locks(context.client)):
         queues = [
             fields(queue) | {"holder": _claim(queue.holder), "waiters": [kv.key for kv in queue.waiters]}
             for queue in step.result

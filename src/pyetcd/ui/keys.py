@@ -8,7 +8,7 @@ from typing import Final
 
 from pyetcd import explore
 from pyetcd.ui.context import Context
-from pyetcd.ui.messages import Steps
+from pyetcd.ui.messages import Steps, paced
 from pyetcd.ui.values import described, preview
 
 IDLE_SECONDS: Final = 0.5  # an idle watch yields this often, so that it can be stopped
@@ -72,7 +72,7 @@ def changes(context: Context, *, prefix: bytes) -> Steps:
 
 
 def space(context: Context, *, prefix: bytes, separator: bytes) -> Steps:
-    yield from explore.space(context.client, prefix, separator=separator)
+    yield from paced(explore.space(context.client, prefix, separator=separator))
 
 
 def save(

@@ -13,16 +13,19 @@ import base64
 import dataclasses
 import inspect
 import json
-from collections.abc import Callable, Generator
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
-from typing import Final, NewType, get_args, get_origin
+from typing import Final, NewType, TypeVar, get_args, get_origin
 
 from pyetcd import explore
 from pyetcd.client import errors
 
+T = TypeVar("T")
 Id = NewType("Id", int)
 Steps = Generator[object, None, None]
 
+PACE_SECONDS: Final = 0.25
 ID_FIELDS: Final = frozenset({"id", "lease", "leader", "cluster_id"})
 # For each failure: the kind that the page acts on, and the text that it shows. The first match counts.
 FAILURES: Final[tuple[tuple[type[Exception], str, str], ...]] = (
@@ -75,6 +78,18 @@ def response_lines(run: Callable[[], object]) -> Generator[bytes, None, None]:
         yield _line(error=text.format(error), kind=kind)
     else:
         yield _line(end=True)
+
+
+def paced(steps: Iterable[T]) -> Iterator[T]:
+    """Thin out steps of which each replaces the one before. The first and the last always pass."""
+    due = 0.0
+    held: list[T] = []
+    for step in steps:
+        held = [step]
+        if time.monotonic() >= due:
+            yield held.pop()
+            due = time.monotonic() + PACE_SECONDS
+    yield from held
 
 
 def fields(result: object, *properties: str) -> dict[str, object]:

@@ -1,10 +1,12 @@
 // Shows values and differences.
 
-import { h } from "./dom.js";
-import { empty } from "./widgets.js";
+import { fill, h } from "./dom.js";
+import { plural } from "./format.js";
+import { button, empty } from "./widgets.js";
 
 export const FORMS = { kubernetes: "Kubernetes", json: "JSON", yaml: "YAML", text: "Text", bytes: "Bytes" };
 
+const LINES_AT_FIRST = 2000;
 const COLOURED_LENGTH_MAX = 100_000;
 const YAML_TOKENS = /(?<name>[\w./-]{1,200}(?=:(?: |$)))/gm;
 const TOKENS = {
@@ -25,26 +27,34 @@ function coloured(text, tokens) {
   return [parts, text.slice(end)];
 }
 
-export const valueBlock = ({ form, text }) =>
-  text ? h(`pre.value.${form}`, { tabindex: 0 }, coloured(text, TOKENS[form])) : empty("The value is empty.");
+/** Show `draw(lines)`. Laying out a megabyte takes seconds, so a long text waits for a click. */
+function block(look, lines, draw) {
+  const text = h(`pre${look}`, { tabindex: 0 }, draw(lines.slice(0, LINES_AT_FIRST)));
+  if (lines.length <= LINES_AT_FIRST) return text;
+  const more = h("div.working", button(`Show all ${plural(lines.length, "line")}`, showAll));
+  function showAll() {
+    fill(text, draw(lines)).focus();
+    more.remove();
+  }
+  return h("div", text, more);
+}
+
+export function valueBlock({ form, text }) {
+  if (!text) return empty("The value is empty.");
+  return block(`.value.${form}`, text.split("\n"), (lines) => coloured(lines.join("\n"), TOKENS[form]));
+}
 
 /** Show `text`, and mark the lines that `original` does not have. */
 export function markedBlock(text, original) {
   const known = new Set(original.split("\n"));
-  return h(
-    "pre.diff",
-    { tabindex: 0 },
-    text.split("\n").map((line) => h(known.has(line) ? "span" : "mark", `${line}\n`)),
+  return block(".diff", text.split("\n"), (lines) =>
+    lines.map((line) => h(known.has(line) ? "span" : "mark", `${line}\n`)),
   );
 }
 
 const LINE_TAGS = { "+": "ins", "-": "del", " ": "span" };
 
-export const diffBlock = (lines) =>
-  lines.length
-    ? h(
-        "pre.diff",
-        { tabindex: 0 },
-        lines.map((line) => h(LINE_TAGS[line[0]] ?? "span.muted", line)),
-      )
-    : empty("No difference in the value.");
+export function diffBlock(diff) {
+  if (!diff.length) return empty("No difference in the value.");
+  return block(".diff", diff, (lines) => lines.map((line) => h(LINE_TAGS[line[0]] ?? "span.muted", line)));
+}

@@ -41,7 +41,7 @@ function versionCard(key, version, current) {
       "span.row",
       `Revision ${revision}`,
       changeBadge(version.change),
-      version.size !== null && h("small", size(version.size)),
+      version.size !== null && h("small.optional", size(version.size)),
     ),
     revision === current?.mod_revision ? badge("current") : restore,
     diffBlock(version.diff),

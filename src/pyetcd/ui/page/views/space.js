@@ -2,7 +2,7 @@
 
 import { steps } from "../api.js";
 import { h, icon, update } from "../dom.js";
-import { number, size } from "../format.js";
+import { number, plural, size } from "../format.js";
 import { crumbs, rightsNotice, separator } from "../prefixes.js";
 import { href } from "../routes.js";
 import { bar, card, empty, figures, heading, keyLink, table } from "../widgets.js";
@@ -43,6 +43,7 @@ function usage(asked, { total, prefixes, most_changed, largest }) {
       ".narrow",
     ],
   ];
+  const unlisted = prefixes.reduce((rest, row) => rest - row.keys, total.keys);
   const top = (title, entries, column) =>
     card(
       title,
@@ -52,11 +53,12 @@ function usage(asked, { total, prefixes, most_changed, largest }) {
         : empty("None."),
     );
   return [
-    figures(["Size", size(total.size)], ["Keys", number(total.keys)], ["Writes to these keys", number(total.changes)]),
+    figures(["Size", size(total.size)], ["Keys", number(total.keys)], ["Writes", number(total.changes)]),
     h(
       "section.card",
       h("header.row", crumbs("space", asked)),
       total.keys ? table(columns, prefixes) : empty("There are no keys here."),
+      unlisted > 0 && h("p.padded.muted", `Smaller prefixes hold ${plural(unlisted, "more key")}.`),
     ),
     h(
       "div.columns",

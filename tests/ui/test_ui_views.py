@@ -1,0 +1,327 @@
+"""Each view in Chromium, against pyetcd and real etcd, with TLS and authentication."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from pathlib import Path
+
+import pytest
+from cluster import Cluster, until
+from playwright.sync_api import Browser, expect
+from ui_harness import CONFIG_MAP, SECONDS, Tab, Ui
+
+from pyetcd import Client, Compacted, connect
+from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
+
+
+def test_cluster_compacts_defragments_and_saves_a_snapshot(tab: Tab, root: Client) -> None:
+    old = root.put("k", "old").revision
+    root.put("k", "new")
+    for index in range(3):
+        root.put(f"large{index}", bytes(1_000_000))
+    tab.visit("cluster")
+    expect(tab.row("leader")).to_contain_text(root.maintenance.status().version)
+    tab.sees(f"Revision{old + 4}")
+    tab.press("Compact")
+    tab.confirm("Compact")
+    with pytest.raises(Compacted):
+        root.get("k", revision=old)
+    tab.press("Defragment")
+    tab.confirm("Defragment")
+    tab.press("Save snapshot")
+    snapshot = tab.download().read_bytes()
+    assert len(snapshot) > 3_000_000
+    assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
+    tab.sees("Puts per secondpeak")
+
+
+def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
+    browser: Browser, kind: str, tmp_path: Path
+) -> None:
+    with Cluster(tmp_path, [kind] * 3, unsafe_no_fsync=True, election_timeout=3000) as cluster:
+        chosen = cluster.follower()
+        with Ui(f"--endpoints={chosen.client_url}", "--write") as ui, Tab(browser, ui) as tab:
+            tab.sees("3 of 3 members up")
+            tab.press("Make leader", tab.row(chosen.name))
+            tab.confirm("Make leader")
+            assert cluster.leader() is chosen
+            alarm = AlarmRequest(action=AlarmRequest.ACTIVATE, memberID=cluster.id_of(chosen), alarm=NOSPACE)
+            chosen.client.ask("Maintenance/Alarm", alarm, AlarmResponse)
+            tab.sees("NOSPACE")
+            tab.press("Disarm")
+            tab.confirm("Disarm")
+            tab.sees("0 alarms")
+            dead = cluster.follower()
+            dead.kill()
+            expect(tab.row(dead.name)).to_contain_text("unreachable")
+            ui.process.kill()
+            tab.sees("etcdctl ui does not respond")
+            tab.sees("StatusUnknown")
+
+
+def test_keys_shows_a_tree_and_a_list_and_searches(tab: Tab, root: Client) -> None:
+    for key, value in ("app/db/host", "a Needle"), ("app/db/port", "5432"), ("app/x:y", "12345"):
+        root.put(key, value)
+    tab.visit("keys")
+    tab.follow("app/")
+    expect(tab.rows).to_contain_text(["db/2 keys", "x:y5 B"])
+    tab.press("List")
+    expect(tab.rows).to_contain_text(["app/db/host", "app/db/port", "app/x:y"])
+    tab.field("Text in keys or values").fill("needle")
+    tab.press("Search")
+    tab.sees("1 key found")
+    expect(tab.rows).to_contain_text("app/db/host")
+    tab.visit("keys")
+    for separator, folder in (":", "app/x:1 key"), ("/", "app/3 keys"):
+        tab.field("Separator").fill(separator)
+        tab.press("Search")
+        tab.sees(folder)
+
+
+@pytest.mark.parametrize("text", ["", "key"])
+def test_keys_and_matches_load_on_scrolling(tab: Tab, root: Client, text: str) -> None:
+    keys = [f"key{index:03}" for index in range(150)]
+    for key in keys:
+        root.put(key, "")
+    tab.visit("keys", text=text)
+    expect(tab.button("Load more")).to_be_visible()
+    assert tab.rows.count() < len(keys)
+
+    def reaches_the_end() -> bool:
+        tab.page.keyboard.press("End", delay=200)
+        return tab.rows.count() >= len(keys)
+
+    until(reaches_the_end, "all keys are listed", SECONDS)
+    expect(tab.rows.locator("code")).to_have_text(keys)
+
+
+def test_deleting_keys_shows_the_count_and_an_export_brings_them_back(tab: Tab, root: Client) -> None:
+    stored = {b"/a/1": b"one", b"/a/\xff": b"\0\xfe", b"/ab": b"stays"}
+    for key, value in stored.items():
+        root.put(key, value)
+    tab.visit("keys", prefix="/a/")
+    tab.press("Export")
+    exported = tab.download().read_bytes()
+    tab.press("Delete keys")
+    tab.sees("Delete 2 keys?")
+    tab.page.keyboard.type("/a")
+    expect(tab.button("Delete", tab.dialog)).to_be_disabled()
+    tab.page.keyboard.type("/")
+    tab.confirm("Delete")
+    assert [kv.key for kv in root.list()] == [b"/ab"]
+    tab.follow("Import")
+    tab.compare("keys.json", exported)
+    tab.press("Write 2 keys")
+    tab.confirm("Write")
+    assert {kv.key: kv.value for kv in root.list()} == stored
+
+
+def test_a_key_is_created_edited_with_its_lease_copied_and_deleted(tab: Tab, root: Client) -> None:
+    key = "é #&%+".encode() + b"\xff\\"
+    tab.visit("keys")
+    tab.press("New key")
+    tab.field("Key").fill(r"é #&%+\xff\\")
+    tab.field("Value").fill('{"a":')
+    tab.field("Format").select_option("json")
+    tab.press("Save", tab.dialog)
+    expect(tab.dialog.get_by_role("alert")).to_contain_text("line 1")
+    tab.field("Value").fill('{"a":1}')
+    tab.confirm("Save")
+    tab.sees('"a": 1')
+    tab.press("Bytes")
+    tab.sees("7b 22 61")
+    tab.press("Time to live")
+    tab.field("Time to live in seconds").fill("600")
+    tab.confirm("Save")
+    lease = root.get(key).lease
+    assert root.leases.info(lease).granted_ttl == 600
+    tab.sees(f"{lease:016x}")
+    tab.press("Edit")
+    tab.field("Value").fill("[2]")
+    tab.confirm("Save")
+    assert (root.get(key).value, root.get(key).lease) == (b"[2]", lease)
+    tab.sees("Version3")
+    tab.press("Copy")
+    tab.field("Key").fill("twin")
+    tab.confirm("Save")
+    assert root.get("twin").value == b"[2]"
+    expect(tab.main.locator("h1")).to_have_text("twin")
+    tab.press("Delete")
+    tab.confirm("Delete")
+    assert [kv.key for kv in root.list()] == [key]
+
+
+def test_a_conflict_shows_three_versions_and_overwrites_nothing(tab: Tab, root: Client) -> None:
+    root.put("k", "original")
+    tab.visit("key", key="k")
+    tab.press("Edit")
+    tab.field("Value").fill("mine")
+    for theirs, button in ("theirs", "Save"), ("theirs again", "Overwrite with yours"):
+        root.put("k", theirs)
+        tab.press(button, tab.dialog)
+        expect(tab.dialog.locator("pre")).to_have_text(["original", theirs, "mine"])
+        assert root.get("k").text == theirs
+    tab.confirm("Overwrite with yours")
+    assert root.get("k").text == "mine"
+
+
+def test_a_kubernetes_object_is_decoded_and_has_no_editor(tab: Tab, root: Client) -> None:
+    root.put("/registry/configmaps/default/demo", CONFIG_MAP)
+    tab.visit("key", key="/registry/configmaps/default/demo")
+    tab.sees("kind: ConfigMap")
+    tab.sees("read-only")
+    expect(tab.button("Edit")).to_have_count(0)
+
+
+def test_history_shows_differences_and_puts_back_a_deleted_value(tab: Tab, root: Client) -> None:
+    revisions = [root.put("story", f"same\nline {index}\n").revision for index in range(26)]
+    root.delete("story")
+    root.compact(revisions[2])
+    tab.visit("key", key="story")
+    tab.sees("does not exist")
+    tab.follow("History")
+    version = tab.main.locator("section", has_text=f"Revision {revisions[7]}")
+    expect(version.locator("del, ins")).to_contain_text(["line 6", "line 7"])
+    version.scroll_into_view_if_needed()
+    tab.sees("Older versions have been compacted")
+    expect(tab.main.locator("section")).to_have_count(25)
+    tab.press(f"Put back revision {revisions[7]}")
+    tab.confirm("Put back")
+    assert root.get("story").text == "same\nline 7\n"
+
+
+def test_changes_are_live_and_can_be_paused_and_filtered(tab: Tab, root: Client) -> None:
+    tab.visit("changes", prefix="/live/")
+    tab.sees("Live")
+    root.put("/other", "")
+    root.put("/live/a", "first")
+    expect(tab.rows).to_contain_text("created/live/afirst")
+    tab.press("Pause")
+    root.put("/live/b", "second")
+    root.delete("/live/a")
+    tab.sees("3 events")
+    expect(tab.rows).to_have_count(1)
+    tab.press("Resume")
+    expect(tab.rows).to_contain_text(["deleted/live/a", "/live/b", "/live/a"])
+    tab.field("Filter").fill("SECOND")
+    expect(tab.rows).to_have_count(1)
+    tab.follow("/live/b")
+    expect(tab.main.locator("pre")).to_have_text("second")
+
+
+def test_leases_shows_holders_and_revokes(tab: Tab, root: Client) -> None:
+    first, second = root.leases.grant(600), root.leases.grant(900)
+    root.put(f"jobs/{first:x}", "", lease=first)
+    root.put(f"jobs/{second:x}", "", lease=second)
+    root.put(f"primary/{first:x}", "node-1", lease=first)
+    tab.visit("leases")
+    expect(tab.row("lock")).to_contain_text(f"lease {first:016x}")
+    expect(tab.row("election")).to_contain_text("node-1")
+    tab.press("Revoke", tab.row("of 10 min"))
+    tab.sees("This deletes 2 keys")
+    tab.page.keyboard.type(f"{first:016x}")
+    tab.confirm("Revoke")
+    expect(tab.row("lock")).to_contain_text(f"lease {second:016x}")
+    assert root.leases.ids() == [second]
+    tab.sees("of 15 min")
+    root.leases.revoke(second)
+    tab.sees("ended")
+
+
+def test_space_ranks_prefixes_and_leads_to_them(tab: Tab, root: Client) -> None:
+    root.put("large/files/a", "x" * 50_000)
+    for _ in range(3):
+        root.put("busy/counter", "")
+    tab.visit("space")
+    expect(tab.rows.first).to_contain_text("large/50 kB")
+    expect(tab.main.locator("section", has_text="Most changed")).to_contain_text("busy/counter3")
+    tab.follow("large/")
+    tab.follow("Browse large/files/")
+    expect(tab.field("Prefix")).to_have_value("large/files/")
+
+
+def test_access_changes_users_roles_and_permissions(tab: Tab, root: Client, options: dict[str, str]) -> None:
+    def set_password(password: str, button: str) -> None:
+        tab.field("Password").fill(password)
+        tab.field("Password again").fill(password)
+        tab.confirm(button)
+
+    tab.visit("access")
+    tab.press("New role")
+    tab.field("Name").fill("audit")
+    tab.confirm("Create")
+    tab.press("Grant permission", tab.row("audit"))
+    tab.field("Key or prefix").fill("/logs/")
+    tab.confirm("Grant")
+    tab.press("New user")
+    tab.field("Name").fill("bob")
+    set_password("first", "Create")
+    tab.press("Set password", tab.row("bob"))
+    set_password("second", "Save")
+    tab.press("Grant role", tab.row("bob"))
+    tab.field("Role").select_option("audit")
+    tab.confirm("Grant")
+    with connect(**options | {"user": "bob", "password": "second"}, timeout=SECONDS) as bob:
+        assert bob.count("/logs/") == 0
+    tab.field("Key to check").fill("/logs/today")
+    tab.press("Check")
+    expect(tab.main.get_by_role("status").locator("tbody tr")).to_have_text(
+        [re.compile("^bob.*read$"), re.compile("^root")]
+    )
+    for name in "Revoke /logs/ from role audit", "Revoke role audit from bob":
+        tab.press(name)
+        tab.confirm("Revoke")
+    assert root.auth.permissions("audit") == root.auth.roles_of("bob") == []
+    for name in "Delete user bob", "Delete role audit":
+        tab.press(name)
+        tab.confirm("Delete")
+    assert (root.auth.users(), root.auth.roles()) == (["ann", "root"], ["root", "team"])
+
+
+def test_import_writes_the_chosen_keys_unless_they_changed(tab: Tab, root: Client) -> None:
+    for key in "ABC":
+        root.put(f"/env/{key}", "old")
+    tab.visit("import")
+    tab.compare("broken.json", b'{"a": 1,\n')
+    expect(tab.main.get_by_role("alert")).to_contain_text("line 2")
+    tab.field("Prefix to add").fill("/env/")
+    tab.compare("app.env", "A=old\r\nB=new\r\nC=new\r\nD=new\r\nE=new\r\n".encode("utf-16"))
+    tab.sees("2 new, 2 different, 1 same")
+    tab.press("Diff", tab.row("/env/B"))
+    expect(tab.dialog.locator("del, ins")).to_contain_text(["old", "new"])
+    tab.confirm("Close")
+    tab.field("Write /env/E").uncheck()
+    root.put("/env/C", "theirs")
+    tab.press("Write 3 keys")
+    tab.confirm("Write")
+    tab.sees("Skipped 1 key that changed meanwhile: /env/C")
+    assert [kv.text for kv in root.list()] == ["old", "new", "theirs", "new"]
+
+
+def test_a_user_with_some_rights_sees_these_keys_and_a_word_about_the_rest(
+    browser: Browser, flags: list[str], root: Client
+) -> None:
+    for key in "/team/a", "/shared/a", "/private/a":
+        root.put(key, "v")
+    with Ui(*flags, "--user=ann", "--password=ann-secret") as ui, Tab(browser, ui) as tab:
+        tab.sees("Signed in as ann")
+        tab.sees("1 of 1 member up")
+        for view in "keys", "space":
+            tab.visit(view)
+            tab.sees("User ann may read only /shared/*, /team/*. All other keys are hidden.")
+            expect(tab.row("team/").first).to_be_visible()
+            expect(tab.main).not_to_contain_text("private")
+        tab.visit("changes")
+        tab.sees("Live")
+        for key in "/private/b", "/team/b", "/shared/b":
+            root.put(key, "v")
+        expect(tab.rows).to_have_count(2)
+        tab.visit("key", key="/private/a")
+        tab.sees("no permission")
+        tab.visit("key", key="/team/a")
+        tab.sees("Version1")
+        expect(tab.button("Edit")).to_have_count(0)  # no --write
+        tab.follow("Access")
+        expect(tab.row("/team/*")).to_contain_text("read, write")
+        assert tab.errors == []

@@ -1,0 +1,154 @@
+"""Runs `etcdctl ui` and Chromium, for the tests, the pictures and the million-key proof."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from functools import cached_property
+from http.client import HTTPConnection, HTTPMessage
+from pathlib import Path
+from typing import Any, NamedTuple
+from urllib.parse import urlencode, urlsplit
+
+from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
+
+ETCDCTL = Path(sys.executable).with_name("etcdctl")
+CHROMIUM = shutil.which(os.environ.get("CHROMIUM", "chromium"))
+NO_CHROMIUM = "Chromium is missing: install Debian's package chromium, or set CHROMIUM to the program"
+SECONDS = 60
+PATIENCE = (f"--command-timeout={SECONDS}s", f"--dial-timeout={SECONDS}s")
+# The ConfigMap "demo", as Kubernetes' API server stores it.
+CONFIG_MAP = b'k8s\0\n\x0f\n\x02v1\x12\tConfigMap\x12\x08\n\x06\n\x04demo\x1a\0"\0'
+
+expect.set_options(timeout=SECONDS * 1000)
+
+
+class Answer(NamedTuple):
+    status: int
+    headers: HTTPMessage
+    text: str
+
+    @property
+    def lines(self) -> list[Any]:
+        return [json.loads(line) for line in self.text.splitlines()]
+
+
+class Ui:
+    """A running `etcdctl ui`. Either a browser or `token` uses up its code."""
+
+    def __init__(self, *flags: str, browser: Path | None = None) -> None:
+        self.process = subprocess.Popen(
+            [ETCDCTL, "ui", *PATIENCE, *flags, *([] if browser else ["--no-browser"])],
+            stdout=subprocess.PIPE,
+            text=True,
+            env=os.environ | {"BROWSER": str(browser or "")},
+        )
+        self.address = self.process.stdout.readline().removeprefix("Open ").strip()
+        assert self.address, "etcdctl ui did not start"
+        self.origin, self.code = self.address.split("/#code=")
+        self.port = urlsplit(self.origin).port
+
+    def __enter__(self) -> Ui:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.kill()
+        self.process.communicate()
+
+    def request(self, method: str, path: str, body: str = "", **headers: str | None) -> Answer:
+        """Send a request with the page's Origin. A header that is None is left out."""
+        sent = {name: value for name, value in ({"Origin": self.origin} | headers).items() if value}
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=SECONDS)) as connection:
+            connection.request(method, path, body.encode(), sent)
+            response = connection.getresponse()
+            return Answer(response.status, response.headers, response.read().decode())
+
+    @cached_property
+    def token(self) -> str:
+        """The Authorization header of the session."""
+        return "Bearer " + self.request("POST", "/api/session", Authorization=f"Bearer {self.code}").text
+
+    def act(self, action: str, /, **parameters: object) -> Answer:
+        return self.request("POST", f"/api/{action}", json.dumps(parameters), Authorization=self.token)
+
+
+@contextmanager
+def chromium() -> Iterator[Browser]:
+    """While this is open, Playwright occupies the thread's event loop."""
+    assert CHROMIUM, NO_CHROMIUM
+    flags = ["--disable-gpu", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+    with (
+        sync_playwright() as playwright,
+        playwright.chromium.launch(executable_path=CHROMIUM, args=flags) as browser,
+    ):
+        yield browser
+
+
+class Tab:
+    """The page in a new browser profile. Controls are found by the names that a user sees."""
+
+    def __init__(self, browser: Browser, ui: Ui) -> None:
+        self.ui = ui
+        self.page: Page = browser.new_context(viewport={"width": 1280, "height": 760}).new_page()
+        self.page.set_default_timeout(SECONDS * 1000)
+        self.errors: list[object] = []
+        self.page.on("pageerror", lambda error: self.errors.append(error))
+        self.main = self.page.locator("main")
+        self.rows = self.main.locator("tbody tr")
+        self.dialog = self.page.locator("dialog[open]").last
+        self.page.goto(ui.address)
+        self.main.locator("h1").wait_for()
+
+    def __enter__(self) -> Tab:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.page.context.close()
+
+    def visit(self, view: str, **parameters: str) -> None:
+        """Go to a view's address, and return once the previous view has gone."""
+        self.page.evaluate(
+            """hash => {
+                document.querySelectorAll("dialog, #toasts p").forEach((each) => each.remove());
+                history.pushState(null, "", hash);
+                dispatchEvent(new Event("hashchange"));
+            }""",
+            f"#/{view}?{urlencode(parameters)}",
+        )
+
+    def button(self, name: str, within: Locator | None = None) -> Locator:
+        return (within or self.main).get_by_role("button", name=name, exact=True)
+
+    def press(self, name: str, within: Locator | None = None) -> None:
+        self.button(name, within).click()
+
+    def confirm(self, name: str) -> None:
+        """Press a dialog's button, and wait until the dialog has closed."""
+        self.press(name, self.dialog)
+        expect(self.dialog).to_have_count(0)
+
+    def follow(self, name: str) -> None:
+        self.page.get_by_role("link", name=name, exact=True).first.click()
+
+    def field(self, label: str) -> Locator:
+        return self.page.get_by_label(label, exact=True)
+
+    def row(self, text: str) -> Locator:
+        return self.rows.filter(has_text=text)
+
+    def sees(self, text: str) -> None:
+        expect(self.page.locator("body")).to_contain_text(text)
+
+    def download(self) -> Path:
+        with self.page.expect_download() as download:
+            self.confirm("Download")
+        return download.value.path()
+
+    def compare(self, name: str, content: bytes) -> None:
+        self.field("File").set_input_files({"name": name, "mimeType": "text/plain", "buffer": content})
+        self.press("Compare")
