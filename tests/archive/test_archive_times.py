@@ -21,6 +21,12 @@ NOW = 1772460000.0  # 2026-03-02T14:00:00Z
         "23h55m ago",
         "23 hours 55 minutes ago",
         "@1772373900",
+        "1772373900",
+        "Sun Mar  1 02:05:00 PM UTC 2026",
+        "Sun, 01 Mar 2026 15:05:00 +0100",
+        "Sun 2026-03-01 14:05:00 UTC",
+        "March 1, 2026 at 2:05 pm UTC",
+        "yesterday at 2pm -00:05",
     ],
 )
 def test_one_moment_in_many_forms(text: str) -> None:
@@ -34,6 +40,7 @@ def test_one_moment_in_many_forms(text: str) -> None:
         ("2026-03-01", "write it like"),
         ("03/01/2026 14:05", "write it like"),
         ("2026-02-30 14:05", "day"),
+        ("Monday 14:05", "write it like"),
         ("13:00 pm", "1..12"),
         ("14:05 Mars/Olympus", "unknown"),
         ("2026-10-25 02:30 Europe/Berlin", "daylight saving"),

@@ -14,12 +14,19 @@ TEXT_MAX: Final = 100
 _EXAMPLES: Final = '"2026-03-01 14:05:30 +01:00", "yesterday 14:05 Europe/Berlin", "14:05 UTC" or "10m ago"'
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
-_AMOUNT: Final = r"(\d+(?:\.\d+)?) ?(s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?)(?![a-z]) ?"
+_AMOUNT: Final = r"(\d+(?:\.\d+)?) ?(s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?)(?![a-z]) ?"
 _UNIT_SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 _ABSOLUTE: Final = re.compile(
-    r"(?:(?P<day>\d{4}[-/]\d\d[-/]\d\d|today|yesterday)[ T])?"
-    r"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(?:(?P<half>[ap]m)\b)? ?(?P<zone>.*)",
+    r"(?:(?P<day>\d{4}[-/]\d\d[-/]\d\d|today|yesterday)(?:,? (?:at )?|T))?"
+    r"(?P<hour>\d\d?)(?P<rest>:\d\d(?::\d\d(?:[.,]\d+)?)?|(?= ?[ap]m\b)) ?"
+    r"(?:(?P<half>[ap]m)\b)? ?(?P<zone>.*)",
     re.IGNORECASE,
+)
+_WEEKDAY: Final = r"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? )?"
+_NAMED_MONTHS: Final = (
+    r"(?P<day>\d\d?) (?P<month>[a-z]+) (?P<year>\d{4}),? (?P<time>.+)",  # mail and HTTP
+    r"(?P<month>[a-z]+) (?P<day>\d\d?),? (?P<year>\d{4}),? (?P<time>.+)",
+    r"(?P<month>[a-z]+) (?P<day>\d\d?) (?P<time>.+) (?P<year>\d{4})",  # date(1)
 )
 _OFFSET: Final = re.compile(r"(?:UTC|GMT)?([+-])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]+)?")
 
@@ -35,17 +42,25 @@ def parse_time(text: str, now: float) -> tuple[int, str]:
     try:
         if len(text) > TEXT_MAX:
             raise ValueError("it is too long")
-        if re.fullmatch(r"@\d+(\.\d+)?", text):
-            return _unix_ms(datetime.fromtimestamp(float(text[1:]), UTC)), ""
+        if re.fullmatch(r"(@\d+|\d{10})(\.\d+)?", text):
+            return _unix_ms(datetime.fromtimestamp(float(text.lstrip("@")), UTC)), ""
         if re.fullmatch(f"(?:{_AMOUNT})+ago", text.lower()):
             amounts = re.findall(_AMOUNT, text.lower())
             seconds = sum(float(number) * _UNIT_SECONDS[unit[0]] for number, unit in amounts)
             return _unix_ms(datetime.fromtimestamp(now - seconds, UTC)), ""
-        if match := _ABSOLUTE.fullmatch(text):
+        if match := _ABSOLUTE.fullmatch(_with_numeric_date(text)):
             return _absolute(match, now)
     except (ValueError, OverflowError, OSError) as error:
         reason = f": {error}"
     raise ArchiveError(f'cannot read the time "{text[:TEXT_MAX]}"{reason}; write it like {_EXAMPLES}')
+
+
+def _with_numeric_date(text: str) -> str:
+    for form in _NAMED_MONTHS:
+        if match := re.fullmatch(_WEEKDAY + form, text, re.IGNORECASE):
+            day = datetime.strptime(f"{match['day']} {match['month'][:3]} {match['year']}", "%d %b %Y")
+            return f"{day.date()} {match['time']}"
+    return re.sub(f"^{_WEEKDAY}(?=\\d{{4}})", "", text, flags=re.IGNORECASE)  # systemd
 
 
 def _unix_ms(moment: datetime) -> int:
