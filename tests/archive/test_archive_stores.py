@@ -101,6 +101,15 @@ def test_a_directory_that_disappears_is_not_created_again(tmp_path: Path) -> Non
     assert not list(tmp_path.iterdir())
 
 
+def test_the_disk_below_a_mount_point_is_not_filled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = Directory(str(tmp_path))
+    with monkeypatch.context() as mounted:
+        mounted.setattr(os.path, "ismount", lambda path: True)
+        assert store.folders() == []
+    with pytest.raises(ArchiveError, match="no longer mounted"):
+        store.create("a/b/c", [b""])
+
+
 def test_a_full_disk_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(*arguments: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")

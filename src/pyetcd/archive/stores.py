@@ -54,12 +54,14 @@ class Directory:
     """A store in a directory.
 
     With `may_create`, the first use creates the directory. If it disappears later, it is not created again:
-    its file system was probably unmounted, and the archive would fill the disk below.
+    its file system was probably unmounted, and the archive would fill the disk below. For the same reason,
+    a directory that was a mount point must remain one.
     """
 
     def __init__(self, path: str, may_create: bool = False) -> None:
         self._root = os.path.abspath(path)
         self._may_create = may_create
+        self._was_mounted = False
         self._files = OsFiles()
 
     @contextmanager
@@ -70,7 +72,10 @@ class Directory:
                 self._files.mkdir(self._root, parents=True)
                 self._files.fsync_dir(os.path.dirname(self._root))
             self._may_create = False
-            os.stat(self._root)
+            if os.path.ismount(os.path.realpath(self._root, strict=True)):
+                self._was_mounted = True
+            elif self._was_mounted:
+                raise ArchiveError(f"{self._root} is no longer mounted")
             yield path
         except OSError as error:
             raise ArchiveError(f"cannot {verb} {path}: {error.strerror}") from None
