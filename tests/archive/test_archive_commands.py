@@ -160,6 +160,57 @@ def test_expire_keeps_the_last_base_and_what_follows(history: History, tmp_path:
     assert restored_hash(history.place, tmp_path, "--to-revision=5") == history.hashes[5]
 
 
+@pytest.mark.parametrize(("days", "first"), [(0, 1), (30, 1), (9, 4)])
+def test_expire_keeps_what_the_members_promise(history: History, days: int, first: int) -> None:
+    catalog, day = history.catalog(), 86400
+    for base in catalog.bases:
+        assert base.retention_seconds == 7 * day
+        (history.place / f"{base.name}.base").unlink()
+        aged = base.moment._replace(unix_ms=base.moment.unix_ms - 10 * day * 1000)
+        catalog.timeline.write_base(base._replace(moment=aged, retention_seconds=days * day))
+    tool("etcdutl", "archive", "expire", history.place)
+    assert history.catalog().windows()[0].start.revision == first
+
+
+def test_foreign_files_are_no_damage_and_do_not_expire(history: History) -> None:
+    [folder] = history.place.iterdir()
+    paths = [folder / "bases/._000000000001-a-1.base", folder / "log/000000000001.segment.bak"]
+    for path in paths:
+        path.write_text("foreign")
+    tool("etcdutl", "archive", "verify", history.place)
+    tool("etcdutl", "archive", "expire", history.place, "--retention=1ms")
+    assert all(path.exists() for path in paths)
+
+
+def test_a_revision_is_restored_without_the_removals_that_followed_it(tmp_path: Path) -> None:
+    place = tmp_path / "archive"
+
+    def ctl(etcd: Etcd, words: str, code: int = 0) -> str:
+        flags = f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"
+        return tool("etcdctl", *words.split(), *flags, code=code)
+
+    def newest_base_ms() -> int:
+        return read_catalogs(open_objects(str(place)))[0].bases[-1].moment.unix_ms
+
+    with closing(Etcd(tmp_path, archive=place, archive_base_interval="500ms", **QUICK)) as etcd:
+        archived(etcd.client_url)
+        assert (etcd.put(b"key", b"old"), etcd.put(b"key", b"new")) == (2, 3)
+        ctl(etcd, "compact 3 --physical")
+        ctl(etcd, "user delete nobody", code=1)
+        ctl(etcd, "user add ann --no-password")
+        ctl(etcd, "user delete ann")
+        deleted_ms = time.time() * 1000
+        until(lambda: newest_base_ms() > deleted_ms, "a base lacks the user", SECONDS)
+        etcd.stop()
+    for flag, is_undone in (("--to-revision=3", True), ("--to-time=latest", False)):
+        directory = tmp_path / str(is_undone)
+        said = tool("etcdutl", "snapshot", "restore", place, flag, "--data-dir", directory / "data")
+        assert ('"removal": "user delete"' in said) == is_undone
+        with closing(Etcd(directory, unsafe_no_fsync="true")) as etcd:
+            assert ctl(etcd, "user list") == ("ann\n" if is_undone else "")
+            ctl(etcd, "get key --rev=2", code=0 if is_undone else 1)
+
+
 def test_verify_notices_a_state_that_differs_from_the_members(history: History) -> None:
     path, timeline = segment_with(history, b"value6"), history.catalog().timeline
     segment, batches = timeline.segment(int(path.stem))

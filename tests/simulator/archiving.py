@@ -92,6 +92,54 @@ async def archive_of_a_killed_member(stage: Stage) -> None:
     assert stage.cluster.archive.restore(Wish())[0] == last
 
 
+async def archive_of_a_member_killed_after_a_snapshot(stage: Stage) -> None:
+    """The log keeps what the archive lacks, but only within the bound."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    await archived(stage)
+    for store.is_missing in (False, True):
+        await write(stage, machine, 19)
+        machine.lose_power()
+        stage.start_again(machine)
+        await stage.serves()
+        store.is_missing = False
+        await check(stage, machine)
+    assert machine.member is not None
+    for store.is_missing in (False, True):
+        index = machine.member.applied_index
+        await write(stage, machine, 30, 3000)
+        assert machine.member.retention.snapshot_index > index + 15
+
+
+async def archive_of_a_member_with_a_long_log(stage: Stage) -> None:
+    """A restart continues the timeline even if the log is larger than the bound."""
+    [machine] = stage.machines
+    await archived(stage)
+    await write(stage, machine, 30, 2000)
+    stage.cluster.archive.latency = lambda machine: 0.5
+    await restart(stage, machine, stage.cluster.settings["archive"])
+    await write(stage, machine)
+    await check(stage, machine)
+
+
+async def archive_of_the_time_before_a_restart(stage: Stage) -> None:
+    """A restore to a time never lacks a write that was acknowledged before it."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    await archived(stage)
+    for is_killed in (True, False):
+        last = await write(stage, machine, 15)
+        (machine.kill if is_killed else machine.stop)()
+        await asyncio.sleep(10.0)
+        wish = Wish(unix_ms=now_ms(stage) - 5000)
+        stage.start_again(machine)
+        await stage.serves()
+        await archived(stage, await write(stage, machine))
+        if is_killed:
+            assert "a restart lost the times" in refusal(stage, wish)
+            assert f" and revision {last} at " in refusal(stage, wish)
+        else:
+            assert store.restore(wish)[0] == last
+
+
 async def archive_whose_writer_dies_within_an_object(stage: Stage) -> None:
     """The next leader recognises the half-written object, leaves it alone, and loses nothing."""
     store = stage.cluster.archive
@@ -262,12 +310,21 @@ async def archive_that_was_emptied(stage: Stage) -> None:
     await check(stage, leader)
 
 
-def _schedule(steps: Callable[[Stage], Coroutine[Any, Any, None]], size: int, **archive: Any) -> Schedule:
-    return Schedule(steps, size, {"archive": replace(CONFIG, **archive), "snapshot_catchup_entries": 5})
+def _schedule(
+    steps: Callable[[Stage], Coroutine[Any, Any, None]],
+    size: int,
+    snapshot_count: int = 10_000,
+    **archive: Any,
+) -> Schedule:
+    log = {"snapshot_count": snapshot_count, "snapshot_catchup_entries": 5}
+    return Schedule(steps, size, {"archive": replace(CONFIG, **archive), **log})
 
 
 SCHEDULES = (
     _schedule(archive_of_a_killed_member, 1),
+    _schedule(archive_of_a_member_killed_after_a_snapshot, 1, snapshot_count=3, max_pending_bytes=30_000),
+    _schedule(archive_of_a_member_with_a_long_log, 1, max_pending_bytes=30_000),
+    _schedule(archive_of_the_time_before_a_restart, 1),
     _schedule(archive_whose_writer_dies_within_an_object, 3, base_interval_seconds=5.0),
     _schedule(archive_with_two_leaders, 3),
     _schedule(archive_written_by_followers, 3, source="follower"),

@@ -8,6 +8,7 @@ Safety does not depend on who leads, or on clocks:
   leaves a timeline whose tip contradicts its log. So a restored cluster starts a new one, whatever its ID.
 * A base is completed only after the timeline's log has reached it.
 * A segment claims that nothing else happened up to some time only after a linearizable read.
+* Entries from before a restart have lost their times. They begin a run, and no run covers the time before.
 
 The choice of the writer merely avoids duplicate work. The preferred member takes over at once. Any other does
 when the tip has stood still for a while, for example under a leader that does not archive. A member that
@@ -20,6 +21,7 @@ import asyncio
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from itertools import takewhile
 from typing import Final
 
 from pyetcd import logs
@@ -61,6 +63,7 @@ class Archiver:
         self._config = member.config.archive
         self._objects = objects
         self._unix = unix
+        self._started_ms = int(unix() * 1000)
         self._clock = asyncio.get_running_loop().time
         self._backlog = Backlog(opened.storage, self._config.max_pending_bytes)
         self._status = Status(member, self._backlog, registry, self._clock, unix)
@@ -91,6 +94,9 @@ class Archiver:
 
     def leader_changed(self) -> None:
         self._wake.set()
+
+    def needs_log(self, index: int) -> bool:
+        return self._backlog.needs_log(index)
 
     def report(self) -> dict[str, object]:
         return self._status.report()
@@ -237,9 +243,12 @@ class Archiver:
                 return
             start, run = last.end, last.run
             first_ms = batches[0].end.unix_ms if batches else current_ms
+            recovered = list(takewhile(lambda batch: batch.previous < self._backlog.recovered, batches))
             if first_ms < start.unix_ms - SKEW_MS:
                 _log.warn("the clock is behind the archive's", {"milliseconds": start.unix_ms - first_ms})
                 start, run = start._replace(unix_ms=first_ms), tip.free
+            elif recovered and start.unix_ms < self._started_ms:
+                start, run = start._replace(unix_ms=recovered[-1].end.unix_ms), tip.free
             end = batches[-1].end if batches else start
             if end.entry >= goal:
                 end = end._replace(unix_ms=max(end.unix_ms, current_ms))

@@ -7,10 +7,12 @@ has no holes. Beyond its bound it drops its oldest entries.
 from __future__ import annotations
 
 import hashlib
+from bisect import bisect_right
 from collections import deque
+from itertools import accumulate
 from typing import Final
 
-from pyetcd.archive.layout import Batch, Moment
+from pyetcd.archive.layout import LENGTH_BYTES, Batch, Moment
 from pyetcd.raft import Compacted, Entry, MemoryStorage
 
 BATCH_OVERHEAD_BYTES: Final = 320  # the memory that a batch's objects take
@@ -22,6 +24,20 @@ def _size(batch: Batch) -> int:
     return len(batch.data) + len(batch.lengths) + BATCH_OVERHEAD_BYTES
 
 
+def _last_request(log: MemoryStorage) -> int:
+    for index in range(log.last_index(), log.first_index() - 1, -1):
+        [entry] = log.entries(index, index + 1)
+        if entry.data and not entry.type:
+            return index
+    return 0
+
+
+def _newest(entries: list[bytes], bytes_max: int) -> list[bytes]:
+    """Return the last entries that fit, and at least one."""
+    sizes = list(accumulate(len(entry) + LENGTH_BYTES for entry in reversed(entries)))
+    return entries[-max(bisect_right(sizes, bytes_max), 1) :]
+
+
 class Backlog:
     """Begins with what raft's `log` still holds, which lets a restarted member continue its timeline."""
 
@@ -30,7 +46,8 @@ class Backlog:
         self._log = log
         self._bytes_max = bytes_max
         self._batches: deque[Batch] = deque()
-        self.recorded = self._noted_index = log.first_index() - 1
+        self.recorded = self._noted_index = self._archived = self._start = log.first_index() - 1
+        self.recovered = _last_request(log)  # up to this index, the times of the entries are unknown
         self._noted: list[tuple[int, int, float, list[Entry]]] = []
         self._trailing: list[bytes] = []  # entries without a request wait here, because no batch ends in one
 
@@ -61,6 +78,8 @@ class Backlog:
             entries, self._trailing = self._trailing + entries, []
         while entries and not entries[-1]:
             self._trailing.append(entries.pop())
+        if self.recorded == self._start:  # the whole log comes at once, and must leave room for new entries
+            entries = _newest(entries, self._bytes_max * 3 // 4)
         if entries:
             batch = Batch.of(Moment(index - len(self._trailing), revision, unix_ms), entries)
             self._batches.append(batch)
@@ -75,6 +94,10 @@ class Backlog:
     def reaches(self, index: int) -> bool:
         """Return whether all entries that were applied after `index` are here."""
         return (self._batches[0].previous if self._batches else self.recorded - len(self._trailing)) <= index
+
+    def needs_log(self, index: int) -> bool:
+        """Return whether a restart would need the entry at `index`, or an earlier one, to avoid a gap."""
+        return self._archived <= index and self.reaches(self._archived)
 
     def fingerprint(self, index: int) -> str | None:
         """Identify the entry at `index`, or return None if it is not here.
@@ -102,13 +125,15 @@ class Backlog:
 
     def release(self, index: int) -> None:
         """Forget the batches that end before `index`. The entry at `index` stays for its fingerprint."""
+        self._archived = index
         while self._batches and self._batches[0].end.entry < index:
             self.size_bytes -= _size(self._batches.popleft())
 
     def next_segment(self, start: Moment) -> list[Batch]:
         """Return the batches for one segment after `start`, in order of time.
 
-        A segment ends where the clock was set back, so only its first batch can be older than `start`.
+        A segment ends where the clock was set back, so only its first batch can be older than `start`. The
+        recovered entries stay together, because no time belongs to only some of them.
         """
         taken: list[Batch] = []
         size, latest_ms = 0, start.unix_ms
@@ -116,7 +141,8 @@ class Backlog:
             end = batch.end
             if end.entry <= start.entry:
                 continue
-            if size >= SEGMENT_BYTES or (taken and end.unix_ms < latest_ms - SKEW_MS):
+            is_full = size >= SEGMENT_BYTES and batch.previous >= self.recovered
+            if is_full or (taken and end.unix_ms < latest_ms - SKEW_MS):
                 break
             if not taken:  # another member's segment may end within this batch
                 batch = Batch.of(end, batch.entries_after(start.entry))

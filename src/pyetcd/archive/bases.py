@@ -57,6 +57,7 @@ class BaseCopy:
             config.heartbeat_interval_ms,
             config.election_timeout_ms,
             config.feature("LeaseCheckpointPersist"),
+            config.archive.retention_seconds,
         )
         for offset, name in zip(range(0, base.size, PART_BYTES), part_names(base), strict=True):
             data = await in_thread(self._executor, partial(self._pinned.read, offset, PART_BYTES))

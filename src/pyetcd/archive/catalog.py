@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
-from itertools import groupby
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing
@@ -28,7 +28,7 @@ from pyetcd.archive.times import shown
 
 
 class Run(NamedTuple):
-    """Consecutive segments in which no entry is missing and time does not go back."""
+    """Consecutive segments in which no entry is missing, and time neither goes back nor skips."""
 
     numbers: range
     start: Moment
@@ -58,13 +58,12 @@ class Target(NamedTuple):
     entry: int
     revision: int
 
-    @property
-    def base(self) -> Base:
-        return next(
-            base
-            for base in reversed(self.window.bases)
-            if base.moment.entry <= self.entry and base.moment.revision <= self.revision
-        )
+    def base(self, revision_max: int) -> Base:
+        """Return the last base up to a revision, or else the window's first."""
+        for base in reversed(self.window.bases):
+            if base.moment.entry <= self.entry and base.moment.revision <= revision_max:
+                return base
+        return self.window.bases[0]
 
 
 def described(moment: Moment) -> str:
@@ -206,6 +205,7 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
         wanted = shown(unix_ms)
         targets = [target for window in windows for target in _at_time(window, unix_ms)]
         if not targets:
+            _refuse_between_runs(windows, unix_ms)
             raise _refusal(windows, wanted, lambda moment: moment.unix_ms - unix_ms)
     else:
         wanted = "a newest state"
@@ -233,10 +233,11 @@ def _at_time(window: Window, unix_ms: int) -> list[Target]:
     """Return the states that were current at a time. There are several if a clock passed it repeatedly."""
     catalog = window.catalog
     moments = [window.start] if unix_ms == window.start.unix_ms else []
-    previous = window.start
+    previous, last_number = window.start, window.bases[0].segment
     for run in window.runs:
-        if previous.unix_ms < unix_ms < run.start.unix_ms:  # the lost segments in between were empty
-            moments.append(previous)
+        if previous.unix_ms < unix_ms < run.start.unix_ms:
+            if catalog.header(run.numbers[0]).run <= last_number:  # the lost segments in between were empty
+                moments.append(previous)
         elif run.start.unix_ms <= unix_ms <= run.end.unix_ms:
             count = bisect_left(run.numbers, unix_ms + 1, key=lambda at: catalog.header(at).start.unix_ms)
             segment, batches = catalog.segment(run.numbers[count - 1])
@@ -245,9 +246,23 @@ def _at_time(window: Window, unix_ms: int) -> list[Target]:
                 moments.append(max([segment.start, *passed]))
             elif unix_ms >= window.start.unix_ms:
                 moments = [max([window.start, segment.start, *passed])]
-        previous = run.end
+        previous, last_number = run.end, run.numbers[-1]
     states = sorted({moment[:2] for moment in moments if moment.entry >= window.start.entry})
     return [Target(window, *state) for state in states]
+
+
+def _refuse_between_runs(windows: Sequence[Window], unix_ms: int) -> None:
+    for window in windows:
+        for before, after in pairwise(window.runs):
+            if before.end.unix_ms < unix_ms < after.start.unix_ms:
+                _, batches = window.catalog.segment(after.numbers[0])
+                passed = (batch.end for batch in batches if batch.end.unix_ms <= after.start.unix_ms)
+                resumed = max(passed, default=after.start)
+                raise ArchiveError(
+                    f"the state at {shown(unix_ms)} is unknown, because a restart lost the times of changes; "
+                    f"the nearest moments are {described(before.end)} and {described(resumed)}, "
+                    "and every revision between them can be restored"
+                )
 
 
 def _refusal(windows: Sequence[Window], wanted: str, distance: Callable[[Moment], int]) -> ArchiveError:

@@ -15,15 +15,19 @@ from pyetcd.archive.objects import Objects
 from pyetcd.member.config import ArchiveConfig
 
 
+def promised_seconds(catalogs: Sequence[Catalog]) -> float:
+    """Return the longest retention that any cluster had at its newest base. 0 means for ever."""
+    newest = {each.timeline.cluster_id: each.bases[-1].retention_seconds for each in catalogs if each.bases}
+    return max(newest.values(), default=0.0) if all(newest.values()) else 0.0
+
+
 def expired(catalogs: Sequence[Catalog], now: float, seconds: float, bases_min: int = 1) -> dict[str, int]:
     """Return the sizes of the objects that the last `seconds` do not need, by name, in order of removal."""
     cutoff_ms = int((now - seconds) * 1000)
     found: dict[str, int] = {}
     covered: set[int] = set()  # IDs of clusters
     for catalog in reversed(catalogs):
-        sizes = {
-            name: size for name, size in (catalog.base_sizes | catalog.log_sizes).items() if number_in(name)
-        }
+        sizes = catalog.base_sizes | catalog.log_sizes
         has_ended = all(run.end.unix_ms < cutoff_ms for run in catalog.runs())
         if has_ended and catalog.timeline.cluster_id in covered:
             found |= sizes

@@ -17,11 +17,13 @@ from typing import Final, NamedTuple
 from pyetcd.archive.objects import Objects
 
 PART_BYTES: Final = 4 << 20  # of the database, before compression
+LENGTH_BYTES: Final = 4
 TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
 
-_SEGMENT_NAME: Final = re.compile(r"/log/[0-9]{12}\.segment$")
+_OBJECT_NAME: Final = re.compile(
+    r"/(log/\d{12}\.segment|bases/\d{12}-[0-9a-f]+-\d+\.(base|\d+\.part))(\.[0-9a-f]+\.tmp)?$", re.ASCII
+)
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
-_LENGTH_BYTES: Final = 4
 
 
 class Moment(NamedTuple):
@@ -46,7 +48,7 @@ class Batch(NamedTuple):
     @property
     def previous(self) -> int:
         """The index of the entry before the first."""
-        return self.end.entry - len(self.lengths) // _LENGTH_BYTES
+        return self.end.entry - len(self.lengths) // LENGTH_BYTES
 
     def entries_after(self, index: int) -> list[bytes]:
         lengths = struct.unpack(f"<{self.end.entry - self.previous}I", self.lengths)
@@ -59,7 +61,7 @@ class Segment(NamedTuple):
 
     number: int
     origin: str  # the timeline's first fingerprint; it tells timelines apart if a name is used again
-    run: int  # the number of the segment since which no entry is missing and time has not gone back
+    run: int  # the number of the segment since which no entry is missing and the times are unbroken
     start: Moment
     end: Moment
     fingerprint: str  # of the entry at `end`
@@ -80,6 +82,7 @@ class Base(NamedTuple):
     heartbeat_ms: int  # these three settings affect how leases are stored
     election_ms: int
     persists_checkpoints: bool
+    retention_seconds: float = 0.0  # what the writer promises; 0 is for ever
 
 
 class Timeline:
@@ -98,17 +101,21 @@ class Timeline:
     def serial(self) -> int:
         return int(self.name.partition("-")[2])
 
+    def _sizes(self, folder: str) -> dict[str, int]:
+        """Leave out foreign files, so that they are neither read nor removed."""
+        sizes = self.store.sizes(f"{self.name}/{folder}")
+        return {name: size for name, size in sizes.items() if _OBJECT_NAME.search(name)}
+
     def log_sizes(self) -> dict[str, int]:
-        sizes = self.store.sizes(f"{self.name}/log")
+        sizes = self._sizes("log")
         numbers = segment_numbers(sizes)
         if not numbers or numbers[-1] - numbers[0] < len(numbers):
             return sizes
         # A listing may have skipped a segment that was created meanwhile, and still show a later one.
-        again = self.store.sizes(f"{self.name}/log")
-        return {name: size for name, size in again.items() if number_in(name) <= numbers[-1]}
+        return {name: size for name, size in self._sizes("log").items() if number_in(name) <= numbers[-1]}
 
     def base_sizes(self) -> dict[str, int]:
-        return self.store.sizes(f"{self.name}/bases")
+        return self._sizes("bases")
 
     def segment_name(self, number: int) -> str:
         return f"{self.name}/log/{number:012d}.segment"
@@ -162,13 +169,12 @@ def timeline_name(cluster_id: int, serial: int) -> str:
 
 
 def number_in(name: str) -> int:
-    """Return the segment number with which an object's name begins, or 0 for a foreign file."""
-    match = re.search(r"/([0-9]{12})[.-][^/]*$", name)
-    return int(match[1]) if match else 0
+    """Return the segment number with which an object's name begins."""
+    return int(name.rpartition("/")[2][:12])
 
 
 def segment_numbers(names: Iterable[str]) -> list[int]:
-    return sorted({number_in(name) for name in names if _SEGMENT_NAME.search(name)})
+    return sorted(number_in(name) for name in names if name.endswith(".segment"))
 
 
 def part_names(base: Base) -> list[str]:

@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from tempfile import TemporaryDirectory
-from typing import NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError
 
@@ -27,6 +27,7 @@ from pyetcd.member.position import Position
 from pyetcd.member.state import Effect, NoRequest, ReplicatedState, decode
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
 from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
 from pyetcd.raft import Config, Entry, MemoryStorage, Node
 from pyetcd.storage.backend import Backend, BackendFailed
@@ -35,13 +36,25 @@ from pyetcd.storage.files import OsFiles
 
 Result = TypeVar("Result")
 
+_REMOVALS: Final = {
+    InternalRaftRequest.AUTH_USER_DELETE_FIELD_NUMBER: "user delete",
+    InternalRaftRequest.AUTH_USER_REVOKE_ROLE_FIELD_NUMBER: "user revoke-role",
+    InternalRaftRequest.AUTH_ROLE_DELETE_FIELD_NUMBER: "role delete",
+    InternalRaftRequest.AUTH_ROLE_REVOKE_PERMISSION_FIELD_NUMBER: "role revoke-permission",
+}
+
 
 class Wish(NamedTuple):
-    """What to rebuild: a revision, a time, or else the newest state."""
+    """What to rebuild: a revision, a time, or else the newest state.
+
+    Many states can share a revision, and the last one is rebuilt. With `undoes_removals`, the replay skips
+    compactions at that revision, and ends before the first removal of a user, a role or a right.
+    """
 
     revision: int | None = None
     unix_ms: int | None = None
     compares_hashes: bool = False
+    undoes_removals: bool = False
 
 
 class _Parts(NamedTuple):
@@ -66,26 +79,34 @@ def _state(backend: Backend, base: Base, background: Callable[[Job[None]], None]
     return ReplicatedState(parts, SimpleTokens(lambda: 0.0, chance, 1), config, lambda: 0.0, background)
 
 
+def _kind(data: bytes) -> int:
+    with suppress(DecodeError, EtcdError, NoRequest):
+        return decode(data).kind
+    return 0
+
+
 class Replay:
     """Applies entries to a base. `compared` lists the revisions at which the members' hashes matched."""
 
-    def __init__(self, backend: Backend, target: Target, compares_hashes: bool) -> None:
+    def __init__(self, backend: Backend, target: Target, base: Base, wish: Wish) -> None:
         self.target = target
         self.compared: list[int] = []
-        self.reached = target.base.moment
+        self.reached = base.moment
+        self.undone: tuple[str, int] | None = None  # the removal that ended the replay, and its time
+        self._base = base
         self._jobs: list[Job[None]] = []
         self._backend = backend
-        self._state = _state(backend, target.base, self._jobs.append)
+        self._state = _state(backend, base, self._jobs.append)
         self.store = self._state.store
-        self._compares_hashes = compares_hashes
+        self._wish = wish
 
     async def run(self) -> None:
-        """Reach the target. The store may end one revision later, but that revision is never committed."""
-        window, base = self.target.window, self.target.base
+        """Reach the target. The store may end one entry later, but that entry is never committed."""
+        window, base = self.target.window, self._base
         self.store.resume_compaction()
         self._check_revision(base.moment.revision)
         for number in (number for run in window.runs for number in run.numbers if number > base.segment):
-            if self.reached.entry >= self.target.entry and not self._compares_hashes:
+            if self.reached.entry >= self.target.entry and not self._wish.compares_hashes:
                 return
             segment, batches = window.catalog.segment(number)
             if segment.origin != base.origin or segment.start.entry > self.reached.entry:
@@ -96,35 +117,41 @@ class Replay:
                     return
             if batches:
                 await self._commit()
-            if self._compares_hashes and segment.hash:
+            if self._wish.compares_hashes and segment.hash:
                 self._compare(*segment.hash)
 
     async def _apply_batch(self, batch: Batch) -> bool:
         """Return False if the target lies before the batch's end."""
         target, first = self.target, self.reached.entry + 1
-        passes_target = batch.end.revision > target.revision
+        may_end = batch.end.revision > target.revision
         for index, data in enumerate(batch.entries_after(first - 1), first):
             if index > target.entry:
                 return False
-            if passes_target and self.store.revision == target.revision:
-                await self._commit()  # only applying shows whether this entry makes the next revision
-            if data:
-                self._apply(index, data)
-            if self.store.revision > target.revision:
+            is_there = self.store.revision == target.revision
+            kind = _kind(data) if is_there and self._wish.undoes_removals else 0
+            if kind in _REMOVALS or (is_there and may_end):
+                await self._commit()  # only applying shows whether this entry goes too far
+            is_skipped = not data or kind == InternalRaftRequest.COMPACTION_FIELD_NUMBER
+            if not is_skipped and self._apply(index, data) and kind in _REMOVALS:
+                self.undone = _REMOVALS[kind], batch.end.unix_ms
+            if self.undone or self.store.revision > target.revision:
                 self._backend.pause_commits()
                 return False
-            if passes_target:
+            if self.store.revision == target.revision:
                 self.reached = batch.end._replace(entry=index, revision=self.store.revision)
         self.reached = batch.end
         self._check_revision(batch.end.revision)
         return True
 
-    def _apply(self, index: int, data: bytes) -> None:
+    def _apply(self, index: int, data: bytes) -> bool:
+        """Return whether the entry took effect."""
         with suppress(DecodeError, EtcdError, NoRequest):  # every member has refused this entry too
             outcome = self._state.apply(Entry(self._state.position.term, index, 0, data), decode(data))
             result = finish(outcome.steps) if isinstance(outcome, Unfinished) else outcome
             if not isinstance(result, Answer | Effect):
                 result.close()
+            return True
+        return False
 
     async def _commit(self) -> None:
         while self._jobs:
@@ -164,14 +191,16 @@ def rebuild(catalogs: Sequence[Catalog], wish: Wish, path: str, look: Callable[[
 
 
 async def _rebuild(target: Target, wish: Wish, path: str, look: Callable[[Replay], Result]) -> Result:
+    # A base with the wished revision may already have the removals.
+    base = target.base(target.revision - 1 if wish.undoes_removals else target.revision)
     files = OsFiles()
     fd = files.open(path, create=True, truncate=True)
     try:
-        for data in target.window.catalog.database(target.base):
+        for data in target.window.catalog.database(base):
             files.pwrite(fd, data, files.size(fd))
         backend = Backend.open(files, path, None, checksums=False, sync=False)
         try:
-            replay = Replay(backend, target, wish.compares_hashes)
+            replay = Replay(backend, target, base, wish)
             try:
                 await replay.run()
                 result = look(replay)

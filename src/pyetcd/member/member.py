@@ -559,6 +559,7 @@ class Member:
         ):
             self.background.spawn(chore)
         if self.archive is not None:
+            self.retention.is_needed = self.archive.needs_log
             self.background.spawn(self.archive.run())
 
     async def publish(self) -> None:

@@ -23,6 +23,9 @@ A crash after step 1 or 2 leaves at most a `.snap` file without a marker. A cras
 segments. No entry is ever removed before the durable database has it. Segments are unlinked oldest first,
 without a sync for each. If a crash brings some back, a start ignores those before its marker.
 
+A restarted member continues its archive from the log after the marker. So step 1 waits until the archive has
+passed `index`, or has given up those entries. A snapshot that a downgrade needs does not wait.
+
 Nothing here blocks the loop: files are written, renamed and removed in the executor. One snapshot is taken
 at a time; entries applied meanwhile count for the next one. A failure to save one ends the member, as in
 etcd; a failure to purge is logged, and tried again.
@@ -54,6 +57,7 @@ COMPACT_EVERY_ENTRIES = 100
 CACHE_BYTES_MAX = 64 << 20
 CACHE_BYTES_KEPT = 48 << 20  # lower, so that a full cache is not compacted for every entry
 PURGE_SECONDS = 30.0
+ARCHIVE_POLL_SECONDS = 0.25
 
 _log = logs.get("member")
 
@@ -116,13 +120,15 @@ class Retention:
         self._noted = self.snapshot_index = storage.snapshot().index
         self._forced = False
         self._saving = False
+        self._is_urgent = False  # the snapshot that is being saved must not wait for the archive
         self._settled = asyncio.Event()  # set while no snapshot is being saved or forced
         self._settled.set()
         self.on_saved: Callable[[Saved], None] = lambda saved: None
+        self.is_needed: Callable[[int], bool] = lambda index: False  # see `Archive.needs_log`
 
     def force(self) -> None:
         """Take a snapshot after the entry that is being applied, however few there were since the last."""
-        self._forced = True
+        self._forced = self._is_urgent = True
         self._tell_settled()
 
     def installed(self, index: int) -> None:
@@ -170,6 +176,7 @@ class Retention:
     async def entries_since(self) -> Sequence[Entry] | None:
         """Wait for any pending snapshot, then return the entries after the last one. Return None if some of
         them are no longer cached."""
+        self._is_urgent = True
         await self._settled.wait()
         first, last = self.snapshot_index + 1, self._storage.last_index()
         if first > last:
@@ -213,7 +220,7 @@ class Retention:
                 "snapshot-forced": self._forced,
             },
         )
-        self._forced = False
+        self._is_urgent, self._forced = self._forced, False
         self._saving = True
         self._tell_settled()
         cluster, noted = self._cluster, self._note(index)
@@ -224,6 +231,8 @@ class Retention:
     async def _save(self, snapshot: Snapshot) -> None:
         index = snapshot.index
         try:
+            while self.is_needed(index) and not self._is_urgent:
+                await asyncio.sleep(ARCHIVE_POLL_SECONDS)
             await self._backend.commit()
             self._check_flushed(index)
             saved = await self._in_executor(lambda: self._snapshots.save(snapshot, self._loop.time))

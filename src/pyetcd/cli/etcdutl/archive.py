@@ -11,7 +11,7 @@ from itertools import pairwise
 from pyetcd import logs
 from pyetcd.archive.catalog import Catalog, described, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
-from pyetcd.archive.expiry import expired
+from pyetcd.archive.expiry import expired, promised_seconds
 from pyetcd.archive.layout import Moment, part_names
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import Replay, Wish, rebuild, scratch_database
@@ -173,10 +173,11 @@ def _describe_rebuilt(replay: Replay) -> None:
 def expire(call: Invocation) -> None:
     _output_format(call, "simple")
     seconds = call.number("retention") / 1e9
-    if seconds <= 0:
+    if call.flags["retention"].changed and seconds <= 0:
         raise Exit(BAD_ARGS, "--retention must be positive")
     catalogs = _catalogs(call)
-    sizes = expired(catalogs, time.time(), seconds)
+    seconds = seconds or promised_seconds(catalogs)
+    sizes = expired(catalogs, time.time(), seconds) if seconds else {}
     for name in sizes:
         if call.on("dry-run"):
             print(name)
@@ -193,12 +194,12 @@ def _wish(call: Invocation) -> Wish:
             raise ArchiveError("give either --to-revision or --to-time, not both")
         if call.number("to-revision") < 1:
             raise ArchiveError("--to-revision must be at least 1")
-        return Wish(revision=call.number("to-revision"))
+        return Wish(revision=call.number("to-revision"), undoes_removals=True)
     if not call.flags["to-time"].changed:
         raise ArchiveError(
             "a restore from an archive needs --to-revision N, --to-time TIME or --to-time latest"
         )
-    if call.text("to-time") == "latest":
+    if call.text("to-time").strip().lower() == "latest":
         return Wish()
     return Wish(unix_ms=_time(call, "to-time"))
 
@@ -220,11 +221,18 @@ def rebuilder(call: Invocation) -> Callable[[str], None]:
         catalogs = _catalogs(call)
         log_setup.to_nowhere()  # the replayed entries would log as if they happened now
         try:
-            window, reached = rebuild(catalogs, wish, path, lambda done: (done.target.window, done.reached))
+            replay = rebuild(catalogs, wish, path, lambda done: done)
         finally:
             log_setup.to_console()
         for line in (line for catalog in catalogs for line in catalog.damage):
             _log.warn("left out a damaged object", {"error": line})
+        if replay.undone:
+            change, unix_ms = replay.undone
+            _log.warn(
+                "stopped before a removal that made no revision; to include it, use --to-time",
+                {"removal": change, "time": shown(unix_ms)},
+            )
+        window, reached = replay.target.window, replay.reached
         fields = {
             "timeline": window.catalog.timeline.name,
             "revision": reached.revision,

@@ -14,7 +14,6 @@ DEFAULT_NAME = "default"
 DEFAULT_PEER_URL = "http://localhost:2380"
 DEFAULT_CLUSTER = f"{DEFAULT_NAME}={DEFAULT_PEER_URL}"
 DEFAULT_TOKEN = "etcd-cluster"
-DEFAULT_RETENTION_SECONDS = 7 * 24 * 3600
 DEFAULT_MAP_BYTES = 10 << 30  # etcd's default; pyetcd sizes its mapping by the file
 
 
@@ -109,7 +108,7 @@ def _archive() -> Command:
             command(
                 "expire",
                 "Remove the objects that the retention does not need",
-                span("retention", DEFAULT_RETENTION_SECONDS, "how far back restores must remain possible"),
+                span("retention", 0, "history to keep (default: the members' --archive-retention)"),
                 switch("dry-run", "list the objects, and remove nothing"),
             ),
         ],
