@@ -75,6 +75,7 @@ def test_a_configuration_file_certificates_and_passwords_need_nothing_more(bare:
 
 def test_every_module_loads_and_the_hot_ones_are_compiled(bare: Machine) -> None:
     assert bare.run("python3", "-c", IMPORT_ALL).endswith(".so")
+    assert "/usr/share/zoneinfo" in bare.run("python3", "-c", "import zoneinfo; print(zoneinfo.TZPATH)")
     assert f"(pyetcd {project.VERSION})" in bare.run("etcd", "--version")
 
 
