@@ -149,6 +149,13 @@ def test_a_malformed_request_is_told_the_cause(ui: Ui, body: str, cause: str) ->
     assert cause in ui.request("POST", "/api/get", body, Authorization=ui.token).lines[0]["error"]
 
 
+def test_the_tree_skips_a_top_level_that_has_only_the_slash(ui: Ui, root: Client) -> None:
+    for key, expected in ("/a/b", ["/a/"]), ("z", ["/", "z"]):
+        root.put(key, "")
+        page = ui.act("list_keys", prefix="", separator="/", start="").lines[0]["result"]
+        assert [entry["key"] for entry in page["entries"]] == expected
+
+
 def test_it_opens_the_browser_and_quits_on_an_interrupt(flags: list[str], tmp_path: Path) -> None:
     program, opened = tmp_path / "browser", tmp_path / "opened"
     program.write_text(f'#!/bin/sh\nprintf %s "$1" > {opened}\n')

@@ -307,8 +307,10 @@ def test_a_user_with_some_rights_sees_these_keys_and_a_word_about_the_rest(
     with Ui(*flags, "--user=ann", "--password=ann-secret") as ui, Tab(browser, ui) as tab:
         tab.sees("Signed in as ann")
         tab.sees("1 of 1 member up")
+        tab.follow("Keys")
+        tab.sees("2 keys")
         for view in "keys", "space":
-            tab.visit(view)
+            tab.visit(view, prefix="/")
             tab.sees("User ann may read only /shared/*, /team/*. All other keys are hidden.")
             expect(tab.row("team/").first).to_be_visible()
             expect(tab.main).not_to_contain_text("private")

@@ -7,6 +7,8 @@ from itertools import islice
 from typing import Final
 
 from pyetcd import explore
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import PermissionDenied
 from pyetcd.ui.context import Context
 from pyetcd.ui.messages import Steps, paced
 from pyetcd.ui.values import described, preview
@@ -16,7 +18,17 @@ EVERYTHING: Final = "all keys"  # what the user types in place of the empty pref
 
 
 def list_keys(context: Context, *, prefix: bytes, separator: bytes, start: bytes) -> object:
+    if not prefix and separator == b"/" and _all_start_with_a_slash(context.client):
+        prefix = separator  # skips a level that has only this folder
     return explore.list_keys(context.client, prefix, separator=separator, start=start)
+
+
+def _all_start_with_a_slash(client: Client) -> bool:
+    before_and_after = (b"\0", b"/"), (b"0", b"\0")
+    try:
+        return not any(client.range(key, end=end, count_only=True).total for key, end in before_and_after)
+    except PermissionDenied:
+        return False
 
 
 def count_keys(context: Context, *, prefix: bytes) -> object:

@@ -33,7 +33,6 @@ export function keysView({ prefix = "", text = "", layout = "tree" }, signal) {
   const list = Object.assign(table(columns), { hidden: true });
   const summary = h("span", { role: "status" }, "…");
   const { rows } = list.tBodies[0];
-  let listed = prefix;
   let start = "";
 
   function add(entries) {
@@ -42,12 +41,7 @@ export function keysView({ prefix = "", text = "", layout = "tree" }, signal) {
   }
 
   async function loadPage({ signal }) {
-    const page = await call("list_keys", { prefix: listed, separator: isTree ? separator() : "", start }, signal);
-    const [first] = page.entries;
-    if (!listed && first?.is_folder && first.key === separator() && first.count === page.total) {
-      listed = first.key; // all keys start with the separator, so skip the level that has only this folder
-      return loadPage({ signal });
-    }
+    const page = await call("list_keys", { prefix, separator: isTree ? separator() : "", start }, signal);
     add(page.entries);
     fill(summary, plural(page.total, "key"));
     if (!page.total) list.after(empty(prefix ? "No key has this prefix." : "There are no keys yet."));
