@@ -19,7 +19,6 @@ import pytest
 
 if TYPE_CHECKING:
     from pyetcd.client.blocking.client import Client
-
     from pyetcd.testing import Cluster, Server, Setting
 
 Scope = Literal["session", "package", "module", "class", "function"]

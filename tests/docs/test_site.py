@@ -132,7 +132,14 @@ def test_metrics_that_pages_name_exist() -> None:
             assert {name, shown} & known or name in FIXTURES, f"{page.relative_to(ROOT)}: {name}"
 
 
-FIXTURES = {"etcd_factory", "etcd_cluster", "etcd_scope"}
+FIXTURES = {
+    "etcd_factory",
+    "etcd_client",
+    "etcd_cluster",
+    "etcd_session",
+    "etcd_cluster_session",
+    "etcd_scope",
+}
 
 
 def test_python_on_pages_is_python() -> None:
