@@ -11,13 +11,14 @@ import socket
 import threading
 import urllib.request
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import grpc
 import pytest
 from ports import free_port
 
-from pyetcd import embed, logs
+from pyetcd import OutcomeUnknown, embed, logs
 from pyetcd.logs.sinks import Writer
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
 
@@ -80,7 +81,9 @@ def test_two_members_of_one_process_form_a_cluster(tmp_path: Path) -> None:
     urls = {name: f"http://127.0.0.1:{free_port()}" for name in ("a", "b")}
     cluster = ",".join(f"{name}={url}" for name, url in urls.items())
     one, two = (
-        embed.Member(tmp_path / name, name=name, listen_peer_urls=url, initial_cluster=cluster)
+        embed.Member(
+            tmp_path / name, name=name, listen_peer_urls=url, initial_cluster=cluster, unsafe_no_fsync=True
+        )
         for name, url in urls.items()
     )
     starting = threading.Thread(target=one.start)
@@ -88,29 +91,38 @@ def test_two_members_of_one_process_form_a_cluster(tmp_path: Path) -> None:
     with two:
         starting.join(SECONDS)
         try:
-            put(one, b"k", b"v")
-            assert value_of(two, b"k") == b"v"
+            with one.client(timeout=60) as writer, two.client(timeout=60) as reader:
+                while not writer.exists("k"):
+                    with suppress(OutcomeUnknown):  # a stall of the test machine can cause an election
+                        writer.put("k", "v")
+                assert reader.get_text("k", None) == "v"
         finally:
             one.stop()
 
 
 def test_a_program_with_a_loop_of_its_own_goes_on_while_a_member_starts_and_stops(tmp_path: Path) -> None:
-    async def program() -> int:
-        turns = 0
+    turns: set[str] = set()
 
-        async def count() -> None:
-            nonlocal turns
-            while True:
-                await asyncio.sleep(0.001)
-                turns += 1
+    async def program() -> None:
+        loop = asyncio.get_running_loop()
 
-        counting = asyncio.create_task(count())
-        async with embed.Member(tmp_path / "data") as member:
+        def wait_for_a_turn(step: str) -> None:
+            turns.add(asyncio.run_coroutine_threadsafe(asyncio.sleep(0, step), loop).result(SECONDS))
+
+        class Waiting(embed.Member):
+            def start(self) -> embed.Member:
+                wait_for_a_turn("start")
+                return super().start()
+
+            def stop(self) -> None:
+                wait_for_a_turn("stop")
+                super().stop()
+
+        async with Waiting(tmp_path / "data") as member:
             assert await asyncio.to_thread(put, member, b"k", b"v") == 2
-        counting.cancel()
-        return turns
 
-    assert asyncio.run(program()) > 10
+    asyncio.run(program())
+    assert turns == {"start", "stop"}
 
 
 def test_flags_are_those_of_the_executable(tmp_path: Path) -> None:

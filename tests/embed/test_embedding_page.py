@@ -13,9 +13,18 @@ PAGE = Path(__file__).parents[2] / "docs" / "embedding.md"
 EXAMPLES = re.findall(r"^```python\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
 TESTS = [example for example in EXAMPLES if "def test_" in example]
 PROGRAMS = [example for example in EXAMPLES if example not in TESTS]
-# On a slow test disk, an fsync can outlast the examples' default timeouts.
-WITHOUT_FSYNC = """
-import functools, pyetcd.embed
+# A stall of the test machine must not fail an example. It can outlast a timeout, or cause an election that
+# interrupts a put.
+PATIENT = """
+import contextlib, functools, pyetcd, pyetcd.embed
+
+def patient_put(*arguments, put=pyetcd.Client.put, **options):
+    for _ in range(3):
+        with contextlib.suppress(pyetcd.OutcomeUnknown):
+            return put(*arguments, timeout=60, **options)
+    raise AssertionError("the put was never confirmed")
+
+pyetcd.Client.put = patient_put
 pyetcd.embed.Member = functools.partial(pyetcd.embed.Member, unsafe_no_fsync=True)
 """
 
@@ -26,6 +35,7 @@ def python(directory: Path, *arguments: str) -> None:
 
 
 def test_the_tests_pass_in_parallel_without_warnings(tmp_path: Path, pytestconfig: pytest.Config) -> None:
+    (tmp_path / "conftest.py").write_text(PATIENT)
     for number, example in enumerate(TESTS):
         (tmp_path / f"test_example_{number}.py").write_text(example)
     parallel = ["-n2"] if pytestconfig.pluginmanager.hasplugin("xdist") else []
@@ -35,4 +45,4 @@ def test_the_tests_pass_in_parallel_without_warnings(tmp_path: Path, pytestconfi
 
 @pytest.mark.parametrize("number", range(len(PROGRAMS)))
 def test_a_program_runs(number: int, tmp_path: Path) -> None:
-    python(tmp_path, "-c", WITHOUT_FSYNC + PROGRAMS[number])
+    python(tmp_path, "-c", PATIENT + PROGRAMS[number])

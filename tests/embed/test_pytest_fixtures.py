@@ -20,6 +20,12 @@ def revision(server):
     url, body = server.client_url + "/v3/kv/put", b'{"key":"aw==","value":"dg=="}'
     return urllib.request.urlopen(url, body, timeout=20).read().decode()
 """
+# For tests that count writes: a stall of the test machine must not cause an election.
+STEADY_LEADER = """
+import functools, pyetcd.testing
+
+pyetcd.testing.cluster = functools.partial(pyetcd.testing.cluster, election_timeout=10_000)
+"""
 
 
 def run(directory: Path, tests: str, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -69,7 +75,7 @@ def test_cluster(etcd_cluster):
     answers = [revision(server) for server in etcd_cluster]
     assert [json.loads(answer)["header"]["revision"] for answer in answers] == ["2", "3", "4"]
 """
-    result = run(tmp_path, tests)
+    result = run(tmp_path, STEADY_LEADER + tests)
     assert "2 passed" in result.stdout, result.stdout
 
 
@@ -108,7 +114,7 @@ def test_shared(etcd_session, etcd_cluster_session, expected):
     for shared in (etcd_session, etcd_cluster_session):
         assert shared.client(timeout=60).put("k", "v").revision == expected
 """
-    result = run(tmp_path, tests, "-p", "pyetcd.testing.pytest_plugin")
+    result = run(tmp_path, STEADY_LEADER + tests, "-p", "pyetcd.testing.pytest_plugin")
     assert "2 passed" in result.stdout, result.stdout
 
 

@@ -8,14 +8,24 @@ import select
 import socket
 import subprocess
 import sys
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from pyetcd.client.errors import Compacted, FutureRevision
+from pyetcd.client.errors import Compacted, FutureRevision, OutcomeUnknown
 from pyetcd.testing import Cluster, Server, cluster, process
 
 SECONDS = 60
+
+
+def despite_elections(step: Callable[[], object], error: type[Exception] = OutcomeUnknown) -> object:
+    """Repeat a step that an election has interrupted. A stall of the test machine can cause one."""
+    for _ in range(3):
+        with suppress(error):
+            return step()
+    return step()
 
 
 def test_time_ends_exactly_the_leases_that_have_run_out(etcd: Server) -> None:
@@ -67,9 +77,9 @@ def test_a_partition_outlasts_a_restart_and_ends_with_heal(etcd_cluster: Cluster
     leader = etcd_cluster.leader()
     assert leader is not isolated
     client = leader.client(timeout=SECONDS)
-    client.put("kept", "v")
-    client.put("leased", "v", lease=client.leases.grant(1000))
-    isolated.advance(2000)  # any member's clock is the cluster's
+    despite_elections(lambda: client.put("kept", "v"))
+    despite_elections(lambda: client.put("leased", "v", lease=client.leases.grant(1000)))
+    despite_elections(lambda: isolated.advance(2000), RuntimeError)  # any member's clock is the cluster's
     assert not client.exists("leased")
 
     etcd_cluster.partition(leader)
@@ -86,7 +96,7 @@ def test_a_partition_outlasts_a_restart_and_ends_with_heal(etcd_cluster: Cluster
 
 def test_a_whole_cluster_restarts_with_its_data(etcd_cluster: Cluster) -> None:
     client = etcd_cluster.client(timeout=SECONDS)
-    client.put("k", "v")
+    despite_elections(lambda: client.put("k", "v"))
     before = {member.pid for member in etcd_cluster}
     etcd_cluster.restart()
     assert before.isdisjoint(member.pid for member in etcd_cluster)
