@@ -86,13 +86,14 @@ class Relay:
     """Forwards TCP connections to a local port.
 
     While `down`, it closes new connections. While `silent`, it discards all traffic. After a request that
-    contains `mute_after`, it discards the responses on that connection.
+    contains `mute_after`, it discards the responses on that connection. `stall_at` is a marker and an
+    event: a connection pauses at the marker until the event is set.
     """
 
     def __init__(self, port):
         self.port = port
-        self.down = self.silent = False
-        self.mute_after = None
+        self.down = self.silent = self.stalled = False
+        self.mute_after = self.stall_at = None
         self.muted = []
         self.accepted = 0
         self._sockets = []
@@ -126,6 +127,9 @@ class Relay:
                 if (marker := self.mute_after) and marker in data:
                     self.mute_after = None
                     self.muted.append(source)
+                if self.stall_at and self.stall_at[0] in data:
+                    self.stalled = True
+                    self.stall_at[1].wait()
                 if not self.silent and sink not in self.muted:
                     sink.sendall(data)
         with suppress(OSError):

@@ -5,6 +5,7 @@ import os
 import signal
 import sys
 import threading
+import time
 from contextlib import suppress
 
 import pyetcd
@@ -88,8 +89,12 @@ def ctrl_c_takes_a_waiter_out_of_the_queue(endpoint):
 
         def interrupt():
             next(queue)
-            signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+            main = threading.main_thread().ident
+            while sys._current_frames()[main].f_code.co_name != "receive":  # a finalizer would swallow it
+                time.sleep(0.01)
+            signal.pthread_kill(main, signal.SIGINT)
 
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job starts with it ignored
         threading.Thread(target=interrupt).start()
         with suppress(KeyboardInterrupt):
             client.lock("job", ttl=LONG).acquire()

@@ -145,6 +145,8 @@ def test_srv_records_supply_the_endpoints(monkeypatch):
         ({"endpoints": "http://me:pw@a.test:1"}, ValueError, "credentials"),
         ({"host": "a.test"}, TypeError, "unknown option 'host'"),
         ({"user": "me"}, ValueError, "password"),
+        ({"user": "me", "password": 1234}, TypeError, "password must be a str"),
+        ({"insecure_skip_tls_verify": "false"}, TypeError, "must be a bool"),
         ({"timeout": "5s"}, TypeError, "timeout"),
         ({"cacert": "absent.pem"}, FileNotFoundError, "absent.pem"),
         ({"cacert": b"ca.pem"}, ValueError, "cacert contains no PEM"),

@@ -1,13 +1,16 @@
 """Keys, transactions and administration on a healthy server."""
 
 import hashlib
+import itertools
+import time
+from types import SimpleNamespace
 
 import pytest
 from client_harness import only_pyetcd
 from ports import free_port
 
 import pyetcd
-from pyetcd.client import txn
+from pyetcd.client import codec, txn
 from pyetcd.client.snapshots import SnapshotDigest
 from pyetcd.client.txn import delete, get, put, value, version, when
 from pyetcd.proto import rpc_pb2
@@ -44,6 +47,20 @@ def test_prefixes_and_ranges_hold_for_any_bytes(client):
     assert (oldest.first[:2], oldest.total, oldest.more) == ((b"b", b""), 5, True)
     assert keys(client.range("", prefix=True, descending=True).items) == names[::-1]
     assert client.delete("a", prefix=True).deleted == 4
+
+
+@pytest.mark.parametrize("odd", [b"", b"\x38\x01"], ids=["usual", "unknown field"])
+def test_ranges_decode_as_protobuf_does(odd):
+    sizes, numbers = (1, 127, 128, 16383, 16384), (1, 127, 128, 16384, (1 << 63) - 2)
+    items = [
+        pyetcd.KeyValue(b"k" * key, b"0" * size, number, number + 1, number // 2 + 1, lease)
+        for key, size, number, lease in itertools.product(sizes, (0, *sizes), numbers, (0, -5, 1 << 62))
+    ]
+    items += [pyetcd.KeyValue(b"no version", b"", 1, 1, 0, 0), items[0]]
+    kvs = [item._asdict() for item in items]
+    response = rpc_pb2.RangeResponse(header={"revision": 300}, kvs=kvs, count=999, more=True)
+    response.kvs[7].MergeFromString(odd)
+    assert codec.range_result(response.SerializeToString()) == (300, items, 999, True)
 
 
 def test_pages_stay_at_one_revision_or_raise(client):
@@ -118,10 +135,16 @@ def test_conditional_writes_keep_the_lease(client):
     assert client.get("k").lease == lease
 
 
-def test_an_update_runs_again_after_a_conflict_until_its_timeout(client, other):
+def test_an_update_runs_again_after_a_conflict_until_its_timeout(client, other, monkeypatch):
+    def interfere_slowly(_):
+        other.put("k", "theirs")
+        later = SimpleNamespace(monotonic=lambda: time.monotonic() + 30)
+        monkeypatch.setattr("pyetcd.client.dialing.time", later)
+        return "ours"
+
     assert client.update("k", lambda item: "lost" if other.create("k", "1") else item.text + "2") == b"12"
     with pytest.raises(pyetcd.Conflict):
-        client.update("k", lambda _: str(other.put("k", "theirs")), timeout=0.01)
+        client.update("k", interfere_slowly, timeout=30)
     assert client.get("k").text == "theirs"
 
 
@@ -201,6 +224,11 @@ def test_bad_arguments_are_named_and_change_nothing(client):
         (lambda: client.list(page_size=0), ValueError, "page_size"),
         (lambda: client.watch("k", only="PUT"), ValueError, "'put'"),
         (lambda: client.update("k", lambda _: None), TypeError, "new value"),
+        (lambda: client.update("k", lambda _: "v", timeout=0), pyetcd.Unavailable, "unavailable"),
+        (lambda: client.lock("job", on_lost="stop"), TypeError, "on_lost"),
+        (lambda: client.lock("job").acquire(True), TypeError, "seconds, not bool"),
+        (lambda: client.auth.add_user("app", 1234), TypeError, "password must be a str"),
+        (lambda: client.auth.change_password("app", None), TypeError, "password must be a str"),
         (lambda: client.txn(put("k", "v")), TypeError, "when"),
         (lambda: when(0 < version("k") < 5), TypeError, "only the server"),
         (lambda: when(True), TypeError, "condition"),

@@ -3,7 +3,7 @@
 import pickle
 import subprocess
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import grpc
 import pytest
@@ -87,12 +87,46 @@ def test_calls_leave_a_silent_member(connect, relays, other):
 
 
 @only_pyetcd
-def test_a_write_to_a_member_that_falls_silent_ends_early(connect, relays, other):
+def test_a_write_to_a_member_that_falls_silent_ends_early(connect, relays, other, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.connection.WRITE_PATIENCE_SHARE", 0.005)
     client = connect([relay.url for relay in relays], failover_timeout=0.15)
     for relay in relays:
         relay.mute_after = b"marked"
     with pytest.raises(pyetcd.OutcomeUnknown, match="stopped serving"):
         client.put("marked", "v")
+
+
+@only_pyetcd
+def test_a_write_outlasts_a_stall_while_new_calls_move_on(connect, relays, other):
+    client = connect([relay.url for relay in relays], failover_timeout=0.15, timeout=LONG)
+    resume = threading.Event()
+    for relay in relays:
+        relay.stall_at = b"marked", resume
+    with ThreadPoolExecutor() as pool:
+        try:
+            writing = pool.submit(client.put, "marked", "v")
+            until(lambda: any(relay.stalled for relay in relays))
+            assert client.get("k") is None
+            client.put("k", "v")
+            assert not wait([writing], 0.5).done
+        finally:
+            resume.set()
+        assert writing.result().revision == other.get("marked").create_revision
+
+
+@only_pyetcd
+def test_a_slow_call_succeeds_when_no_thread_can_start(relays, other, monkeypatch):
+    def refuse(work, name):
+        resume.set()
+        raise RuntimeError("can't create new thread at interpreter shutdown")
+
+    resume = threading.Event()
+    for relay in relays:
+        relay.stall_at = b"marked", resume
+    monkeypatch.setattr("pyetcd.client.blocking.runtime.spawn", refuse)
+    with other.at([relay.url for relay in relays], failover_timeout=0.15) as client:
+        assert client.get("marked") is None
 
 
 @pytest.mark.parametrize("kind", [OURS, GO])

@@ -92,7 +92,7 @@ def to_lease_id(lease: HasLeaseId | int | None) -> int:
 
 
 def to_seconds(seconds: float, name: str = "timeout") -> float:
-    if not isinstance(seconds, int | float):
+    if not isinstance(seconds, int | float) or isinstance(seconds, bool):  # as in `acquire(False)`
         raise TypeError(f"{name} must be a number of seconds, not {type(seconds).__name__}")
     if not seconds >= 0:  # also catches NaN
         raise ValueError(f"{name} must be 0 or more seconds, not {seconds}")

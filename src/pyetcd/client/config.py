@@ -79,9 +79,7 @@ class Config:
     """
 
     def __init__(self, endpoints: str | Sequence[str] | None, options: Options) -> None:
-        if unknown := options.keys() - Options.__optional_keys__:
-            known = ", ".join(Options.__annotations__)
-            raise TypeError(f"unknown option {min(unknown)!r}: the options are endpoints, {known}")
+        _check(options)
         if endpoints is None and not options.get("discovery_srv"):
             endpoints = os.environ.get("ETCDCTL_ENDPOINTS", "").strip() or DEFAULT_ENDPOINT
             options = merge(_environment(), options)
@@ -105,6 +103,17 @@ class Config:
         except (OSError, ValueError):
             pass
         return self.tls
+
+
+def _check(options: Options) -> None:
+    """Refuse unknown names and wrong types. As a switch, the text "false" would count as true."""
+    types = Options.__annotations__
+    for name, value in options.items():
+        if name not in types:
+            raise TypeError(f"unknown option {name!r}: the options are endpoints, {', '.join(types)}")
+        for kind in (bool, str):
+            if types[name] == kind | None and not isinstance(value, types[name]):
+                raise TypeError(f"{name} must be a {kind.__name__}, not {type(value).__name__}")
 
 
 def merge(defaults: Options, options: Options) -> Options:

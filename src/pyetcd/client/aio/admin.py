@@ -212,7 +212,9 @@ class AsyncAuth:
     async def add_user(self, name: str, password: str | None) -> None:
         """Add a user. Without a password, only a client certificate can identify it."""
         options = lite.Message("authpb.UserAddOptions", no_password=password is None)
-        await self._change("UserAdd", name=name, password=password or "", options=options)
+        await self._change(
+            "UserAdd", name=name, password="" if password is None else password, options=options
+        )
 
     async def delete_user(self, name: str) -> None:
         await self._change("UserDelete", name=name)
@@ -261,8 +263,13 @@ class AsyncAuth:
         await self._change("RoleRevokePermission", role=role, key=key, range_end=end)
 
     async def _read(self, method: str, **values: lite.Value) -> lite.Message:
-        rpc = Rpc(f"Auth/{method}", repeatable=True)
-        return await self._connection.ask(rpc, "Auth" + method.removeprefix("Auth"), **values)
+        return await self._ask(Rpc(f"Auth/{method}", repeatable=True), method, values)
 
     async def _change(self, method: str, **values: lite.Value) -> None:
-        await self._connection.ask(Rpc(f"Auth/{method}"), "Auth" + method.removeprefix("Auth"), **values)
+        await self._ask(Rpc(f"Auth/{method}"), method, values)
+
+    async def _ask(self, rpc: Rpc, method: str, values: dict[str, lite.Value]) -> lite.Message:
+        for name in values.keys() & {"name", "user", "role", "password"}:
+            if not isinstance(values[name], str | bytes):  # the server would read it as empty
+                raise TypeError(f"{name} must be a str, not {type(values[name]).__name__}")
+        return await self._connection.ask(rpc, "Auth" + method.removeprefix("Auth"), **values)

@@ -281,11 +281,11 @@ class AsyncClient(runtime.Startable):
         """Call `function` with a transaction, commit its writes atomically, and return its result.
 
         If a key that it read has changed, the function runs again, so it should have no other effects. No new
-        attempt starts after `timeout`; Conflict is raised instead.
+        attempt starts after `timeout`, which also limits each request; Conflict is raised instead.
         """
         deadline, conflicts = self._connection.deadline(timeout), 0
         while True:
-            transaction = AsyncTransaction(self)
+            transaction = AsyncTransaction(self, timeout)
             with suppress(SnapshotCompacted):
                 result = await function(transaction)
                 if await transaction._commit():

@@ -34,6 +34,15 @@ CLIENT_CLOSED = "the client was closed"
 OnLost = Callable[[errors.LeaseLost], object]
 
 
+def to_callback(on_lost: OnLost | None) -> OnLost | None:
+    """Refuse a callback now, rather than fail to report a loss later."""
+    if on_lost is not None and not runtime.can_invoke(on_lost):
+        raise TypeError(
+            f"on_lost must be a function (a coroutine function only with asyncio), not {on_lost!r}"
+        )
+    return on_lost
+
+
 class AsyncLeases:
     """`client.leases`: single calls on leases. `client.lease` returns one that is kept alive."""
 
@@ -94,7 +103,7 @@ class AsyncLease(runtime.Startable):
         self.ttl = to_integer(ttl, "ttl", 1)
         self._connection = connection
         self._calls = AsyncLeases(connection)
-        self._on_lost = on_lost
+        self._on_lost = to_callback(on_lost)
         self._id = 0
         self._expires_at = float("inf")
         self._ended = runtime.Flag()
@@ -131,7 +140,7 @@ class AsyncLease(runtime.Startable):
             self._ended.set()
         if self._id and not (self._inherited or self._connection.closed):
             await self._calls.revoke(self._id, timeout=timeout)
-        self._connection.resources.discard(self)
+        self._connection.forget(self)
 
     async def __aenter__(self) -> Self:
         return await self._start()
@@ -148,6 +157,7 @@ class AsyncLease(runtime.Startable):
 
     async def _start(self) -> Self:
         if not self._id:
+            self._connection.adopt(self)
             sent_at = monotonic()
             lease = await self._calls.grant(self.ttl)
             if monotonic() - sent_at > self.ttl / 3:  # retries have used up much of the first TTL
@@ -155,7 +165,6 @@ class AsyncLease(runtime.Startable):
                     renewed_at = monotonic()
                     self.ttl, sent_at = await self._calls.renew(lease), renewed_at
             self._id, self._expires_at = lease, sent_at + self.ttl
-            self._connection.resources.add(self)
             runtime.spawn(self._keep_alive, "pyetcd-lease")
         return self
 
@@ -222,8 +231,10 @@ class AsyncLease(runtime.Startable):
 
         await runtime.shielded(revoke)
 
-    async def _shut_down(self, deadline: Deadline) -> None:
+    def _abandon(self) -> None:
         self._lose(CLIENT_CLOSED)
+
+    async def _shut_down(self, deadline: Deadline) -> None:
         await self._discard(deadline)
 
     def _after_fork(self) -> None:

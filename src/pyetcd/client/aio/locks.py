@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Self
 
 from pyetcd.client import errors, txn
 from pyetcd.client.aio import runtime
-from pyetcd.client.aio.leases import AsyncLease, OnLost
+from pyetcd.client.aio.leases import AsyncLease, OnLost, to_callback
 from pyetcd.client.aio.watch import AsyncWatch
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
 from pyetcd.client.dialing import Deadline
@@ -40,6 +40,7 @@ class _Claim(AsyncLease):
         self._watch: AsyncWatch | None = None
         self.revision = 0
         self.owner = runtime.current_task()
+        self.in_block = False
         super().__init__(client._connection, ttl)
 
     @property
@@ -53,7 +54,8 @@ class _Claim(AsyncLease):
     async def win(self, value: bytes, deadline: Deadline, on_lost: OnLost | None) -> bool:
         """Join the queue and wait to be first. Return False if the deadline passes or the claim is lost."""
         try:
-            await self._enqueue(value)
+            if not self.lost:
+                await self._enqueue(value)
         except errors.LeaseNotFound:
             self._lose("its lease has expired")
         while not self.lost:
@@ -113,6 +115,8 @@ class _Claim(AsyncLease):
                     self._lose("its key was deleted")
                 elif not self._ended.is_set():
                     present_at = (await self._predecessor()).revision
+            except errors.ClientClosed:
+                self._abandon()
             except errors.Unavailable:
                 await self._ended.wait(PAUSE_SECONDS_MAX)
             except errors.EtcdError as error:
@@ -159,7 +163,7 @@ class AsyncLock:
         self._value = to_bytes(value, "value")
         self._ttl = to_integer(ttl, "ttl", 1)
         self._timeout = to_wait(timeout)
-        self._on_lost = on_lost
+        self._on_lost = to_callback(on_lost)
         self._claim: _Claim | None = None
         self._turns: dict[int, runtime.Mutex] = {}  # by process, because a fork may copy a locked mutex
 
@@ -212,7 +216,9 @@ class AsyncLock:
         """Like `acquire`, but return whether the lock was acquired. By default, do not wait for it."""
         deadline, claim = Deadline(to_wait(timeout)), self._claim
         if claim is not None and claim.owner is runtime.current_task() and not claim._inherited:
-            raise RuntimeError(f"{_shown(self._prefix)} is not reentrant: release it first")
+            if claim.in_block or not claim.lost:
+                raise RuntimeError(f"{_shown(self._prefix)} is not reentrant: release it first")
+            await self.__aexit__(errors.LockLost)
         turn = self._turns.setdefault(os.getpid(), runtime.Mutex())
         if not await turn.acquire(deadline.left()):
             return False
@@ -228,10 +234,13 @@ class AsyncLock:
 
     async def release(self) -> None:
         """Release the lock. Raise LockLost if it was lost before. If etcd is unreachable, it expires."""
+        if self._acquired().in_block:  # it would go on without the lock, and then release the next holder's
+            raise RuntimeError(f"{_shown(self._prefix)} is held by a `with` block: leave that to release it")
         await self.__aexit__(None)
 
     async def __aenter__(self) -> Self:
         await self.acquire()
+        self._acquired().in_block = True
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *exception: object) -> None:

@@ -24,6 +24,7 @@ CANCELLED = (asyncio.CancelledError,)  # the interruptions that occur only at a 
 sleep = asyncio.sleep
 in_thread = asyncio.to_thread
 current_task = asyncio.current_task
+can_invoke = callable
 
 
 class _Reactor:

@@ -23,8 +23,9 @@ class AsyncTransaction:
     only if no key that was read has changed since.
     """
 
-    def __init__(self, client: AsyncClient) -> None:
+    def __init__(self, client: AsyncClient, timeout: float | None) -> None:
         self._client = client
+        self._timeout = timeout
         self._revision = 0
         self._reads: dict[bytes, KeyValue | None] = {}
         self._writes: dict[bytes, KeyValue | None] = {}
@@ -37,7 +38,7 @@ class AsyncTransaction:
         while key not in self._reads:
             revision = self._revision
             try:
-                result = await self._client.range(key, revision=revision)
+                result = await self._client.range(key, revision=revision, timeout=self._timeout)
             except errors.Compacted as error:
                 raise SnapshotCompacted(error.message) from None
             self._revision = self._revision or result.revision
@@ -60,4 +61,5 @@ class AsyncTransaction:
             txn.put(key, item.value, lease=item.lease) if item else txn.delete(key)
             for key, item in self._writes.items()
         ]
-        return not writes or bool(await self._client.txn(txn.when(*unchanged).then(*writes)))
+        commit = txn.when(*unchanged).then(*writes)
+        return not writes or bool(await self._client.txn(commit, timeout=self._timeout))

@@ -166,9 +166,9 @@ class AsyncWatch(runtime.Startable):
         await self.close()
 
     async def _start(self) -> Self:
-        if self._cluster_revision:
+        if self._cluster_revision or self._closed:
             return self
-        self._connection.resources.add(self)
+        self._connection.adopt(self)
         deadline = self._connection.deadline()
         while not (self._cluster_revision or self._closed):
             if deadline.passed():
@@ -293,6 +293,9 @@ class AsyncWatch(runtime.Startable):
         if revision < self._cluster_revision:
             cause = f"the cluster went back from revision {self._cluster_revision} to {revision}"
             raise errors.FutureRevision(f"{cause}: it was restored or replaced", OUT_OF_RANGE)
+
+    def _abandon(self) -> None:
+        self._closed = True
 
     async def _shut_down(self, deadline: Deadline) -> None:
         await self.close()

@@ -213,7 +213,7 @@ class Auth:
     def add_user(self, name: str, password: str | None) -> None:
         """Add a user. Without a password, only a client certificate can identify it."""
         options = lite.Message("authpb.UserAddOptions", no_password=password is None)
-        self._change("UserAdd", name=name, password=password or "", options=options)
+        self._change("UserAdd", name=name, password="" if password is None else password, options=options)
 
     def delete_user(self, name: str) -> None:
         self._change("UserDelete", name=name)
@@ -262,8 +262,13 @@ class Auth:
         self._change("RoleRevokePermission", role=role, key=key, range_end=end)
 
     def _read(self, method: str, **values: lite.Value) -> lite.Message:
-        rpc = Rpc(f"Auth/{method}", repeatable=True)
-        return self._connection.ask(rpc, "Auth" + method.removeprefix("Auth"), **values)
+        return self._ask(Rpc(f"Auth/{method}", repeatable=True), method, values)
 
     def _change(self, method: str, **values: lite.Value) -> None:
-        self._connection.ask(Rpc(f"Auth/{method}"), "Auth" + method.removeprefix("Auth"), **values)
+        self._ask(Rpc(f"Auth/{method}"), method, values)
+
+    def _ask(self, rpc: Rpc, method: str, values: dict[str, lite.Value]) -> lite.Message:
+        for name in values.keys() & {"name", "user", "role", "password"}:
+            if not isinstance(values[name], str | bytes):  # the server would read it as empty
+                raise TypeError(f"{name} must be a str, not {type(values[name]).__name__}")
+        return self._connection.ask(rpc, "Auth" + method.removeprefix("Auth"), **values)

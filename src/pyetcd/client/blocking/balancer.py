@@ -18,7 +18,7 @@ Threads share this state without locks. A race costs at most one more probe or c
 from __future__ import annotations
 
 import os
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from time import monotonic
 
 from pyetcd._native import Channel
@@ -59,12 +59,6 @@ class Endpoint:
         metadata = retries.metadata("", has_leader=probe.needs_leader)
         return runtime.Call(self.channel(), probe.path, probe.request, metadata, deadline.left())
 
-    def verdict(self, needs: Probe, sent_at: float) -> str | None:
-        """Return why a call sent at that time should wait no longer, if a check has found a reason."""
-        if self.failed_at.get(needs, NEVER) > sent_at:
-            return "the member has stopped serving"
-        return LEADER_CHANGED.message if needs is HAS_LEADER and self.leader_changed_at > sent_at else None
-
     def reset(self) -> None:
         """Make the next call use a new connection. Calls in flight keep the old one."""
         self._channel, self.replied_at = None, NEVER
@@ -96,7 +90,7 @@ class Balancer:
             logger().debug("%s failed: %s", endpoint.url, reason)
 
     def suspect(self, endpoint: Endpoint, probe: Probe, interval: float) -> None:
-        """Check a silent endpoint in the background, at most once per `interval`. See its `verdict`."""
+        """Check a silent endpoint in the background, at most once per `interval`."""
         now = monotonic()
         if not self.can_fail_over or now < endpoint.next_check_at.get(probe, NEVER):
             return
@@ -114,7 +108,8 @@ class Balancer:
             finally:
                 endpoint.next_check_at[probe] = now + interval
 
-        runtime.spawn(check, "pyetcd-probe")
+        with suppress(RuntimeError):  # Python 3.12 starts no threads at exit
+            runtime.spawn(check, "pyetcd-probe")
         if probe is HAS_LEADER:
             self.suspect(endpoint, ELECTION, interval)
 

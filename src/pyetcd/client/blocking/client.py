@@ -277,11 +277,11 @@ class Client(runtime.Startable):
         """Call `function` with a transaction, commit its writes atomically, and return its result.
 
         If a key that it read has changed, the function runs again, so it should have no other effects. No new
-        attempt starts after `timeout`; Conflict is raised instead.
+        attempt starts after `timeout`, which also limits each request; Conflict is raised instead.
         """
         deadline, conflicts = self._connection.deadline(timeout), 0
         while True:
-            transaction = Transaction(self)
+            transaction = Transaction(self, timeout)
             with suppress(SnapshotCompacted):
                 result = function(transaction)
                 if transaction._commit():

@@ -3,6 +3,8 @@
 
 A write has an unknown outcome if it goes into a dead connection, or a follower forwards it to a dead leader.
 So the client sends a probe first if the endpoint has been quiet, or if another one has just failed.
+
+If a member falls silent, other calls leave it, but a write that was sent waits for part of its timeout.
 """
 
 from __future__ import annotations
@@ -10,29 +12,31 @@ from __future__ import annotations
 import os
 from time import monotonic
 from typing import Protocol
-from weakref import WeakSet
+from weakref import WeakSet, WeakValueDictionary
 
 from pyetcd._native import Channel
 from pyetcd.client import errors, policy
-from pyetcd.client.arguments import to_seconds
+from pyetcd.client.arguments import SECONDS_MAX, to_seconds
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.config import Config
 from pyetcd.client.dialing import Deadline
 from pyetcd.client.policy import Probe, Reply, Rpc
 from pyetcd.proto import lite, retries
-from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, UNAVAILABLE
+from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, LEADER_CHANGED, UNAVAILABLE
 
 AUTHENTICATE = Rpc("Auth/Authenticate", repeatable=True)
 QUIET_SECONDS = 1.0
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 END_SECONDS = 0.1
 ELECTION_SECONDS = 3.0  # how long after a failure the cluster may still lack a leader
+WRITE_PATIENCE_SHARE = 1 / 3  # of a write's timeout: outlasts a stall, and leaves the caller time to recover
 
 
 class Resource(Protocol):
     """A watch or a lease, which ends with its client."""
 
+    def _abandon(self) -> None: ...
     def _shut_down(self, deadline: Deadline) -> None: ...
     def _after_fork(self) -> None: ...
 
@@ -66,8 +70,8 @@ class Connection:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.balancer = Balancer(config)
-        self.closed = False
-        self.resources: WeakSet[Resource] = WeakSet()
+        self.closed = self._closing = False
+        self._resources: WeakValueDictionary[int, Resource] = WeakValueDictionary()
         self._token = None if config.user else config.token  # None: a login is due
         self._login: runtime.Flag | None = None  # present while one is under way
         _connections.add(self)
@@ -78,6 +82,19 @@ class Connection:
     def check_open(self) -> None:
         if self.closed:
             raise errors.ClientClosed("the client is closed", CANCELED_CODE)
+
+    def adopt(self, resource: Resource) -> None:
+        """End `resource` when the client closes. Raise ClientClosed if that has begun."""
+        self._resources[id(resource)] = resource
+        if self._closing:
+            raise errors.ClientClosed("the client is closed", CANCELED_CODE)
+
+    def forget(self, resource: Resource) -> None:
+        self._resources.pop(id(resource), None)
+
+    def _adopted(self) -> list[Resource]:
+        # Unlike iteration, `valuerefs` is safe while other threads add resources.
+        return [resource for reference in self._resources.valuerefs() if (resource := reference())]
 
     def call(self, rpc: Rpc, request: bytes, deadline: Deadline) -> bytes:
         """Return the encoded response, or raise EtcdError."""
@@ -123,6 +140,7 @@ class Connection:
         return lite.decode(f"etcdserverpb.{stem}Response", response)
 
     def _attempt(self, endpoint: Endpoint, rpc: Rpc, request: bytes, token: str, deadline: Deadline) -> Reply:
+        patience = 0.0
         if not rpc.repeatable:
             now = monotonic()
             unsettled = rpc.needs.needs_leader and now - self.balancer.moved_at < ELECTION_SECONDS
@@ -131,14 +149,25 @@ class Connection:
                 reply = self.send(endpoint, probe.path, probe.request, probe, "", deadline)
                 if not policy.is_healthy(reply):
                     return 0, None, reply[2], reply[3], True
+            patience = deadline.cap(SECONDS_MAX) * WRITE_PATIENCE_SHARE
             if deadline.passed():
                 return 0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, True
-        return self.send(endpoint, rpc.path, request, rpc.needs, token, deadline)
+        return self.send(endpoint, rpc.path, request, rpc.needs, token, deadline, patience)
 
     def send(
-        self, endpoint: Endpoint, path: str, request: bytes, needs: Probe, token: str, deadline: Deadline
+        self,
+        endpoint: Endpoint,
+        path: str,
+        request: bytes,
+        needs: Probe,
+        token: str,
+        deadline: Deadline,
+        patience: float = 0.0,
     ) -> Reply:
-        """Send a request once. Wait until it is answered, it times out, or the endpoint has failed."""
+        """Send a request once. Wait until it is answered, it times out, or the endpoint has failed.
+
+        A silent member gets at least `patience` seconds to answer.
+        """
         balancer, sent_at = self.balancer, monotonic()
         metadata = retries.metadata(token, has_leader=needs.needs_leader)
         kind = _Exchange if path == KEEP_ALIVE else runtime.Call
@@ -147,8 +176,11 @@ class Connection:
             reply = call.wait(balancer.step_seconds if balancer.can_fail_over else None)
             seen_at = NEVER
             while reply is None:
-                if verdict := endpoint.verdict(needs, sent_at):
-                    return policy.failure(verdict)
+                if needs is policy.HAS_LEADER and endpoint.leader_changed_at > sent_at:
+                    return policy.failure(LEADER_CHANGED.message)
+                if endpoint.failed_at.get(needs, NEVER) > sent_at:
+                    late = call.wait(max(0.0, sent_at + patience - monotonic()))
+                    return late or policy.failure("the member has stopped serving")
                 balancer.suspect(endpoint, needs, balancer.step_seconds)
                 # Sleep through a whole check unless its verdict is overdue. Thousands of calls may wait.
                 overdue, seen_at = endpoint.replied_at < seen_at, monotonic()
@@ -200,13 +232,12 @@ class Connection:
         return True
 
     def close(self) -> None:
-        deadline = self.deadline()
+        self._closing = True
+        deadline, resources = self.deadline(), self._adopted()
         try:
-            while self.resources:
-                try:
-                    resource = self.resources.pop()
-                except KeyError:  # another thread took the last one
-                    break
+            for resource in resources:  # first, so that none of our waiters gets a lock that we release
+                resource._abandon()
+            for resource in resources:
                 resource._shut_down(deadline)
         finally:
             self.closed = True
@@ -218,7 +249,7 @@ class Connection:
         for endpoint in self.balancer.endpoints:
             endpoint.replied_at = NEVER
             endpoint.next_check_at.clear()
-        for resource in list(self.resources):
+        for resource in self._adopted():
             resource._after_fork()
 
 

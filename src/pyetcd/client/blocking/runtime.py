@@ -197,6 +197,12 @@ def shielded(cleanup: Callable[[], None]) -> None:
     cleanup()
 
 
+def can_invoke(callback: object) -> bool:
+    from inspect import iscoroutinefunction  # slow to import
+
+    return callable(callback) and not iscoroutinefunction(callback)
+
+
 def invoke(callback: Callable[[T], object], argument: T) -> None:
     """Call a function of the application."""
     callback(argument)
