@@ -104,6 +104,7 @@ def _context(tls: Tls | None) -> SSLContext:
     from tempfile import NamedTemporaryFile
 
     context = ssl.create_default_context(cadata=tls.ca.decode() if tls is not None and tls.ca else None)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # on since Python 3.13; refuses what Go accepts
     if tls is None:
         return context
     if tls.skip_verify:
