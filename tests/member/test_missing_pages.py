@@ -355,3 +355,17 @@ def test_while_all_pages_are_there_nobody_asks(filled: Path, monkeypatch: pytest
             assert not len(disk.held)
 
     asyncio.run(run())
+
+
+def test_pages_that_a_commit_has_not_written_yet_are_not_missing(filled: Path, tmp_path: Path) -> None:
+    async def run() -> None:
+        files = ColdFiles()
+        backend = Backend.open(files, str(shutil.copy(filled / "member/snap/db", tmp_path)), None)
+        files.map.cold = frozenset([backend.database.free.grow(1, 0)])
+        paging = Paging(backend, asyncio.get_running_loop(), InPlace())
+        paging.start()
+        assert backend.paging is None
+        paging.stop()
+        backend.discard()
+
+    asyncio.run(run())

@@ -109,7 +109,8 @@ class Paging:
         """Check whether the next part of the map is in memory."""
         database = self._backend.database
         pages, count = database.pages, database.state.meta.high_water
-        if not pages.map.has(self._next, LOOK_PAGES, pages.page_size, database.free.marks):
+        committed = max(0, min(LOOK_PAGES, count - self._next))  # later pages may not be written yet
+        if not pages.map.has(self._next, committed, pages.page_size, database.free.marks):
             self._some_missing = True
             self._backend.paging = self
         self._next += LOOK_PAGES
