@@ -14,6 +14,7 @@ from wire_harness import (
     END_HEADERS,
     END_STREAM,
     HEADERS,
+    PING,
     RST_STREAM,
     SETTINGS,
     Harness,
@@ -176,3 +177,12 @@ def test_both_ends_of_a_silent_connection_are_asked_whether_they_are_there(harne
         return [fields[5][:2] for fields in established if port in (fields[1][-4:], fields[2][-4:])]
 
     eventually(lambda: timers() == ["02", "02"])
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_pings_after_a_response_are_all_acknowledged_in_order(raw: Raw, count: int) -> None:
+    raw.request(1)
+    assert raw.status(1)[0] == "0"
+    pings = [b"%8d" % number for number in range(count)]
+    raw.send(b"".join(frame(PING, 0, 0, ping) for ping in pings))
+    assert [raw.until(PING).payload for _ in pings] == pings

@@ -10,6 +10,7 @@ pub mod frames;
 pub mod head;
 mod hpack;
 mod huffman;
+mod pings;
 pub mod reader;
 pub mod session;
 
@@ -186,7 +187,9 @@ impl Driver {
     /// Flush the output and the waiting streams. Returns true if the connection has failed or finished shutting down.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
         let mut session = self.session();
+        let now = session.core.last_read;
         loop {
+            session.acknowledge_ping(now);
             let was_full = session.core.unwritten_bytes() >= UNWRITTEN_BYTES_MAX;
             if session.core.flush(cx).is_err() {
                 return true;
@@ -236,6 +239,13 @@ impl Driver {
             if now < deadline {
                 continue;
             }
+            if self.session().pings.deadline() == Some(deadline) {
+                self.session().acknowledge_ping(now);
+                if self.write(cx) {
+                    return true;
+                }
+                continue;
+            }
             if self.session().patience().is_some_and(|end| now >= end) {
                 self.wire.refusals.note("answers that nobody takes", &self.connection.peer.address);
                 return true;
@@ -279,7 +289,7 @@ impl Driver {
             Some(sent) => Some(sent + limits.keepalive_timeout),
             None => limits.keepalive_interval.map(|interval| last_read + interval),
         };
-        headers.into_iter().chain(ping).chain(self.farewell).chain(session.patience()).min()
+        [headers, ping, self.farewell, session.patience(), session.pings.deadline()].into_iter().flatten().min()
     }
 
     fn is_quiet_too_long(&self, now: Instant) -> bool {

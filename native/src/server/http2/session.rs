@@ -20,6 +20,7 @@ use super::flow::Flow;
 use super::frames::{self, Fault, Frame, Reason, ACK, END_HEADERS, END_STREAM};
 use super::head::Head;
 use super::hpack::{Decoder, Encoder};
+use super::pings::Pings;
 use super::reader::Reader;
 use crate::server::io::Core;
 use crate::server::limits::Limits;
@@ -132,6 +133,7 @@ pub struct Session {
     held_bytes: usize,
     /// We have sent headers or data since the client's last ping.
     pub spoke: bool,
+    pub pings: Pings,
     decoder: Decoder,
     block: Option<Block>,
     began: bool,
@@ -163,6 +165,7 @@ impl Session {
             last_sent: now,
             held_bytes: 0,
             spoke: false,
+            pings: Pings::default(),
             decoder: Decoder::new(),
             block: None,
             began: false,
@@ -484,18 +487,28 @@ impl Session {
         if frame.stream != 0 {
             return Err(Fault(Reason::Protocol, "PING on a stream"));
         }
-        if frame.payload.len() != 8 {
-            return Err(Fault(Reason::FrameSize, "PING"));
-        }
+        let payload = frame.payload.try_into().map_err(|_| Fault(Reason::FrameSize, "PING"))?;
         self.idle()?;
         if !frame.has(ACK) {
-            self.put(frames::PING, ACK, 0, frame.payload);
+            let now = self.core.last_read;
+            if let Some(earlier) = self.pings.arrived(payload, now, self.spoke.then_some(self.last_sent)) {
+                self.put(frames::PING, ACK, 0, &earlier);
+            }
+            self.acknowledge_ping(now);
             return Ok(News::Ping);
         }
         if frame.payload == PING_GOODBYE {
             self.leave();
         }
         Ok(News::Nothing)
+    }
+
+    /// Acknowledge the client's ping if that is due.
+    pub fn acknowledge_ping(&mut self, now: Instant) {
+        let sent_bytes = self.core.written_bytes + self.core.unwritten_bytes() as u64;
+        if let Some(payload) = self.pings.due(now, sent_bytes) {
+            self.put(frames::PING, ACK, 0, &payload);
+        }
     }
 
     fn window_update<'a>(&mut self, frame: &Frame<'a>) -> Result<News<'a>, Fault> {
