@@ -35,8 +35,8 @@ HOT = (
     "storage/wal/{frames,log}.py",
     "peer/{entries,frames,headers,msgappv2,peer,stream_in,stream_out}.py",
     "member/{apply,apply_times,consensus,identity,member,pacing,peers,phases,position,proposals}.py",
-    "member/{quota,reads,request_times,requests,state,turn,writes}.py",
-    "api/{dispatch,kv,leadership}.py",
+    "member/{quota,reads,renewals,request_times,requests,state,turn,writes}.py",
+    "api/{dispatch,kv,leadership,lease,watch}.py",
     "proto/{deep,plain_put,splice,strict}.py",
 )
 

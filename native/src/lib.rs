@@ -9,9 +9,11 @@ mod client;
 mod crc;
 mod crypto;
 mod dial;
+mod encode;
 mod error_text;
 mod fallocate;
 mod grpc;
+mod lookup;
 mod map;
 mod pages;
 mod pem;
@@ -38,6 +40,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("REJECTED", server::REJECTED)?;
     module.add_class::<wake::Wake>()?;
     module.add_class::<appender::Appender>()?;
+    module.add_class::<lookup::Cache>()?;
     module.add_class::<map::Map>()?;
     module.add_class::<server::Limits>()?;
     module.add_class::<server::Tls>()?;
@@ -51,7 +54,11 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Calls>()?;
     module.add("RpcError", module.py().get_type::<client::RpcError>())?;
     module.add_function(wrap_pyfunction!(crc::crc32c, module)?)?;
+    module.add_function(wrap_pyfunction!(encode::delimited, module)?)?;
+    module.add_function(wrap_pyfunction!(encode::leaf_page, module)?)?;
+    module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
+    module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;
     module.add_function(wrap_pyfunction!(pem::plain_pem, module)?)?;
     module.add_function(wrap_pyfunction!(pages::find_many, module)?)?;
     Ok(())

@@ -11,10 +11,10 @@ use pyo3::exceptions::PyBufferError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 
-const HEADER_BYTES: usize = 16;
-const ELEMENT_BYTES: usize = 16;
+pub const HEADER_BYTES: usize = 16;
+pub const ELEMENT_BYTES: usize = 16;
 const BRANCH: u16 = 1;
-const LEAF: u16 = 2;
+pub const LEAF: u16 = 2;
 const DEPTH_MAX: usize = 64;
 
 /// The values of `keys` in the tree of `root`, with None for missing keys. Returns None if a page is corrupt. `sums`

@@ -339,6 +339,29 @@ def fallocate(fd: int, length: int) -> None:
     """Reserve the first `length` bytes of a file, extending it if necessary. Raise OSError if that fails or
     is unsupported; there is no fallback to writing zeros."""
 
+class Cache:
+    """Bytes by number, in two generations of bounded size. Numbers beyond 64 bits are never cached."""
+
+    def __init__(self, generation_bytes: int) -> None: ...
+    def put(self, number: int, value: bytes) -> None: ...
+    def get(self, number: int) -> bytes | None: ...
+    def get_many(self, numbers: list[int]) -> list[bytes | None]: ...
+    def clear(self) -> None: ...
+
+def sharded_values(parts: list[dict[bytes, int]], keys: list[bytes]) -> list[int]:
+    """`[parts[hash(key) % len(parts)][key] for key in keys]`."""
+
+def delimited(tag: bytes, items: Sequence[bytes]) -> bytes:
+    """Join `items` as a repeated protobuf field: each follows `tag` and its length."""
+
+def log_frames(head: bytes, tag: bytes, bodies: Sequence[bytes], crc: int) -> tuple[bytes, int]:
+    """Frame each body for the log, behind `head`, the rolling checksum and `tag`. Return the last one too."""
+
+def leaf_page(
+    page_id: int, keys: Sequence[bytes], values: Sequence[bytes], flags: Sequence[int] | None, overflow: int
+) -> bytes:
+    """Encode a leaf page without padding. If `flags` is None, all flags are 0."""
+
 def crc32c(data: bytes | bytearray | memoryview, crc: int = ...) -> int:
     """CRC-32C (Castagnoli) of `data`, continued from `crc`."""
 

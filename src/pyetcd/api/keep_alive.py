@@ -24,7 +24,9 @@ from pyetcd.lease.deadlines import Loop
 from pyetcd.member.member import Member
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNKNOWN, EtcdError
-from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
+from pyetcd.proto.plain_put import plain_lease_id
+from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
+from pyetcd.proto.splice import field_varint
 
 BACKLOG_BYTES = 1 << 20  # unsent answers beyond which a stream renews nothing more until they are read
 WAITING_MAX = 16_384  # renewals asked for on one stream while it is held up
@@ -108,7 +110,7 @@ class KeepAlive:
         if self._end is not None or not self._is_open:
             return
         try:
-            lease_id = strict.parse(LeaseKeepAliveRequest, payload).ID
+            lease_id = plain_lease_id(payload) or strict.parse(LeaseKeepAliveRequest, payload).ID
         except DecodeError:
             self._end_behind(EtcdError(INTERNAL, MALFORMED))
             return
@@ -181,8 +183,7 @@ class KeepAlive:
         if not self._is_open:
             return
         header = self._member.header(self._member.store.revision)
-        body = LeaseKeepAliveResponse(ID=lease_id, TTL=ttl_seconds).SerializeToString()
-        self._answers.add(self, header + body)
+        self._answers.add(self, header + field_varint(2, lease_id) + field_varint(3, ttl_seconds))
         self._is_held = False
         if self._waiting or self._end is not None:
             self._go_on()

@@ -74,11 +74,10 @@ class Read:
             if member.auth.enabled:
                 self._check_permission()
             store = member.store
-            work = (
-                store.range(request)
-                if isinstance(request, (PlainGet, RangeRequest))
-                else store.txn_read(request)
-            )
+            if isinstance(request, PlainGet):  # compiled, only a check for one of our classes is cheap
+                work = store.range(request)
+            else:
+                work = store.txn_read(request) if isinstance(request, TxnRequest) else store.range(request)
         except Exception as error:
             self._fail(error)
             return
@@ -111,9 +110,8 @@ class Read:
     def _succeed(self, answer: Answer) -> None:
         times = self._member.times
         ended = times.clock()
-        if ended - self._asked >= times.told_seconds or not isinstance(
-            self._request, (PlainGet, RangeRequest)
-        ):
+        is_txn = not isinstance(self._request, PlainGet) and isinstance(self._request, TxnRequest)
+        if is_txn or ended - self._asked >= times.told_seconds:
             times.read(self._message(), self._asked, self._begun, answer, None)
         elif self._has_waited:  # quick ranges are counted in bulk, which is cheaper
             times.waited(self._asked, self._begun, ended)

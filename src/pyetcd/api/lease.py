@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping
 from typing import TypeAlias
 
-from pyetcd._native import Meta
+from pyetcd._native import Meta, delimited
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.keep_alive import Answers, KeepAlive
 from pyetcd.api.leadership import Leadership
@@ -23,12 +23,11 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseLeasesRequest,
-    LeaseLeasesResponse,
     LeaseRevokeRequest,
-    LeaseStatus,
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
+from pyetcd.proto.splice import field_varint
 
 GRANT = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
 REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
@@ -179,8 +178,8 @@ class Leases:
             if caller is not None:
                 for lease_id in ids[start : start + SLICE]:
                     checks.read_lease(caller, lease_id)
-            part = [LeaseStatus(ID=lease_id) for lease_id in ids[start : start + SLICE]]
-            body.append(LeaseLeasesResponse(leases=part).SerializeToString())
+            part = [field_varint(1, lease_id) for lease_id in ids[start : start + SLICE]]
+            body.append(delimited(b"\x12", part))  # LeaseLeasesResponse.leases
             if len(ids) > SLICE:
                 yield
         if caller is not None and revision != auth.revision:

@@ -32,6 +32,7 @@ MALFORMED = "grpc: failed to unmarshal the received message: proto: cannot parse
 OVERRUN = "etcdserver: too many requests on a watch stream whose answers are not read"
 
 _SMALLEST_KEY = b"\x00"
+_NO_PUT, _NO_DELETE = WatchCreateRequest.NOPUT, WatchCreateRequest.NODELETE
 _NO_END = b"\x00"
 _TOLD_AS_THEY_ARE = (
     errors.INVALID_AUTH_TOKEN,
@@ -121,12 +122,12 @@ class WatchCall:
             end = None
         elif end == _NO_END:
             end = FROM_KEY
-        filters = request.filters
+        filters = request.filters[:]  # searching the container itself ends in a costly IndexError
         shape = Shape(
             key,
             end,
-            no_put=WatchCreateRequest.NOPUT in filters,
-            no_delete=WatchCreateRequest.NODELETE in filters,
+            no_put=_NO_PUT in filters,
+            no_delete=_NO_DELETE in filters,
             prev_kv=request.prev_kv,
             fragment=request.fragment,
         )

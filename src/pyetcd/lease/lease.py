@@ -15,6 +15,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.containers.key_list import KeyList
 from pyetcd.proto.lease_pb2 import Lease as Record
+from pyetcd.proto.splice import field_varint
 from pyetcd.storage.schema import lease_key
 
 NO_LEASE = 0
@@ -133,8 +134,8 @@ class Lease:
 
     def record(self) -> bytes:
         """Encode the lease for the database."""
-        record = Record(ID=self.id, TTL=self.ttl_seconds, RemainingTTL=self.checkpoint_seconds)
-        return record.SerializeToString()
+        times = field_varint(2, self.ttl_seconds) + field_varint(3, self.checkpoint_seconds)
+        return field_varint(1, self.id) + times
 
 
 def from_record(key: bytes, record: bytes) -> Lease:

@@ -137,7 +137,14 @@ class Waiters:
         header = _ID_TAG + self._ids.next_varint()
         if caller is not None:
             header += caller.encoded
-        data = b"".join((_HEADER_TAG, varint(len(header)), header, tag, varint(len(payload)), payload))
+        data = b"%b%b%b%b%b%b" % (
+            _HEADER_TAG,
+            varint(len(header)),
+            header,
+            tag,
+            varint(len(payload)),
+            payload,
+        )
         self._by_header[header] = Waiter(kind, request, data, done, token, now, caller, meta)
         self.bytes += len(data)
         return data
@@ -150,8 +157,9 @@ class Waiters:
     def take(self, data: bytes) -> Waiter[Any] | None:
         """Remove and return the waiter for a committed entry, if there is one."""
         header = _header_of(data)
-        waiter = self._by_header.pop(header, None)
+        waiter = self._by_header.get(header)  # compiled, `pop` is a slow method call
         if waiter is not None:
+            del self._by_header[header]
             self.bytes -= len(waiter.data)
         elif self._lasting:
             waiter = self._lasting.pop(header, None)
@@ -200,7 +208,7 @@ class Waiters:
 
 def _header_of(data: bytes) -> bytes:
     """Return an entry's header bytes, or empty bytes if it does not begin with a header."""
-    if data[:2] != _HEADER_TAG or len(data) < 4:
+    if not data.startswith(_HEADER_TAG) or len(data) < 4:
         return b""
     if data[2] < 0x80:
         return data[3 : 3 + data[2]]

@@ -58,12 +58,12 @@ from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
     LeaseCheckpointRequest,
     LeaseGrantRequest,
-    LeaseGrantResponse,
     LeaseRevokeRequest,
     PutRequest,
     RangeRequest,
     TxnRequest,
 )
+from pyetcd.proto.splice import field_varint
 from pyetcd.raft import ConfChangeV2, Entry, InvalidConfChange, InvalidMessage, Node
 from pyetcd.raft.codec import conf_change_of
 from pyetcd.storage.backend import Backend
@@ -295,8 +295,7 @@ class ReplicatedState:
         self._check_healthy()
         self._check_space(request)
         lease = self.lessor.grant(request.ID, request.TTL)
-        response = LeaseGrantResponse(ID=lease.id, TTL=lease.ttl_seconds)
-        return Answer(self.store.revision, (response.SerializeToString(),))
+        return Answer(self.store.revision, [field_varint(2, lease.id) + field_varint(3, lease.ttl_seconds)])
 
     def _revoke_lease(self, request: LeaseRevokeRequest) -> Applied:
         self._check_healthy()

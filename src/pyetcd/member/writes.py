@@ -81,6 +81,7 @@ class Writes:
         self._times = times
         self._background = background
         self._loop = loop
+        self._clock: Callable[[], float] = loop.time
         self._tags: dict[int, bytes] = {}
         self._raising_alarm = False
         self._waits_for_backend = False
@@ -121,7 +122,7 @@ class Writes:
         tag = self._tags.get(kind)
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
-        now = self._loop.time()
+        now = self._clock()
         data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta)
         self._consensus.propose(data)
         return data
@@ -168,7 +169,7 @@ class Writes:
     ) -> None:
         """Like `propose`, but the request fails unless this member still leads in `term`."""
         tag = varint(kind << 3 | 2)
-        now = self._loop.time()
+        now = self._clock()
         data = self._waiters.add(kind, tag, payload, request, done, token, now, self._auth.root())
         self._consensus.propose_as_leader(term, data)
 
@@ -222,12 +223,12 @@ class Writes:
 
     def _proposal_failed(self, waiter: Waiter[Any]) -> None:
         """Record a dropped proposal's duration. etcd counts a timeout as a success."""
-        waited = self._loop.time() - waiter.since
+        waited = self._clock() - waiter.since
         self._times.answered(waiter.kind, waited >= self._config.request_timeout_seconds).observe(waited)
 
     def end_late(self) -> None:
         """Fail the requests that have timed out, and withdraw those still queued."""
-        late = self._waiters.expire(self._loop.time(), lambda waiter: self.timed_out(waiter.since))
+        late = self._waiters.expire(self._clock(), lambda waiter: self.timed_out(waiter.since))
         if late:
             self._consensus.withdraw(set(late))
 

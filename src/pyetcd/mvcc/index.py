@@ -26,6 +26,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
+from pyetcd._native import sharded_values
 from pyetcd.containers.key_list import Block, KeyList
 from pyetcd.containers.shards import SHARDS, Shards
 from pyetcd.mvcc.births_and_deaths import BirthsAndDeaths
@@ -104,8 +105,7 @@ class KeyIndex:
 
     def now(self, keys: list[bytes]) -> list[int]:
         """The revision numbers of live keys."""
-        parts = self.live.parts
-        return [parts[hash(key) % SHARDS][key] for key in keys]
+        return sharded_values(self.live.parts, keys)
 
     def walk(
         self, start: bytes, end: bytes | None, bound: int, limit: int

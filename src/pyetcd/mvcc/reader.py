@@ -61,7 +61,7 @@ class Reader:
     def record(self, revision: int) -> bytes:
         """The stored record of a put, from the cache or the backend (0.2 us or about 2.5 us)."""
         cache = self.cache
-        record = cache.young.get(revision) or cache.old.get(revision)
+        record = cache.get(revision)
         if record is None:
             record = self.backend.get(schema.KEY, bucket_key(revision))
             if record is None:
@@ -79,8 +79,8 @@ class Reader:
         paging = self.backend.paging
         if paging is None:
             return True
-        young, old = self.cache.young, self.cache.old
-        return paging.has(schema.KEY, bucket_keys([r for r in revisions if r not in young and r not in old]))
+        cache = self.cache
+        return paging.has(schema.KEY, bucket_keys([r for r in revisions if cache.get(r) is None]))
 
     def has_after(self, start: bytes, rows: int) -> bool:
         """As `has`, for a scan of the bucket `key`."""
@@ -91,11 +91,10 @@ class Reader:
 
     def records(self, revisions: list[int]) -> list[bytes]:
         """Return the records of many puts, in the same order, without adding them to the cache."""
-        young, old = self.cache.young, self.cache.old
-        found: list[bytes | None] = [young.get(r) or old.get(r) for r in revisions]
-        if None not in found:
-            return found  # type: ignore[return-value]
+        found = self.cache.get_many(revisions)
         missing = [at for at, record in enumerate(found) if record is None]
+        if not missing:
+            return found  # type: ignore[return-value]
         read = self.backend.get_many(schema.KEY, bucket_keys([revisions[at] for at in missing]))
         for at, record in zip(missing, read, strict=True):
             if record is None:

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.proto.splice import View, key_value, varint, varint_of, view
+from pyetcd._native import delimited
+from pyetcd.proto.splice import View, key_value, varint, varint_end, varint_of, view
 
 JOINED_BYTES: Final = 256 << 10
 COUNT_ONE: Final = b"\x20\x01"  # RangeResponse.count = 1
@@ -19,34 +20,24 @@ MORE: Final = b"\x18\x01"  # RangeResponse.more = true
 
 
 class Heads:
-    """A table of the tag and length that precede a KeyValue in a response.
+    """Encodes the tag and length that precede a KeyValue in a response."""
 
-    A lookup takes 0.05 us, and encoding takes 0.2 us. Only lengths below 4,096 are in the table.
-    """
-
-    __slots__ = ("_tag", "table")
+    __slots__ = ("_tag",)
 
     def __init__(self, tag: bytes) -> None:
         self._tag = tag
-        self.table = [tag + varint(length) for length in range(4096)]
 
     def __call__(self, length: int) -> bytes:
-        return self.table[length] if length < 4096 else self._tag + varint(length)
+        return self._tag + varint(length)
 
     def pack(self, records: list[bytes]) -> list[bytes]:
-        """Prefix each record with its tag and length (0.15 us each).
+        """Prefix each record with its tag and length.
 
         A small result is joined, so that the wire gets fewer parts and the records are not kept alive.
         """
-        table = self.table
-        parts: list[bytes] = []
-        for record in records:
-            length = len(record)
-            parts.append(table[length] if length < 4096 else self._tag + varint(length))
-            parts.append(record)
-        if len(parts) > 2 and sum(map(len, parts)) <= JOINED_BYTES:
-            return [b"".join(parts)]
-        return parts
+        if len(records) > 1 and sum(len(record) for record in records) <= JOINED_BYTES:
+            return [delimited(self._tag, records)]
+        return [part for record in records for part in (self(len(record)), record)]
 
 
 KVS: Final = Heads(b"\x12")  # RangeResponse.kvs
@@ -58,34 +49,14 @@ def tail(value: bytes, lease: int) -> bytes:
     """Encode the value (field 5) and the lease (field 6)."""
     if value:
         if lease:
-            return b"".join((b"\x2a", varint(len(value)), value, b"\x30", varint(lease)))
-        return b"".join((b"\x2a", varint(len(value)), value))
+            return b"\x2a%b%b\x30%b" % (varint(len(value)), value, varint(lease))
+        return b"\x2a%b%b" % (varint(len(value)), value)
     return b"\x30" + varint(lease) if lease else b""
 
 
 def first_record(key: bytes, main: bytes, value: bytes, lease: int) -> bytes:
     """The record of a key that did not exist; `main` is the varint of the revision (0.6 us)."""
-    if lease:
-        value_part = tail(value, lease)
-        return b"".join(
-            (b"\x0a", varint(len(key)), key, b"\x10", main, b"\x18", main, b"\x20\x01", value_part)
-        )
-    if value:
-        return b"".join(
-            (
-                b"\x0a",
-                varint(len(key)),
-                key,
-                b"\x10",
-                main,
-                b"\x18",
-                main,
-                b"\x20\x01\x2a",
-                varint(len(value)),
-                value,
-            )
-        )
-    return b"".join((b"\x0a", varint(len(key)), key, b"\x10", main, b"\x18", main, b"\x20\x01"))
+    return b"\x0a%b%b\x10%b\x18%b\x20\x01%b" % (varint(len(key)), key, main, main, tail(value, lease))
 
 
 def key_end(key: bytes) -> int:
@@ -126,8 +97,8 @@ def next_record(old: bytes, key: bytes, main: bytes, value: bytes, lease: int) -
                 break
             shift += 7
     if lease or not value:
-        return b"".join((old[:head_end], main, b"\x20", varint(n + 1), tail(value, lease)))
-    return b"".join((old[:head_end], main, b"\x20", varint(n + 1), b"\x2a", varint(len(value)), value))
+        return b"%b%b\x20%b%b" % (old[:head_end], main, varint(n + 1), tail(value, lease))
+    return b"%b%b\x20%b\x2a%b%b" % (old[:head_end], main, varint(n + 1), varint(len(value)), value)
 
 
 def _next_slowly(old: bytes, main: bytes, value: bytes, lease: int) -> bytes:
@@ -154,6 +125,16 @@ def value_of(record: bytes) -> bytes:
 
 def without_value(record: bytes) -> bytes:
     """A record for keys_only."""
+    at, end = 0, len(record)
+    while at < end and record[at] in (0x0A, 0x10, 0x18, 0x20, 0x2A):  # the fields up to the value
+        tag, behind = record[at], varint_end(record, at + 1, end)
+        if not behind:
+            break
+        if tag & 7:
+            behind += varint_of(record, at + 1, behind)
+        if tag == 0x2A and behind <= end:
+            return record[:at] + record[behind:]
+        at = behind
     seen = view(record)
     key = record[seen.key_start : seen.key_end]
     return key_value(key, seen.create_revision, seen.mod_revision, seen.version, b"", seen.lease)

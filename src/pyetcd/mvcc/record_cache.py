@@ -1,34 +1,28 @@
 """Caches recently written or read records by revision number, for a get or the next put of the same key.
 
 The cache has two generations of bounded size. New records go into the young one. When that is full, it
-replaces the old one. Every operation is a plain dict operation, and no entry is ever moved. Each generation
-holds at most `GENERATION_BYTES` plus one record.
+replaces the old one. Each generation holds at most `GENERATION_BYTES` plus one record. The tables are native,
+because a dict picks its slots by the lowest bits, which most revision numbers share.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+
+from pyetcd._native import Cache
 
 GENERATION_BYTES = 8 << 20
-OVERHEAD_BYTES: Final = 160  # bytes object, int and dict entry beside the payload
 
 
 class RecordCache:
-    """Maps revision numbers to encoded records."""
+    """Maps revision numbers to encoded records. The methods are bound once, which saves a look-up a call."""
 
-    __slots__ = ("_left", "generation_bytes", "old", "young")
+    __slots__ = ("clear", "generation_bytes", "get", "get_many", "put")
 
     def __init__(self, generation_bytes: int = GENERATION_BYTES) -> None:
         self.generation_bytes = generation_bytes
-        self.young: dict[int, bytes] = {}
-        self.old: dict[int, bytes] = {}
-        self._left = generation_bytes
-
-    def put(self, revision: int, record: bytes) -> None:
-        """Add a record (0.2 us)."""
-        self.young[revision] = record
-        self._left -= len(record) + OVERHEAD_BYTES
-        if self._left < 0:
-            self.old = self.young
-            self.young = {}
-            self._left = self.generation_bytes
+        cache = Cache(generation_bytes)
+        self.put: Callable[[int, bytes], None] = cache.put
+        self.get: Callable[[int], bytes | None] = cache.get
+        self.get_many: Callable[[list[int]], list[bytes | None]] = cache.get_many
+        self.clear: Callable[[], None] = cache.clear

@@ -197,8 +197,8 @@ class Store:
         revision = self._live.get(key)
         if revision is None:
             return Answer(self._writer.revision, NOTHING)
-        record = self._cache.young.get(revision) or self._reader.record(revision)
-        return Answer(self._writer.revision, (KVS(len(record)), record, COUNT_ONE))
+        record = self._reader.record(revision)
+        return Answer(self._writer.revision, [KVS(len(record)), record, COUNT_ONE])
 
     def range_stream(self, request: RangeRequest, max_request_bytes: int) -> Stream:
         """Answer a checked RangeRequest as a stream of messages. Errors are raised during iteration."""

@@ -284,7 +284,7 @@ class Transactions:
         if revision != self._header_revision:
             number = varint(revision)
             self._header_revision = revision
-            self._header_bytes = bytes((0x0A, len(number) + 1, 0x18)) + number
+            self._header_bytes = b"\x0a%b\x18%b" % (varint(len(number) + 1), number)
         return self._header_bytes
 
     def _range_body(self, request: RangeRequest, read_at: int | None) -> Body:

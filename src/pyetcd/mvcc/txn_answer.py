@@ -42,7 +42,7 @@ def _assemble(pieces: Pieces) -> Parts:
         assert isinstance(inner, list), "jobs have been run"
         length = len(header) + sum(map(len, inner)) if inner else len(header)
         head = tag + varint(length)
-        parts.append(b"\x1a" + varint(len(head) + length) + head + header)
+        parts.append(b"\x1a%b%b%b" % (varint(len(head) + length), head, header))
         if inner:
             parts += inner
     return parts

@@ -291,16 +291,14 @@ class Audience:
 
     def wanted_with_previous(self, changes: Sequence[Change]) -> Iterator[Change]:
         """Yield the changes that some group watches with prev_kv."""
-        match = self.index.match
         for change in changes:
-            if any(group.prev_kv for group in match(change.key)):
+            if any(group.prev_kv for group in self.index.match(change.key)):
                 yield change
 
     def publish(self, changes: Sequence[Change]) -> None:
         """Encode each change and append it to the groups that want it (1 us a change and 0.4 us a group)."""
-        match = self.index.match
         for change in changes:
-            groups = match(change.key)
+            groups = self.index.match(change.key)
             if groups:
                 self._offer(change, groups)
 
@@ -340,7 +338,7 @@ def _encode(deleted: bool, record: bytes, previous: bytes | None) -> bytes:
     if previous is None:
         length = varint(len(record))
         total = varint(len(head) + len(length) + len(record))
-        return b"".join((_EVENTS, total, head, length, record))
+        return b"%b%b%b%b%b" % (_EVENTS, total, head, length, record)
     event = b"".join((head, varint(len(record)), record, _PREV_KV, varint(len(previous)), previous))
     return b"".join((_EVENTS, varint(len(event)), event))
 

@@ -218,6 +218,9 @@ class WatchHub:
     def on_change(self, revision: int, changes: Sequence[Change]) -> None:
         """Publish a revision that has become visible (see `change.OnChange`)."""
         live = self._live
+        if not self.watchers:
+            self._revision = revision
+            return
         if not self._history.has_previous(live.wanted_with_previous(changes)):
             self.on_bulk(revision, [Span(change.key, change.key) for change in changes])
             return

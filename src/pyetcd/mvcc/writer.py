@@ -82,8 +82,7 @@ class Writer:
             old = 0
             old_lease = 0
         else:
-            cache = self._cache
-            before = cache.young.get(old) or self._reader.record(old)
+            before = self._reader.record(old)
             record = next_record(before, key, self._varint(main), value, lease)
             old_lease = self._leases.lease_of(key)
         self._index.put(key, number, old)

@@ -123,6 +123,13 @@ def plain_get(data: bytes) -> PlainGet | None:
     return PlainGet(data[start:end], end != len(data))
 
 
+def plain_lease_id(data: bytes) -> int | None:
+    """Return the ID in a LeaseKeepAliveRequest that has nothing else."""
+    if not data or data[0] != _ID or _shortest_end(data, 1, len(data)) != len(data):
+        return None
+    return varint_of(data, 1, len(data))
+
+
 def plain_update(data: bytes, at: int, end: int) -> PlainUpdate | None:
     """Return the TxnRequest in `data[at:end]` if it is a plain update of a key that is not empty."""
     success = _field_end(data, at, end, _COMPARE)

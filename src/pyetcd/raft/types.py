@@ -138,12 +138,12 @@ def new_entries(term: int, after: int, payloads: Sequence[bytes]) -> list[Entry]
 
 def payload_size(entries: Sequence[Entry]) -> int:
     """Return the size of the entries' data, which `max_uncommitted_bytes` limits."""
-    return sum([len(e.data) for e in entries])
+    return sum(len(e.data) for e in entries)
 
 
 def encoded_size(entries: Sequence[Entry]) -> int:
     """Return the entries' encoded size, which the message and apply limits use."""
-    return sum([e.size for e in entries])
+    return sum(e.size for e in entries)
 
 
 def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:

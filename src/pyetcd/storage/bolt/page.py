@@ -5,9 +5,8 @@ follow that belong to this one). Then `count` elements of 16 bytes, then keys an
 flags, pos, key length, value length; a branch element is pos, key length, child page (8). `pos` counts from
 the start of its own element.
 
-Hot code: whole pages are packed and unpacked with one `struct` call and C-level loops (`map`, `accumulate`,
-slice assignment). Measured: encoding costs 0.3 us an item, decoding 0.35 us; a loop of one `struct` call
-per item cost 1 us.
+Hot code: the crate encodes leaves. The rest takes one `struct` call per page, which costs 0.35 us an item,
+against 1 us with a call per item.
 """
 
 from __future__ import annotations
@@ -18,6 +17,8 @@ from functools import lru_cache
 from itertools import accumulate
 from operator import add
 from typing import Final
+
+from pyetcd._native import leaf_page
 
 BRANCH: Final = 0x01
 LEAF: Final = 0x02
@@ -77,22 +78,7 @@ def encode_leaf(
     page_id: int, keys: Sequence[bytes], values: Sequence[bytes], flags: Sequence[int] | None, overflow: int
 ) -> bytes:
     """Encode a leaf page without padding. If `flags` is None, all flags are 0."""
-    count = len(keys)
-    key_sizes = list(map(len, keys))
-    value_sizes = list(map(len, values))
-    starts = accumulate(map(add, key_sizes, value_sizes), initial=ELEMENT_SIZE * count)
-    ints = [0] * (4 * count)
-    if flags is not None:
-        ints[0::4] = flags
-    ints[1::4] = map(add, starts, range(0, -ELEMENT_SIZE * count, -ELEMENT_SIZE))
-    ints[2::4] = key_sizes
-    ints[3::4] = value_sizes
-    parts: list[bytes] = [b""] * (2 * count + 2)
-    parts[0] = header.pack(page_id, LEAF, count, overflow)
-    parts[1] = leaf_elements(count).pack(*ints)
-    parts[2::2] = keys
-    parts[3::2] = values
-    return b"".join(parts)
+    return leaf_page(page_id, keys, values, flags, overflow)
 
 
 def encode_branch(page_id: int, keys: Sequence[bytes], children: Sequence[int], overflow: int) -> bytes:

@@ -18,7 +18,6 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Generator, Sequence
 from itertools import accumulate
-from operator import add
 from typing import Protocol
 
 from pyetcd.storage.bolt import page
@@ -59,8 +58,8 @@ class LeafDraft:
         self.shrunk = shrunk
 
     def item_sizes(self) -> list[int]:
-        sizes = map(add, map(len, self.keys), map(len, self.values))
-        return [size + page.ELEMENT_SIZE for size in sizes]
+        values = self.values
+        return [len(key) + len(values[at]) + page.ELEMENT_SIZE for at, key in enumerate(self.keys)]
 
 
 class BranchDraft:
@@ -74,7 +73,7 @@ class BranchDraft:
         self.shrunk = shrunk
 
     def item_sizes(self) -> list[int]:
-        return [size + page.ELEMENT_SIZE for size in map(len, self.keys)]
+        return [len(key) + page.ELEMENT_SIZE for key in self.keys]
 
 
 Draft = LeafDraft | BranchDraft

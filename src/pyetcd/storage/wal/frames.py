@@ -16,8 +16,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
-from pyetcd._native import crc32c
-from pyetcd.proto.splice import MORE, SMALL, read_varint, varint
+from pyetcd._native import crc32c, log_frames
+from pyetcd.proto.splice import SMALL, field_varint, read_varint, varint
 
 METADATA: Final = 1
 ENTRY: Final = 2
@@ -36,10 +36,8 @@ read_word: Final = struct.Struct("<Q").unpack_from
 read_frame: Final = struct.Struct("<Q3s6sBB").unpack_from
 _write_word: Final = struct.Struct("<Q").pack
 
-_LAST: Final = [bytes((i, 0x1A)) for i in range(16)]  # a CRC's last four bits, then the tag of `data`
 _DATA: Final = b"\x1a"
 _PADDING: Final = [bytes(i) for i in range(8)]
-_TOP: Final = [b"\0"] + [bytes((_PADDED | i,)) for i in range(1, 8)]  # a word's top byte, by padding
 _ENTRY_HEAD: Final = b"\x08\x02\x10"
 
 
@@ -125,50 +123,21 @@ class Encoder:
         return frames if state is None else frames + self.record(STATE, state_bytes(state))
 
     def entries(self, entries: Iterable[EntryLike], parts: list[bytes]) -> int:
-        """Append the frames of `entries` to `parts` and return their length in bytes.
-
-        A 160-byte entry takes 0.6 us when compiled, against 3.7 us through protobuf objects.
-        """
-        crc = self.crc
-        add = parts.append
-        total = 0
-        term = kind = high = -1
-        before = middle = b""
+        """Append the frames of `entries` to `parts` and return their length in bytes."""
+        bodies: list[bytes] = []
+        term = kind = -1
+        before = b""
         for entry in entries:
-            index = entry.index
-            if entry.term != term or entry.type != kind or index >> 14 != high:
-                term, kind, high = entry.term, entry.type, index >> 14
-                before = (b"\x08%b\x10%b\x18" if kind else b"%b\x10%b\x18") % (
-                    SMALL[kind] if kind else b"",
-                    varint(term),
-                )
-                middle = varint(high) if high else b""
-            data = entry.data
-            length = len(data)
-            number = MORE[index & 16383] if high else SMALL[index]
-            if length:
-                size = SMALL[length] if length < 16384 else varint(length)
-                body = b"".join((before, number, middle, b"\x22", size, data))
-            else:
-                body = b"".join((before, number, middle))
-            crc = crc32c(body, crc)
-            length = len(body)
-            size = SMALL[length] if length < 16384 else varint(length)
-            if crc >> 28:
-                low, rest, last = MORE[crc & 16383], MORE[crc >> 14 & 16383], _LAST[crc >> 28]
-            else:
-                low, rest, last = varint(crc), b"", _DATA
-            length += len(_ENTRY_HEAD) + len(low) + len(rest) + len(last) + len(size)
-            padding = -length & 7
-            word = length.to_bytes(7, "little")
-            add(
-                b"".join(
-                    (word, _TOP[padding], _ENTRY_HEAD, low, rest, last, size, body, _PADDING[padding])
-                )
+            if entry.term != term or entry.type != kind:
+                term, kind = entry.term, entry.type
+                before = b"%b\x10%b\x18" % (field_varint(1, kind), varint(term))
+            index, data = varint(entry.index), entry.data
+            bodies.append(
+                b"%b%b\x22%b%b" % (before, index, varint(len(data)), data) if data else before + index
             )
-            total += WORD_BYTES + length + padding
-        self.crc = crc
-        return total
+        frames, self.crc = log_frames(_ENTRY_HEAD, _DATA, bodies, self.crc)
+        parts.append(frames)
+        return len(frames)
 
 
 def _framed(record: bytes) -> bytes:
