@@ -470,11 +470,12 @@ class Backend:
         loop = asyncio.get_running_loop()
         spent = [0.0, 0.0]
         written = 0.0
+        slice_ends = loop.time() + SLICE_SECONDS  # one slice may span several short portions
         for deletes, steps in _work(commit, frozen):
             begun = loop.time()
             for _ in steps:
                 now = loop.time()
-                if now - begun < SLICE_SECONDS:
+                if now < slice_ends:
                     continue
                 spent[deletes] += now - begun
                 if commit.unwritten_bytes >= WRITE_BEHIND_BYTES:
@@ -483,6 +484,7 @@ class Backend:
                 else:
                     await asyncio.sleep(0)
                 begun = loop.time()
+                slice_ends = begun + SLICE_SECONDS
             spent[deletes] += loop.time() - begun
         return spent[True], spent[False], written
 
