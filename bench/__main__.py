@@ -1,6 +1,6 @@
 """`python -m bench`: benchmark pyetcd against real etcd and write the results to bench/results.
 
-python -m bench                                     everything, about forty minutes
+python -m bench                                     everything, over forty minutes
 python -m bench --only put-64,get-64 --seconds 2    a few workloads
 python -m bench --keys 50000 --rounds 1             everything, small
 python -m bench --only clusters                     3 members beside 3 of real etcd, about five minutes

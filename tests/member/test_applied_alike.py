@@ -172,7 +172,7 @@ def test_a_member_that_fails_at_an_entry_ends_instead_of_going_on_without_it(tmp
             store = member.member.store
             (stored,) = member.member.backend.scan(b"key", b"")
             member.member.backend.delete(b"key", stored[0])  # its disk forgets
-            store._cache.clear()
+            store._reader.cache.clear()
             await member.feed(turns=10)
             assert [type(failure) for failure in failures] == [MissingRecord]
             assert isinstance(member.answers[asked], errors.STOPPED)

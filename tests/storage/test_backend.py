@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from bolt_disk import Image, RecordingFiles, place
 
-from pyetcd.storage.backend import Backend, BackendFailed, CommitTimes
+from pyetcd.storage.backend import SLICE_SECONDS, Backend, BackendFailed, CommitTimes
 from pyetcd.storage.files import OsFiles
 
 KEY = b"key"
@@ -454,3 +454,30 @@ def test_the_former_names_of_pause_and_resume_work_and_warn(tmp_path: Path) -> N
         backend.release()
     assert not backend.is_held
     backend.close_now()
+
+
+def test_a_commit_of_many_short_portions_lets_the_loop_turn(tmp_path: Path) -> None:
+    class Loop(asyncio.SelectorEventLoop):
+        """Time passes only when the clock is read, so the machine's speed does not matter."""
+
+        now = 0.0
+
+        def time(self) -> float:
+            self.now += SLICE_SECONDS / 20
+            return self.now
+
+    async def work() -> None:
+        backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)
+        for number in range(200):
+            backend.put(b"bucket-%d" % number, b"k", b"v")
+        closing, longest = asyncio.ensure_future(backend.close()), 0.0
+        while not closing.done():
+            before = loop.now
+            await asyncio.sleep(0)
+            longest = max(longest, loop.now - before)
+        await closing
+        assert 0 < longest < 3 * SLICE_SECONDS
+
+    loop = Loop()
+    with asyncio.Runner(loop_factory=lambda: loop) as runner:
+        runner.run(work())

@@ -84,7 +84,6 @@ class Store:
         compacted = -1 if restored is None else restored.compact_revision
         cache = RecordCache()
         self._live = index.live
-        self._cache = cache
         self._deletions = Deletions(index, self._backend, self._leases, self._background)
         self._reader = Reader(index, self._deletions, self._backend, cache, compacted)
         self._writer = Writer(index, self._reader, self._deletions, self._backend, self._leases, revision)

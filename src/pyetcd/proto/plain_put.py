@@ -1,4 +1,4 @@
-"""Parses the most frequent requests without protobuf: a plain put, a get of one key, and Kubernetes' update.
+"""Parses the most frequent requests without protobuf: puts, single gets, Kubernetes' updates, keep-alives.
 
 Compiled, this takes a quarter of the time of upb and its attributes, and every member parses every write. A
 function returns None for anything unusual: fields that are reordered, repeated, overlong or unknown, flags,
@@ -20,7 +20,7 @@ _VALUE: Final = 0x12  # field 2, bytes
 _LEASE: Final = 0x18  # field 3, varint
 _PUT: Final = 0x22  # InternalRaftRequest.put, field 4
 _HEADER: Final = b"\xa2\x06"  # InternalRaftRequest.header, field 100
-_ID: Final = 0x08  # RequestHeader.ID, field 1
+_ID: Final = 0x08  # RequestHeader.ID and LeaseKeepAliveRequest.ID, field 1
 _USERNAME: Final = 0x12  # RequestHeader.username, field 2
 _AUTH_REVISION: Final = 0x18  # RequestHeader.auth_revision, field 3
 _TXN: Final = 0x32  # InternalRaftRequest.txn, field 6

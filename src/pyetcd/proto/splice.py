@@ -36,16 +36,6 @@ def varint(n: int) -> bytes:
         return SMALL[n]
     if 0 < n < 0x10000000:
         return MORE[n & 0x3FFF] + SMALL[n >> 14]
-    if n > 0 and n >> 56 and not n >> 64:  # the IDs of leases
-        low, high = n & 0xFFFFFFF, n >> 28
-        first, second = MORE[low & 0x3FFF], MORE[low >> 14]
-        return b"%b%b%b%b%b" % (
-            first,
-            second,
-            MORE[high & 0x3FFF],
-            MORE[high >> 14 & 0x3FFF],
-            SMALL[high >> 28],
-        )
     n &= _U64
     parts = []
     while n > 0x3FFF:

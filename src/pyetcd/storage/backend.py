@@ -30,6 +30,7 @@ import warnings
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import Executor
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyetcd.storage.bolt import Commit, Database, Pin
@@ -473,7 +474,7 @@ class Backend:
         slice_ends = loop.time() + SLICE_SECONDS  # one slice may span several short portions
         for deletes, steps in _work(commit, frozen):
             begun = loop.time()
-            for _ in steps:
+            for _ in chain(steps, [None]):  # a small portion has no steps of its own
                 now = loop.time()
                 if now < slice_ends:
                     continue
