@@ -12,6 +12,7 @@ import virtual_time
 from small_cluster import member, membership
 
 from pyetcd.cluster.members import Member
+from pyetcd.cluster.versions import SERVER
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.reconfigure import HEALTH_SECONDS, Reconfiguration
 from pyetcd.proto import errors
@@ -45,6 +46,7 @@ class World:
 
     def __init__(self, *members: Member, strict: bool = True) -> None:
         self.cluster = membership(*members)
+        self.cluster.version = SERVER.of_cluster
         self.node = FakeNode()
         self.lost: set[int] = set()
         self.fresh: set[int] = set()
@@ -123,6 +125,21 @@ def test_a_voter_is_added_to_a_healthy_cluster() -> None:
     assert [change.type for change in world.proposed] == [ConfChangeType.ConfChangeAddNode]
     assert add(world, learner=True) == ""
     assert world.proposed[1].type == ConfChangeType.ConfChangeAddLearnerNode
+
+
+def test_an_addition_waits_for_the_cluster_version() -> None:
+    world = World(member(1))
+    world.cluster.version = None
+
+    async def scenario() -> None:
+        adding = asyncio.create_task(world.changing.add([URL], False, 1_700_000_000))
+        await asyncio.sleep(1)
+        assert world.proposed == []
+        world.cluster.version = SERVER.of_cluster
+        await adding
+
+    play(scenario)
+    assert len(world.proposed) == 1
 
 
 def test_a_cluster_of_one_grows_and_not_again_before_the_second_has_started() -> None:

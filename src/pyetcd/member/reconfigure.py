@@ -27,7 +27,7 @@ from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import AnyConfChange, ConfChange, Entry, EntryType, Node, ProposalDropped
 from pyetcd.raft.codec import conf_change_of
 
-RETRY_SECONDS = 0.05  # while there is no leader, or leadership is moving
+RETRY_SECONDS = 0.05  # while there is no leader or no cluster version, or leadership is moving
 HEALTH_SECONDS = 5.0  # a connection counts as healthy once it has lasted this long
 READY_SHARE = 0.9  # of the leader's log that a learner must have
 # etcd's metric labels for these failures differ from the texts that clients get.
@@ -172,6 +172,10 @@ class Reconfiguration:
         return members
 
     def _proposed(self, change: AnyConfChange) -> bool:
+        # A new member refuses to join a cluster without a version. If the quorum needed that member, the
+        # version could never be set.
+        if self._cluster.version is None:
+            return False
         try:
             self._propose(change)
         except ProposalDropped:
