@@ -29,7 +29,7 @@ from pyetcd.testing import Server
 
 ROUNDS = 9
 ROUND_SECONDS = 0.2
-KEY, VALUE, PREFIX, LISTED = b"key", b"v" * 256, b"list/", 100
+KEY, VALUE, PREFIX, LISTED = b"key", b"v" * 256, b"list/", 1000
 IMPORTS = {
     "bare channel": "from pyetcd._native import Channel",
     "pyetcd": "from pyetcd import connect",
@@ -96,10 +96,12 @@ def time_import(statement: str) -> str:
 
 
 def main() -> None:
-    print(f"| client | import, ms | get, µs | put, µs | list of {LISTED}, µs |\n{'| --- ' * 5}|")
+    print(f"| client | import, ms | get, µs | put, µs | list of {LISTED:,}, µs |\n{'| --- ' * 5}|")
     with TemporaryDirectory() as directory, Server(directory) as server:
         keys = [KEY, *(b"%s%d" % (PREFIX, number) for number in range(LISTED))]
-        server.client().txn(txn.when().then(*[txn.put(key, VALUE) for key in keys]))
+        client = server.client()
+        for key in keys:
+            client.put(key, VALUE)
         for name, statement in IMPORTS.items():
             if find_spec(statement.split()[1]) is None:
                 print(f"| {name} | not installed | | | |")

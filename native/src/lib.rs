@@ -8,6 +8,7 @@ mod appender;
 mod client;
 mod crc;
 mod crypto;
+mod decode;
 mod dial;
 mod encode;
 mod error_text;
@@ -54,6 +55,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Calls>()?;
     module.add("RpcError", module.py().get_type::<client::RpcError>())?;
     module.add_function(wrap_pyfunction!(crc::crc32c, module)?)?;
+    module.add_function(wrap_pyfunction!(decode::flat_messages, module)?)?;
     module.add_function(wrap_pyfunction!(encode::delimited, module)?)?;
     module.add_function(wrap_pyfunction!(encode::leaf_page, module)?)?;
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;

@@ -351,6 +351,13 @@ class Cache:
 def sharded_values(parts: list[dict[bytes, int]], keys: list[bytes]) -> list[int]:
     """`[parts[hash(key) % len(parts)][key] for key in keys]`."""
 
+def flat_messages(
+    data: bytes, at: int, tag: int, columns: bytes
+) -> tuple[list[tuple[bytes | int, ...]], int]:
+    """Decode the repeated field `tag` from `at` on, each message as a tuple of the fields tagged `columns`.
+
+    Stop before anything unknown or malformed, and also return that position."""
+
 def delimited(tag: bytes, items: Sequence[bytes]) -> bytes:
     """Join `items` as a repeated protobuf field: each follows `tag` and its length."""
 

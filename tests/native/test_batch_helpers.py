@@ -1,18 +1,35 @@
-"""The crate's batch encoders and look-ups equal their plain definitions."""
+"""The crate's batch encoders, decoder and look-ups equal their plain definitions."""
+
+from itertools import accumulate
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd._native import Cache, delimited, leaf_page, sharded_values
+from pyetcd._native import Cache, delimited, flat_messages, leaf_page, sharded_values
 from pyetcd.containers.shards import Shards
-from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse
+from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse, RangeResponse
 
 
 @pytest.mark.parametrize("sizes", [[], [0], [1, 127, 128], [16383, 16384, 1 << 21]])
 def test_delimited_items_are_a_repeated_field(sizes: list[int]) -> None:
     items = [b"x" * size for size in sizes]
     assert delimited(b"\x2a", items) == LeaseTimeToLiveResponse(keys=items).SerializeToString()
+
+
+@given(st.lists(st.tuples(st.integers(-(2**63), 2**63 - 1), st.binary(max_size=300))), st.data())
+def test_flat_messages_are_decoded_up_to_a_cut(rows: list[tuple[int, bytes]], draws: st.DataObject) -> None:
+    parts = [RangeResponse(kvs=[{"lease": lease, "key": key}]).SerializeToString() for lease, key in rows]
+    data = b"".join(parts)
+    assert flat_messages(data, 0, 0x12, b"\x30\x0a") == (rows, len(data))
+    cut = draws.draw(st.integers(0, len(data)))
+    ends = [end for end in accumulate(map(len, parts), initial=0) if end <= cut]
+    assert flat_messages(data[:cut], 0, 0x12, b"\x30\x0a") == (rows[: len(ends) - 1], ends[-1])
+
+
+@pytest.mark.parametrize("message", [b"\x38\x01", b"\x0a\x05a", b"\x30", b"\x30" + b"\xff" * 10 + b"\x01"])
+def test_an_unknown_or_malformed_field_is_left_to_the_caller(message: bytes) -> None:
+    assert flat_messages(delimited(b"\x12", [b"", message, b""]), 0, 0x12, b"\x30\x0a") == ([(0, b"")], 2)
 
 
 def test_a_leaf_refuses_what_it_cannot_hold() -> None:

@@ -6,8 +6,14 @@ messages, is several times slower than this module.
 
 from __future__ import annotations
 
+from itertools import repeat
+
+from pyetcd._native import flat_messages
 from pyetcd.client.results import DeleteResult, Event, KeyValue, PutResult, RangeResult
-from pyetcd.proto.splice import field_bytes, field_varint, fields, read_varint, signed, view
+from pyetcd.proto.splice import field_bytes, field_varint, fields, read_varint, view
+
+_KVS_TAG = 0x12
+_KEY_VALUE_TAGS = bytes([0x0A, 0x2A, 0x10, 0x18, 0x20, 0x30])  # in the order of KeyValue's attributes
 
 
 def numbered(first: int, *numbers: int) -> bytes:
@@ -43,58 +49,14 @@ def first_key_value(data: bytes) -> KeyValue | None:
     return None
 
 
-def _usual_key_values(data: bytes, at: int, items: list[KeyValue]) -> int:
-    """Append the keys of a RangeResponse from `at` on, up to the first unusual field. Return where they end.
-
-    One flat loop, because the calls of `fields` and `key_value` cost almost as much as the decoding.
-    """
-    new, last, done = tuple.__new__, len(data) - 1, at
-    key = value = b""
-    end = created = modified = version = lease = 0
-    while at < last:
-        tag = data[at]
-        number = byte = data[at + 1]
-        at += 2
-        weight = 0x80
-        while byte >= 0x80:
-            byte = data[at]
-            number += (byte - 1) * weight  # the 1 cancels the previous byte's continuation bit
-            weight *= 0x80
-            at += 1
-        if not end:  # between two keys
-            if tag != 0x12 or at + number > len(data):
-                break
-            end = at + number
-        elif tag == 0x0A:
-            key = data[at : at + number]
-            at += number
-        elif tag == 0x10:
-            created = number
-        elif tag == 0x18:
-            modified = number
-        elif tag == 0x20:
-            version = number
-        elif tag == 0x2A:
-            value = data[at : at + number]
-            at += number
-        elif tag == 0x30:
-            lease = signed(number)
-        else:
-            break
-        if at == end:
-            items.append(new(KeyValue, (key, value, created, modified, version, lease)))
-            done = at
-            key = value = b""
-            end = created = modified = version = lease = 0
-    return done
-
-
 def range_result(data: bytes) -> RangeResult:
     revision, total, more, rest = 0, 0, False, 0
     items: list[KeyValue] = []
     if data.startswith(b"\x0a"):  # the header
         size, at = read_varint(data, 1)
-        revision, rest = header_revision(data, at, at + size), _usual_key_values(data, at + size, items)
+        revision = header_revision(data, at, at + size)
+        rows, rest = flat_messages(data, at + size, _KVS_TAG, _KEY_VALUE_TAGS)
+        items = list(map(tuple.__new__, repeat(KeyValue), rows))
     for number, _, at, end in fields(data, rest):
         if number == 2:
             items.append(key_value(data[at:end]))
