@@ -38,6 +38,7 @@ HOT = (
     "member/{quota,reads,renewals,request_times,requests,state,turn,writes}.py",
     "api/{dispatch,kv,leadership,lease,watch}.py",
     "proto/{deep,plain_put,splice,strict}.py",
+    "archive/backlog.py",
     "client/codec.py",
 )
 
