@@ -1,25 +1,30 @@
 """Measures the CPU that `--archive` adds to the puts of 64 clients.
 
-Rounds alternate between members with and without an archive. A busy member archives after every 4 MiB, so
-each round includes the writing. The daily base is not included.
+A shared machine drifts by more than the cost in question. So the members with and without an archive stay up
+and take turns in short slices, whose sums are compared. A busy member archives after every 4 MiB, so the sums
+include the writing. The daily base is not included.
 """
 
 from __future__ import annotations
 
+import random
 import secrets
 import tempfile
+from math import ceil, sqrt
 from pathlib import Path
-from statistics import median
+from statistics import mean, pstdev
 
 from bench.load import LoadFailed, Sample, run
 from bench.machine import Machine
 from bench.programs import Programs
-from bench.rounds import Settings, running, tell
+from bench.rounds import Settings, running
 from bench.servers import PYETCD, Server
-from bench.workloads import ARCHIVE, SMALL_KEYS
+from bench.workloads import SMALL_KEYS
 
 OFF, PLAIN, ENCRYPTED = "off", "plain", "encrypted"
 ADDED_MAX = 0.05
+SLICE_SECONDS = 0.3
+LOAD = {"clients": 64, "conns": 16, "keys": SMALL_KEYS, "seconds": SLICE_SECONDS}
 
 
 class _Member(Server):
@@ -34,37 +39,47 @@ class _Member(Server):
 def measure(settings: Settings, machine: Machine, out: Path) -> str:
     """Write archive.md into `out`, and return its text."""
     programs = settings.programs
-    seen: dict[str, list[Sample]] = {OFF: [], PLAIN: [], ENCRYPTED: []}
-    for number in range(1, settings.rounds + 1):
-        for name, samples in seen.items():
-            with tempfile.TemporaryDirectory(prefix="bench-archive-") as place:
-                key = Path(place, "key")
-                key.write_text(secrets.token_hex(32))
-                flags = [] if name == OFF else [f"--archive={place}"]
-                member = _Member(programs, *flags, *([f"--archive-key-file={key}"] * (name == ENCRYPTED)))
-                with running({name: member}):
-                    load = {"clients": 64, "conns": 16, "keys": SMALL_KEYS, "seconds": settings.seconds}
-                    samples.append(run(programs, member, "put", **load))
-                    if flags and not any(Path(place).glob("*/bases/*.base")):
-                        raise LoadFailed("the member did not archive")
-            tell(settings, ARCHIVE, number, name, samples[-1])
+    with tempfile.TemporaryDirectory(prefix="bench-archive-") as place:
+        key = Path(place, "key")
+        key.write_text(secrets.token_hex(32))
+        members = {
+            OFF: _Member(programs),
+            PLAIN: _Member(programs, f"--archive={place}/{PLAIN}"),
+            ENCRYPTED: _Member(programs, f"--archive={place}/{ENCRYPTED}", f"--archive-key-file={key}"),
+        }
+        seen: dict[str, list[Sample]] = {name: [] for name in members}
+        with running(members):
+            for _ in range(ceil(settings.rounds * settings.seconds / SLICE_SECONDS)):
+                for name in random.sample(list(members), len(members)):
+                    seen[name].append(run(programs, members[name], "put", **LOAD))
+            if not all(any(Path(place, name).glob("*/bases/*.base")) for name in (PLAIN, ENCRYPTED)):
+                raise LoadFailed("a member did not archive")
     text = _table(seen, machine)
     out.mkdir(parents=True, exist_ok=True)
     (out / "archive.md").write_text(text)
     return text
 
 
+def _cpu_us(samples: list[Sample]) -> float:
+    return sum(sample.cpu_seconds for sample in samples) / sum(sample.ops for sample in samples) * 1e6
+
+
+def _added(samples: list[Sample], without: list[Sample]) -> str:
+    differences = [a.cpu_us_per_op - b.cpu_us_per_op for a, b in zip(samples, without, strict=True)]
+    error = pstdev(differences) / sqrt(len(differences))
+    return f"{_cpu_us(samples) / _cpu_us(without) - 1:+.1%} ± {error / _cpu_us(without):.1%}"
+
+
 def _table(seen: dict[str, list[Sample]], machine: Machine) -> str:
-    costs = {name: median(sample.cpu_us_per_op for sample in samples) for name, samples in seen.items()}
     lines = [
         "# Puts with the archive on\n",
-        f"64 clients, an archive in a directory, medians of {len(seen[OFF])} rounds. The target is less than "
-        f"{ADDED_MAX:.0%} more CPU. {machine.cores} cores of {machine.cpu}, {machine.python}.\n",
-        "| archive | puts per s | server CPU, µs per put | added |",
+        f"64 clients, an archive in a directory, {len(seen[OFF])} slices of {SLICE_SECONDS} s. The target "
+        f"is less than {ADDED_MAX:.0%} more CPU. {machine.cores} cores of {machine.cpu}, {machine.python}.\n",
+        "| archive | puts per s | server CPU, µs per put | added, with its standard error |",
         "| --- | ---: | ---: | ---: |",
     ]
     for name, samples in seen.items():
-        rate = median(sample.throughput for sample in samples)
-        added = "" if name == OFF else f"{costs[name] / costs[OFF] - 1:+.1%}"
-        lines.append(f"| {name} | {rate:,.0f} | {costs[name]:.1f} | {added} |")
+        rate = mean(sample.throughput for sample in samples)
+        added = "" if name == OFF else _added(samples, seen[OFF])
+        lines.append(f"| {name} | {rate:,.0f} | {_cpu_us(samples):.1f} | {added} |")
     return "\n".join(lines) + "\n"

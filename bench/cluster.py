@@ -104,7 +104,9 @@ class Cluster:
             member.begin()
         for member in self.members:
             member.wait_healthy()
-        self.leader()
+        # A single connection goes to the first member. Chance must not decide whether that one leads.
+        leader = self.leader()
+        self.members.sort(key=lambda member: member is leader)
 
     def leader(self) -> Member:
         """Wait for a member that all members follow, and return it. Raises ServerFailed."""
