@@ -38,7 +38,7 @@ HOT = (
     "member/{quota,reads,renewals,request_times,requests,state,turn,writes}.py",
     "api/{dispatch,kv,leadership,lease,watch}.py",
     "proto/{deep,plain_put,splice,strict}.py",
-    "archive/backlog.py",
+    "archive/{backlog,batches}.py",
     "client/codec.py",
 )
 

@@ -215,9 +215,9 @@ def test_verify_notices_a_state_that_differs_from_the_members(history: History) 
     path, timeline = segment_with(history, b"value6"), history.catalog().timeline
     segment, batches = timeline.segment(int(path.stem))
     path.unlink()
-    timeline.write_segment(
-        segment, [each._replace(data=each.data.replace(b"value", b"other")) for each in batches]
-    )
+    for batch in batches:
+        batch.data = batch.data.replace(b"value", b"other")
+    timeline.write_segment(segment, batches)
     said = tool("etcdutl", "archive", "verify", "--restore", history.place, code=1)
     assert f"but the member had {history.hashes[6]}" in said
 

@@ -15,8 +15,9 @@ from driven_members import Log, fed
 from random_log import Author
 
 from pyetcd.archive.backlog import Backlog
+from pyetcd.archive.batches import Moment
 from pyetcd.archive.catalog import Catalog
-from pyetcd.archive.layout import Base, Moment, Segment, Timeline, part_names, timeline_name
+from pyetcd.archive.layout import Base, Segment, Timeline, part_names, timeline_name
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import Wish, rebuild
 from pyetcd.storage import schema

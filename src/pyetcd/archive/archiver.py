@@ -25,12 +25,13 @@ from itertools import takewhile
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog
+from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
 from pyetcd.archive.bases import BaseCopy
+from pyetcd.archive.batches import Batch, Moment
 from pyetcd.archive.calls import aside
 from pyetcd.archive.errors import Taken
 from pyetcd.archive.expiry import expire_cluster
-from pyetcd.archive.layout import Base, Batch, Moment, Segment, Timeline
+from pyetcd.archive.layout import Base, Segment, Timeline
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.status import Status
 from pyetcd.archive.tips import Tip, find_tips, follow
@@ -42,7 +43,6 @@ from pyetcd.proto.errors import EtcdError
 TAKE_OVER_INTERVALS: Final = 2
 GAP_INTERVALS: Final = 4
 QUORUM_SECONDS: Final = 1.0  # without a quorum, applied entries are archived after this wait
-RECORD_SECONDS: Final = 0.05
 STOP_SECONDS: Final = 5.0
 BASE_RETRY_SECONDS_MAX: Final = 3600.0
 HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
@@ -70,8 +70,8 @@ class Archiver:
         self._tip: Tip | None = None
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
-        self._wake_at_bytes = 0
-        self._recorded_at = 0.0
+        self._recorder = Recorder(self._backlog, unix, self._wake.set)
+        self.applied = self._recorder.applied
         self._is_stopping = False
         self._is_copying = False
         self._is_expiring = False
@@ -83,15 +83,6 @@ class Archiver:
         self._hashed_revision = 0
         self._hashed_at = self._clock()
 
-    def applied(self, index: int, revision: int) -> None:
-        now = self._unix()
-        self._backlog.note(index, revision, now)
-        if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self._wake_at_bytes:
-            self._recorded_at = now
-            self._backlog.record()
-            if self._backlog.size_bytes > self._wake_at_bytes:
-                self._wake.set()
-
     def leader_changed(self) -> None:
         self._wake.set()
 
@@ -102,16 +93,16 @@ class Archiver:
         return self._status.report()
 
     async def run(self) -> None:
-        interval = self._config.interval_seconds
+        interval, recorder = self._config.interval_seconds, self._recorder
         early_bytes = min(SEGMENT_BYTES, self._config.max_pending_bytes // 4)
         while True:
             due = self._clock() + interval
             self._wake.clear()
-            self._wake_at_bytes = self._backlog.size_bytes + early_bytes if self._backlog.newest else 0
+            recorder.wake_at_bytes = self._backlog.size_bytes + early_bytes if self._backlog.newest else 0
             if not await self._try_round():
                 await asyncio.sleep(min(interval, 1.0))
                 self._quiet_since = self._clock()
-            self._wake_at_bytes = min(self._wake_at_bytes, self._backlog.size_bytes + early_bytes)
+            recorder.wake_at_bytes = min(recorder.wake_at_bytes, self._backlog.size_bytes + early_bytes)
             with suppress(TimeoutError):
                 async with asyncio.timeout(due - self._clock()):
                     await self._wake.wait()

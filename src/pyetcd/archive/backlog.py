@@ -9,13 +9,15 @@ from __future__ import annotations
 import hashlib
 from bisect import bisect_right
 from collections import deque
+from collections.abc import Callable
 from itertools import accumulate
 from typing import Final
 
-from pyetcd.archive.layout import LENGTH_BYTES, Batch, Moment
+from pyetcd.archive.batches import LENGTH_BYTES, Batch, Moment, batch_of
 from pyetcd.raft import Compacted, Entry, MemoryStorage
 
 BATCH_OVERHEAD_BYTES: Final = 320  # the memory that a batch's objects take
+RECORD_SECONDS: Final = 0.05
 SEGMENT_BYTES: Final = 4 << 20
 SKEW_MS: Final = 2000  # a clock that is behind by at most this much counts as standing still
 
@@ -81,7 +83,7 @@ class Backlog:
         if self.recorded == self._start:  # the whole log comes at once, and must leave room for new entries
             entries = _newest(entries, self._bytes_max * 3 // 4)
         if entries:
-            batch = Batch.of(Moment(index - len(self._trailing), revision, unix_ms), entries)
+            batch = batch_of(index - len(self._trailing), revision, unix_ms, entries)
             self._batches.append(batch)
             self.size_bytes += _size(batch)
             while self.size_bytes > self._bytes_max and len(self._batches) > 1:
@@ -106,7 +108,7 @@ class Backlog:
         same index therefore have the same history up to it.
         """
         for batch in self._batches:
-            if batch.previous < index <= batch.end.entry:
+            if batch.previous < index <= batch.entry:
                 return hashlib.sha256(batch.entries_after(index - 1)[0]).hexdigest()[:32]
             if batch.previous >= index:
                 break
@@ -117,7 +119,7 @@ class Backlog:
         if not self.reaches(archived.entry) or not archived.entry <= index <= self.recorded:
             return None
         for batch in reversed(self._batches):
-            if batch.end.entry <= index:
+            if batch.entry <= index:
                 return batch.end
             if any(batch.entries_after(0)[: max(index - batch.previous, 0)]):
                 return None  # the revision is known only at the end of a batch
@@ -126,7 +128,7 @@ class Backlog:
     def release(self, index: int) -> None:
         """Forget the batches that end before `index`. The entry at `index` stays for its fingerprint."""
         self._archived = index
-        while self._batches and self._batches[0].end.entry < index:
+        while self._batches and self._batches[0].entry < index:
             self.size_bytes -= _size(self._batches.popleft())
 
     def next_segment(self, start: Moment) -> list[Batch]:
@@ -138,16 +140,35 @@ class Backlog:
         taken: list[Batch] = []
         size, latest_ms = 0, start.unix_ms
         for batch in self._batches:
-            end = batch.end
-            if end.entry <= start.entry:
+            if batch.entry <= start.entry:
                 continue
             is_full = size >= SEGMENT_BYTES and batch.previous >= self.recovered
-            if is_full or (taken and end.unix_ms < latest_ms - SKEW_MS):
+            if is_full or (taken and batch.unix_ms < latest_ms - SKEW_MS):
                 break
             if not taken:  # another member's segment may end within this batch
-                batch = Batch.of(end, batch.entries_after(start.entry))
-            if latest_ms - SKEW_MS <= end.unix_ms < latest_ms:
-                batch = batch._replace(end=end._replace(unix_ms=latest_ms))
+                batch = batch_of(batch.entry, batch.revision, batch.unix_ms, batch.entries_after(start.entry))
+            if latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
+                batch = Batch(batch.entry, batch.revision, latest_ms, batch.lengths, batch.data)
             taken.append(batch)
-            size, latest_ms = size + _size(batch), batch.end.unix_ms
+            size, latest_ms = size + _size(batch), batch.unix_ms
         return taken
+
+
+class Recorder:
+    """Feeds a backlog in every turn, and calls `wake` while it holds more than `wake_at_bytes`."""
+
+    def __init__(self, backlog: Backlog, unix: Callable[[], float], wake: Callable[[], None]) -> None:
+        self.wake_at_bytes = 0
+        self._backlog = backlog
+        self._unix_seconds = unix
+        self._wake = wake
+        self._recorded_at = 0.0
+
+    def applied(self, index: int, revision: int) -> None:
+        now = self._unix_seconds()
+        self._backlog.note(index, revision, now)
+        if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self.wake_at_bytes:
+            self._recorded_at = now
+            self._backlog.record()
+            if self._backlog.size_bytes > self.wake_at_bytes:
+                self._wake()

@@ -13,9 +13,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from pyetcd.archive.batches import Moment
 from pyetcd.archive.calls import aside
 from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.layout import PART_BYTES, Base, Moment, part_names
+from pyetcd.archive.layout import PART_BYTES, Base, part_names
 from pyetcd.archive.tips import Tip
 from pyetcd.member.member import Member
 from pyetcd.storage import schema

@@ -12,17 +12,9 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
+from pyetcd.archive.batches import Batch, Moment
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing
-from pyetcd.archive.layout import (
-    Base,
-    Batch,
-    Moment,
-    Segment,
-    Timeline,
-    part_names,
-    segment_numbers,
-    timelines,
-)
+from pyetcd.archive.layout import Base, Segment, Timeline, part_names, segment_numbers, timelines
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.times import shown
 

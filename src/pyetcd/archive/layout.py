@@ -11,49 +11,18 @@ import re
 import struct
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
 
+from pyetcd.archive.batches import Batch, Moment
 from pyetcd.archive.objects import Objects
 
 PART_BYTES: Final = 4 << 20  # of the database, before compression
-LENGTH_BYTES: Final = 4
 TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
 
 _OBJECT_NAME: Final = re.compile(
     r"/(log/\d{12}\.segment|bases/\d{12}-[0-9a-f]+-\d+\.(base|\d+\.part))(\.[0-9a-f]+\.tmp)?$", re.ASCII
 )
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
-
-
-class Moment(NamedTuple):
-    """The state after the log entry with the index `entry`."""
-
-    entry: int
-    revision: int
-    unix_ms: int
-
-
-class Batch(NamedTuple):
-    """Consecutive entries that were applied together. `lengths` says how `data` divides into them."""
-
-    end: Moment
-    lengths: bytes
-    data: bytes
-
-    @classmethod
-    def of(cls, end: Moment, entries: Sequence[bytes]) -> Batch:
-        return cls(end, struct.pack(f"<{len(entries)}I", *map(len, entries)), b"".join(entries))
-
-    @property
-    def previous(self) -> int:
-        """The index of the entry before the first."""
-        return self.end.entry - len(self.lengths) // LENGTH_BYTES
-
-    def entries_after(self, index: int) -> list[bytes]:
-        lengths = struct.unpack(f"<{self.end.entry - self.previous}I", self.lengths)
-        offsets = list(accumulate(lengths, initial=0))[max(index - self.previous, 0) :]
-        return [self.data[start:end] for start, end in pairwise(offsets)]
 
 
 class Segment(NamedTuple):
@@ -125,8 +94,9 @@ class Timeline:
 
     def write_segment(self, segment: Segment, batches: Iterable[Batch]) -> None:
         parts: list[bytes] = []
-        for end, lengths, data in batches:
-            parts += (_BATCH.pack(*end, len(lengths), len(data)) + lengths, data)
+        for each in batches:
+            head = _BATCH.pack(each.entry, each.revision, each.unix_ms, len(each.lengths), len(each.data))
+            parts += (head + each.lengths, each.data)
         header = json.dumps(segment._asdict()).encode()
         self._objects.create(self.segment_name(segment.number), header, *parts)
 
@@ -137,10 +107,11 @@ class Timeline:
         header, body = self._objects.read(self.segment_name(number))
         batches, at = [], 0
         while at < len(body):
-            *moment, lengths_bytes, data_bytes = _BATCH.unpack_from(body, at)
+            entry, revision, unix_ms, lengths_bytes, data_bytes = _BATCH.unpack_from(body, at)
             middle = at + _BATCH.size + lengths_bytes
             at = middle + data_bytes
-            batches.append(Batch(Moment(*moment), body[middle - lengths_bytes : middle], body[middle:at]))
+            lengths = body[middle - lengths_bytes : middle]
+            batches.append(Batch(entry, revision, unix_ms, lengths, body[middle:at]))
         return _segment(header), batches
 
     def write_part(self, name: str, data: bytes) -> None:

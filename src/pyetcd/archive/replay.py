@@ -15,9 +15,10 @@ from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError
 
+from pyetcd.archive.batches import Batch
 from pyetcd.archive.catalog import Catalog, Target, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
-from pyetcd.archive.layout import Base, Batch
+from pyetcd.archive.layout import Base
 from pyetcd.archive.objects import open_objects
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cluster.membership import Membership

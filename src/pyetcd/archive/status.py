@@ -7,8 +7,8 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.archive.backlog import Backlog
+from pyetcd.archive.batches import Moment
 from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.layout import Moment
 from pyetcd.archive.times import shown
 from pyetcd.archive.tips import Tip
 from pyetcd.member.member import Member

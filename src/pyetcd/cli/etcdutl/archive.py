@@ -9,10 +9,11 @@ from contextlib import contextmanager, suppress
 from itertools import pairwise
 
 from pyetcd import logs
+from pyetcd.archive.batches import Moment
 from pyetcd.archive.catalog import Catalog, described, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
 from pyetcd.archive.expiry import expired, promised_seconds
-from pyetcd.archive.layout import Moment, part_names
+from pyetcd.archive.layout import part_names
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import Replay, Wish, rebuild, scratch_database
 from pyetcd.archive.times import parse_time, shown

@@ -1,0 +1,45 @@
+"""Moments, and the batches of entries between them. A busy member makes a batch in every turn."""
+
+from __future__ import annotations
+
+import struct
+from itertools import accumulate, pairwise
+from typing import Final, NamedTuple
+
+LENGTH_BYTES: Final = 4
+
+
+class Moment(NamedTuple):
+    """The state after the log entry with the index `entry`."""
+
+    entry: int
+    revision: int
+    unix_ms: int
+
+
+class Batch:
+    """Consecutive entries that were applied together. `lengths` says how `data` divides into them."""
+
+    __slots__ = ("data", "entry", "lengths", "previous", "revision", "unix_ms")
+
+    def __init__(self, entry: int, revision: int, unix_ms: int, lengths: bytes, data: bytes) -> None:
+        self.entry = entry
+        self.revision = revision
+        self.unix_ms = unix_ms
+        self.lengths = lengths
+        self.data = data
+        self.previous = entry - len(lengths) // LENGTH_BYTES  # the index of the entry before the first
+
+    @property
+    def end(self) -> Moment:
+        return Moment(self.entry, self.revision, self.unix_ms)
+
+    def entries_after(self, index: int) -> list[bytes]:
+        lengths = struct.unpack(f"<{self.entry - self.previous}I", self.lengths)
+        offsets = list(accumulate(lengths, initial=0))[max(index - self.previous, 0) :]
+        return [self.data[start:end] for start, end in pairwise(offsets)]
+
+
+def batch_of(entry: int, revision: int, unix_ms: int, entries: list[bytes]) -> Batch:
+    lengths = struct.pack(f"<{len(entries)}I", *[len(each) for each in entries])
+    return Batch(entry, revision, unix_ms, lengths, b"".join(entries))
