@@ -142,6 +142,14 @@ def test_an_addition_waits_for_the_cluster_version() -> None:
     assert len(world.proposed) == 1
 
 
+def test_a_url_that_is_added_again_within_a_second_gets_a_new_id() -> None:
+    world = trio()
+    for _ in range(3):
+        assert add(world) == ""
+        world.cluster.removed.add(world.proposed[-1].node_id)
+    assert len({change.node_id for change in world.proposed}) == 3
+
+
 def test_a_cluster_of_one_grows_and_not_again_before_the_second_has_started() -> None:
     assert add(World(member(1))) == ""
     two = World(member(1), member(2, started=False))

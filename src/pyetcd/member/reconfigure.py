@@ -86,7 +86,8 @@ class Reconfiguration:
             urls = [url.text for url in parse_urls(peer_urls)]
         except UrlError:
             raise errors.MEMBER_BAD_URLS from None
-        member = new_member("", urls, "", unix_seconds, is_learner)
+        while (member := new_member("", urls, "", unix_seconds, is_learner)).id in self._cluster.removed:
+            unix_seconds += 1  # the same URLs were added and removed within this second
         self._check_add(member)
         return member, await self._change(changes.add(self._next_id(), member, self._config.max_learners))
 
