@@ -179,3 +179,19 @@ def test_a_member_proposes_nothing_while_another_runs_etcd_3_4() -> None:
         await asyncio.wait_for(waiting, 2)
 
     virtual_time.run(run())
+
+
+@pytest.mark.parametrize(("size", "seconds"), [(1, 3), (2, 0)])
+def test_only_a_single_member_waits_for_the_first_version(size: int, seconds: int) -> None:
+    kept = Kept()
+    kept.cluster.version = None
+    kept.cluster.members = {id: member(id) for id in range(1, size + 1)}
+
+    async def waited() -> float:
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        loop.call_later(3, kept.cluster.set_version, Version(3, 7))
+        await kept.keeper.until_decided_alone()
+        return loop.time() - began
+
+    assert virtual_time.run(waited()) == pytest.approx(seconds, abs=0.01)

@@ -40,6 +40,7 @@ from pyetcd.version import SERVER_VERSION
 
 INTERVAL_SECONDS = 5.0
 OLD_MEMBERS_SECONDS = 1.0
+DECISION_POLL_SECONDS = 0.001
 SLICE_ENTRIES = 20
 CLUSTER_VERSION_SET = InternalRaftRequest.CLUSTER_VERSION_SET_FIELD_NUMBER
 DOWNGRADE_INFO_SET = InternalRaftRequest.DOWNGRADE_INFO_SET_FIELD_NUMBER
@@ -100,6 +101,13 @@ class VersionKeeper:
                 {"member-versions": {f"{id:x}": version or "unknown" for id, version in servers.items()}},
             )
             await asyncio.sleep(OLD_MEMBERS_SECONDS)
+
+    async def until_decided_alone(self) -> None:
+        """As the only member, wait for the first cluster version, so that no client sees `not_decided`.
+
+        In a larger cluster, one unreachable member would delay that by a timeout."""
+        while self._cluster.version is None and len(self._cluster.members) == 1:
+            await asyncio.sleep(DECISION_POLL_SECONDS)
 
     # Background tasks
 

@@ -292,7 +292,7 @@ async def _serve(
     member.start()
     certificates.start(loop, executor)
     lag.start()
-    publishing = loop.create_task(member.publish())
+    publishing = loop.create_task(_get_ready(member))
     publishing.add_done_callback(lambda task: published.set())
     ending.code.add_done_callback(lambda future: published.set())
     await published.wait()
@@ -345,3 +345,8 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort) -> None:
         raise
     finally:
         wire.on_request = serve
+
+
+async def _get_ready(member: Member) -> None:
+    await member.publish()
+    await member.versions.until_decided_alone()
