@@ -47,6 +47,14 @@ def test_the_blocking_client_loads_no_slow_module(server):
     assert not {"asyncio", "logging", "dataclasses", "google.protobuf", "ssl"} & set(loaded.split())
 
 
+def test_creating_an_asyncio_client_loads_no_slow_module(server):
+    program = f"import pyetcd; pyetcd.connect_async({server.client_url!r})"
+    loaded = python(
+        "-c", f"import sys; before = set(sys.modules); {program}; print(*sys.modules.keys() - before)"
+    )
+    assert not {"asyncio", "inspect", "logging", "pyetcd.logs", "pyetcd.proto.lite"} & set(loaded.split())
+
+
 def test_concurrent_updates_lose_nothing(client):
     def increment(_):
         return int(client.update("n", lambda item: str(int(item.value) + 1 if item else 0)))

@@ -1,6 +1,6 @@
 """Watches deliver every event once, or say why they cannot."""
 
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
 import pytest
@@ -8,7 +8,9 @@ from client_harness import PATIENCE, only_pyetcd, prefer, until
 from servers import Etcd
 
 import pyetcd
+from pyetcd.client.blocking.balancer import Balancer
 from pyetcd.client.blocking.watch import reports_progress_in_order
+from pyetcd.client.config import Config
 from pyetcd.client.txn import put, when
 
 
@@ -99,6 +101,38 @@ def test_a_watch_leaves_a_silent_member_even_if_it_is_only_polled(connect, relay
     relays[0].silent = True
     other.put("k", "v")
     until(lambda: watch.next(0))
+
+
+@only_pyetcd
+def test_the_verdict_on_a_silent_member_wakes_its_watches(connect, relays, other, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch.WAIT_SECONDS", 10 * PATIENCE)
+    client = connect([relay.url for relay in relays], failover_timeout=30 * PATIENCE)
+    prefer(client, relays[0].url)
+    watch, balancer = client.watch("k"), client._connection.balancer
+    relays[0].silent = True
+    revision = other.put("k", "v").revision
+    with ThreadPoolExecutor() as pool, closing(watch):
+        reading = pool.submit(watch.next, 10 * PATIENCE)
+        assert not wait([reading], 0.1).done
+        balancer.step_seconds = 0.05  # for the next call; the watch has gone to sleep with the long step
+        client.get("k")
+        assert reading.result(PATIENCE).revision == revision
+
+
+def test_idle_watches_share_one_probe_per_step_unless_other_replies_show_a_leader(monkeypatch):
+    now, checks = [100.0], []
+    monkeypatch.setattr("pyetcd.client.blocking.balancer.monotonic", lambda: now[0])
+    monkeypatch.setattr("pyetcd.client.blocking.runtime.spawn", lambda work, name: work())
+    monkeypatch.setattr(Balancer, "_find_better", lambda *_: checks.append(now[0]))
+    balancer = Balancer(Config("127.0.0.1:1,127.0.0.1:2", {}))
+    for _ in range(16):
+        now[0] += 0.125
+        if 101 < now[0] <= 101.5:
+            balancer.current.had_leader_at = now[0]
+        waits = {balancer.watch_over(balancer.current, heard_at=100.0) for _ in range(10)}
+        assert waits <= {0.125, 0.25}
+    assert checks == [100.25, 100.5, 100.75, 101.0, 101.75, 102.0]
 
 
 @only_pyetcd

@@ -3,6 +3,6 @@
 `aio` holds the asyncio client, and `scripts/unasync.py` generates `blocking` from it. Only their `runtime`
 modules are written twice. The modules at this level never wait for the network, and serve both.
 
-To keep the import quick, the blocking client loads neither protobuf, asyncio, dataclasses nor logging. This
+To keep the import quick, neither client loads protobuf, asyncio, dataclasses or logging with it. This
 file stays empty because etcdctl imports `dialing` on every run.
 """

@@ -9,7 +9,6 @@ from pyetcd.client.arguments import to_seconds
 from pyetcd.client.dialing import AROUND_TOKEN, Tls
 from pyetcd.client.errors import Unavailable
 from pyetcd.cluster.endpoints import TLS_NEVER, Target
-from pyetcd.logs.gotext import parse_bool, parse_duration_ns
 from pyetcd.proto.retries import UNAVAILABLE
 
 DEFAULT_ENDPOINT = "127.0.0.1:2379"
@@ -51,7 +50,15 @@ class Options(TypedDict, total=False):
 
 
 def _duration(text: str) -> float:
+    from pyetcd.logs.gotext import parse_duration_ns
+
     return parse_duration_ns(text) / 1e9
+
+
+def _switch(text: str) -> bool:
+    from pyetcd.logs.gotext import parse_bool
+
+    return parse_bool(text)
 
 
 # Each variable's option and parser.
@@ -62,11 +69,11 @@ _VARIABLES: dict[str, tuple[str, Callable[[str], object]]] = {
     "ETCDCTL_CACERT": ("cacert", str),
     "ETCDCTL_CERT": ("cert", str),
     "ETCDCTL_KEY": ("key", str),
-    "ETCDCTL_INSECURE_TRANSPORT": ("tls", lambda text: not parse_bool(text)),
-    "ETCDCTL_INSECURE_SKIP_TLS_VERIFY": ("insecure_skip_tls_verify", parse_bool),
+    "ETCDCTL_INSECURE_TRANSPORT": ("tls", lambda text: not _switch(text)),
+    "ETCDCTL_INSECURE_SKIP_TLS_VERIFY": ("insecure_skip_tls_verify", _switch),
     "ETCDCTL_DISCOVERY_SRV": ("discovery_srv", str),
     "ETCDCTL_DISCOVERY_SRV_NAME": ("discovery_srv_name", str),
-    "ETCDCTL_INSECURE_DISCOVERY": ("insecure_discovery", parse_bool),
+    "ETCDCTL_INSECURE_DISCOVERY": ("insecure_discovery", _switch),
     "ETCDCTL_COMMAND_TIMEOUT": ("timeout", _duration),
     "ETCDCTL_DIAL_TIMEOUT": ("dial_timeout", _duration),
 }

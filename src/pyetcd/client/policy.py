@@ -38,7 +38,7 @@ class Probe:
 
 RESPONDS = Probe(retries.HEALTH, b"", needs_leader=False)
 HAS_LEADER = Probe(retries.HEALTH, b"", needs_leader=True)
-STREAMS = Probe(retries.HEALTH, b"", needs_leader=True)  # the same, on the slower schedule of idle watches
+STREAMS = Probe(retries.HEALTH, b"", needs_leader=True)  # for idle watches; its failure ends no write
 # A linearizable read of the key "\0". It exposes a partition before the member itself notices. A slow disk
 # also delays it, so its silence is no reason to give up a write that has been sent.
 HAS_QUORUM = Probe("/etcdserverpb.KV/Range", b"\x0a\x01\x00", needs_leader=True)

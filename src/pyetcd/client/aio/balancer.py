@@ -8,6 +8,10 @@ that each take a third of `failover_timeout`:
 2. A background check probes the member.
 3. The check probes the other members too. If one responds and the suspect still has not, it has failed.
 
+An idle watch is a call that always waits. While one is being read, its member is probed after each step in
+which it has answered nothing. All watches of a client share these probes. They are requests, which servers
+do not limit as they limit HTTP/2 pings.
+
 A follower loses the writes that it has forwarded to a failed leader, and tells their callers only after about
 7 s. A second check ends them as soon as a new leader serves.
 
@@ -19,13 +23,14 @@ from __future__ import annotations
 import os
 from contextlib import ExitStack, closing, suppress
 from time import monotonic
+from weakref import WeakValueDictionary
 
 from pyetcd._native import Channel
 from pyetcd.client.aio import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.dialing import Deadline, open_channel
 from pyetcd.client.log import logger
-from pyetcd.client.policy import ELECTION, HAS_LEADER, Probe, is_healthy
+from pyetcd.client.policy import ELECTION, HAS_LEADER, STREAMS, Probe, is_healthy
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto import retries
 from pyetcd.proto.errors import LEADER_CHANGED, NO_LEADER
@@ -44,6 +49,8 @@ class Endpoint:
         self._config = config
         self._channel: Channel | None = open_channel(target, config.tls, config.dial_timeout, PING_SECONDS)
         self.replied_at = self.leader_changed_at = NEVER
+        self.had_leader_at = NEVER  # the last reply to a call that needs a leader
+        self.watch_streams: WeakValueDictionary[int, runtime.Stream] = WeakValueDictionary()
         self.failed_at: dict[Probe, float] = {}
         self.next_check_at: dict[Probe, float] = {}
 
@@ -57,6 +64,13 @@ class Endpoint:
     def probe(self, probe: Probe, deadline: Deadline) -> runtime.Call:
         metadata = retries.metadata("", has_leader=probe.needs_leader)
         return runtime.Call(self.channel(), probe.path, probe.request, metadata, deadline.left())
+
+    def fail(self, probe: Probe) -> None:
+        """Record that the member has failed a check, and wake its watches so that they move at once."""
+        self.failed_at[probe] = monotonic()
+        for reference in self.watch_streams.valuerefs():  # unlike iteration, safe beside other threads
+            if stream := reference():
+                stream.interrupt()
 
     def reset(self) -> None:
         """Make the next call use a new connection. Calls in flight keep the old one."""
@@ -88,6 +102,16 @@ class Balancer:
             self.moved_at = monotonic()
             logger().debug("%s failed: %s", endpoint.url, reason)
 
+    def watch_over(self, endpoint: Endpoint, heard_at: float) -> float:
+        """Check an idle watch's member if that is due, and return the seconds until the next call."""
+        step = self.step_seconds
+        due_at = max(max(heard_at, endpoint.had_leader_at) + step, endpoint.next_check_at.get(STREAMS, NEVER))
+        left = due_at - monotonic()
+        if left > 0:
+            return min(left, step)
+        self.suspect(endpoint, STREAMS, step)
+        return step
+
     def suspect(self, endpoint: Endpoint, probe: Probe, interval: float) -> None:
         """Check a silent endpoint in the background, at most once per `interval`."""
         now = monotonic()
@@ -102,7 +126,8 @@ class Balancer:
                 elif better := await self._find_better(endpoint, probe):
                     if self.current is endpoint:
                         self.current = better
-                    self.moved_at = endpoint.failed_at[probe] = monotonic()
+                    self.moved_at = monotonic()
+                    endpoint.fail(probe)
                     logger().info("%s has stopped serving; failing over to %s", endpoint.url, better.url)
             finally:
                 endpoint.next_check_at[probe] = now + interval

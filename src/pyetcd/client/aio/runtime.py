@@ -2,28 +2,28 @@
 
 Each event loop has one reactor, which hands the native thread's replies to their calls. Nothing else belongs
 to a loop, so a client can be created before its loop starts and outlive it. Cancelling a wait loses no reply.
+
+asyncio takes longer to import than the whole client, so the functions import it. A library can then name both
+clients, and only programs that run a loop pay for it.
 """
 
 from __future__ import annotations
 
-import asyncio
-import inspect
 import os
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from pyetcd._native import Calls, Channel, Wake
 from pyetcd.client.policy import Reply, failure
 
+if TYPE_CHECKING:
+    import asyncio
+
 T = TypeVar("T")
 DRAIN_MAX = 1024
 
-CANCELLED = (asyncio.CancelledError,)  # the interruptions that occur only at a wait
-sleep = asyncio.sleep
-in_thread = asyncio.to_thread
-current_task = asyncio.current_task
 can_invoke = callable
 
 
@@ -49,6 +49,8 @@ os.register_at_fork(after_in_child=_reactors.clear)
 
 
 def _reactor() -> _Reactor:
+    import asyncio
+
     loop = asyncio.get_running_loop()
     reactor = _reactors.get(id(loop))
     if reactor is None:
@@ -70,9 +72,9 @@ class _Inbox:
 
     def put(self, reply: Reply) -> None:
         self.replies.append(reply)
-        self._wake()
+        self.wake()
 
-    def _wake(self) -> None:
+    def wake(self) -> None:
         if self._waiter is not None and not self._waiter.done() and not self.reactor.loop.is_closed():
             self._waiter.set_result(None)
 
@@ -81,7 +83,7 @@ class _Inbox:
         if not self.replies:
             loop = self.reactor.loop
             self._waiter = loop.create_future()
-            timer = None if seconds is None else loop.call_later(seconds, self._wake)
+            timer = None if seconds is None else loop.call_later(seconds, self.wake)
             try:
                 await self._waiter
             finally:
@@ -136,6 +138,10 @@ class Stream:
         self._calls.read(self._inbox.number, 1)
         return self._inbox.replies.popleft()
 
+    def interrupt(self) -> None:
+        """Make a waiting `receive` return None."""
+        self._inbox.wake()
+
     def close(self) -> None:
         self._inbox.close()
         self._inbox.put(failure("the stream is closed"))
@@ -149,6 +155,8 @@ class Flag:
     """An event whose `wait` has a timeout, like `threading.Event`."""
 
     def __init__(self) -> None:
+        import asyncio
+
         self._event = asyncio.Event()
         self.set = self._event.set
         self.is_set = self._event.is_set
@@ -161,6 +169,8 @@ class Mutex:
     """A lock whose `acquire` has a timeout."""
 
     def __init__(self) -> None:
+        import asyncio
+
         self._lock = asyncio.Lock()
         self.release = self._lock.release
 
@@ -169,6 +179,8 @@ class Mutex:
 
 
 async def _within(seconds: float | None, waiting: Coroutine[Any, Any, object]) -> bool:
+    import asyncio
+
     try:
         async with asyncio.timeout(seconds):
             await waiting
@@ -188,6 +200,32 @@ class Startable:
         return self._start().__await__()
 
 
+async def sleep(seconds: float) -> None:
+    import asyncio
+
+    await asyncio.sleep(seconds)
+
+
+async def in_thread(work: Callable[..., T], *arguments: object) -> T:
+    """Run blocking work beside the loop."""
+    import asyncio
+
+    return await asyncio.to_thread(work, *arguments)
+
+
+def current_task() -> object:
+    import asyncio
+
+    return asyncio.current_task()
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Return whether `error` is an interruption that occurs only at a wait."""
+    import asyncio
+
+    return isinstance(error, asyncio.CancelledError)
+
+
 def spawn(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.Task[None]:
     """Run `work` in the background."""
     reactor = _reactor()
@@ -199,13 +237,17 @@ def spawn(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.T
 
 async def shielded(cleanup: Callable[[], Coroutine[Any, Any, None]]) -> None:
     """Run `cleanup`. It goes on in the background if the caller is cancelled."""
+    import asyncio
+
     await asyncio.shield(spawn(cleanup, "pyetcd-cleanup"))
 
 
 async def invoke(callback: Callable[[T], object], argument: T) -> None:
     """Call a function of the application, which may be a coroutine function."""
+    from inspect import isawaitable
+
     result = callback(argument)
-    if inspect.isawaitable(result):
+    if isawaitable(result):
         await result
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import os
 from time import monotonic
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 from weakref import WeakSet, WeakValueDictionary
 
 from pyetcd._native import Channel
@@ -22,8 +22,11 @@ from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoi
 from pyetcd.client.config import Config
 from pyetcd.client.dialing import Deadline
 from pyetcd.client.policy import Probe, Reply, Rpc
-from pyetcd.proto import lite, retries
+from pyetcd.proto import retries
 from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, LEADER_CHANGED, UNAVAILABLE
+
+if TYPE_CHECKING:
+    from pyetcd.proto import lite
 
 AUTHENTICATE = Rpc("Auth/Authenticate", repeatable=True)
 QUIET_SECONDS = 1.0
@@ -135,6 +138,8 @@ class Connection:
         self, rpc: Rpc, stem: str, deadline: Deadline | None = None, /, **values: lite.Value
     ) -> lite.Message:
         """Send a `<stem>Request` with these fields, and return the decoded `<stem>Response`."""
+        from pyetcd.proto import lite
+
         request = lite.Message(f"etcdserverpb.{stem}Request", **values).encode()
         response = self.call(rpc, request, deadline or self.deadline())
         return lite.decode(f"etcdserverpb.{stem}Response", response)
@@ -189,6 +194,8 @@ class Connection:
             call.close()
         if reply[1] is not None:
             endpoint.replied_at = monotonic()
+            if needs.needs_leader:
+                endpoint.had_leader_at = endpoint.replied_at
         return reply
 
     def token(self, deadline: Deadline) -> str:
@@ -249,6 +256,7 @@ class Connection:
         for endpoint in self.balancer.endpoints:
             endpoint.replied_at = NEVER
             endpoint.next_check_at.clear()
+            endpoint.watch_streams.clear()
         for resource in self._adopted():
             resource._after_fork()
 

@@ -24,7 +24,6 @@ DRAIN_MAX = 1024
 IDLE_POLLERS_MAX = 64
 POLL_SECONDS_MAX = 86_400.0  # `poll` counts milliseconds in 32 bits
 
-CANCELLED: tuple[type[BaseException], ...] = ()  # the interruptions that occur only at a wait
 current_task = threading.current_thread
 at_exit = atexit.register
 Flag = threading.Event
@@ -51,7 +50,7 @@ class _Reactor:
 
     def __init__(self) -> None:
         self.idle_pollers: list[_Poller] = []
-        self.inboxes: dict[int, queue.SimpleQueue[Reply]] = {}
+        self.inboxes: dict[int, queue.SimpleQueue[Reply | None]] = {}
         self.lock = threading.Lock()  # keeps a reply from arriving before its inbox is registered
         self._poller: _Poller | None = None
 
@@ -125,7 +124,7 @@ class Stream:
         self, channel: Channel, path: str, metadata: Sequence[tuple[str, str]], timeout: float | None = None
     ) -> None:
         self._reactor = _reactor
-        self._inbox: queue.SimpleQueue[Reply] = queue.SimpleQueue()
+        self._inbox: queue.SimpleQueue[Reply | None] = queue.SimpleQueue()
         self._calls = _reactor.stream_calls()
         with _reactor.lock:
             self._number = self._calls.open(channel, path, metadata, timeout)
@@ -145,8 +144,13 @@ class Stream:
             reply = self._inbox.get(timeout=seconds)
         except queue.Empty:
             return None
-        self._calls.read(self._number, 1)
+        if reply is not None:
+            self._calls.read(self._number, 1)
         return reply
+
+    def interrupt(self) -> None:
+        """Make a waiting `receive`, or else a later one, return None."""
+        self._inbox.put(None)
 
     def close(self) -> None:
         self._cancel()
@@ -185,6 +189,11 @@ class Startable:
 
 def sleep(seconds: float) -> None:
     time.sleep(seconds)  # looked up on each call, because gevent may patch it after our import
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Return whether `error` is an interruption that occurs only at a wait. Threads have none."""
+    return False
 
 
 def spawn(work: Callable[[], None], name: str) -> None:

@@ -23,13 +23,12 @@ from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.dialing import Deadline
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
-from pyetcd.proto import lite, retries
+from pyetcd.proto import retries
 from pyetcd.proto.errors import COMPACTED, OK, OUT_OF_RANGE, UNAVAILABLE
 
 WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = "/etcdserverpb.Maintenance/Status"
 RANGE = policy.Rpc("KV/Range", policy.HAS_QUORUM, repeatable=True)
-PROBE_SECONDS = 1.0
 PROGRESS_SECONDS = 5.0
 WAIT_SECONDS = 0.25
 
@@ -49,21 +48,23 @@ class _Subscription:
         self.endpoint = connection.balancer.current
         self.stream = runtime.Stream(self.endpoint.channel(), WATCH, retries.metadata(token, has_leader=True))
         self.stream.send(request)
+        self.endpoint.watch_streams[id(self)] = self.stream
         self.created = False
         self._opened_at = self._heard_at = self._asked_at = monotonic()
+        self._look_at = self._opened_at + connection.balancer.step_seconds  # when to look at the member next
         self._may_ask_progress: bool | None = None
 
     def receive(self, seconds: float) -> policy.Reply | None:
-        """Return the next reply, or None after `seconds`. Check on the member while it is silent."""
-        reply = self.stream.receive(seconds)
+        """Return the next reply, or None after at most `seconds`. Check on the member while it is silent."""
+        reply = self.stream.receive(min(seconds, max(0.0, self._look_at - monotonic())))
         now, balancer = monotonic(), self._connection.balancer
         if reply is not None:
             self._heard_at = self._asked_at = now
+            self._look_at = now + balancer.step_seconds
             return reply
         if max(self.endpoint.failed_at.values(), default=self._opened_at) > self._opened_at:
             return policy.failure("the member has stopped serving")
-        if now - self._heard_at >= balancer.step_seconds:
-            balancer.suspect(self.endpoint, policy.STREAMS, PROBE_SECONDS)
+        self._look_at = now + balancer.watch_over(self.endpoint, self._heard_at)
         if self.created and now - self._asked_at >= PROGRESS_SECONDS:
             self._asked_at = now
             if self._may_ask_progress is None:
@@ -73,6 +74,8 @@ class _Subscription:
         return None
 
     def _check_version(self) -> None:
+        from pyetcd.proto import lite
+
         deadline = self._connection.deadline()
         reply = self._connection.send(self.endpoint, STATUS, b"", policy.RESPONDS, self.token, deadline)
         if policy.is_healthy(reply):
@@ -211,7 +214,7 @@ class Watch(runtime.Startable):
                 self._error = error
                 raise
         except BaseException as error:
-            if not isinstance(error, runtime.CANCELLED):
+            if not runtime.is_cancellation(error):
                 self._unsubscribe()  # a signal handler may have raised while a message was being handled
             raise
         return False
