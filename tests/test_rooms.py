@@ -39,8 +39,9 @@ MAY_IMPORT: dict[str, set[str]] = {
     "forks": {"cluster", "member"},
     "loop": set(),
     "former_names": set(),
+    "cold_dataclass": set(),
 }
-LEAVES = {"version", "logs", "former_names"}  # known to everyone but to each other
+LEAVES = {"version", "logs", "former_names", "cold_dataclass"}  # known to everyone but to each other
 
 
 def room_of(path: Path) -> str:

@@ -10,14 +10,18 @@ from pyetcd.api.dispatch import (
     Event,
     OnSlow,
 )
-from pyetcd.api.recent_requests import RecentRequests
 from pyetcd.api.request_stats import EVERY_CALL_SECONDS, RequestStats
 from pyetcd.api.rpcs import METHODS
-from pyetcd.api.tracing import StreamCalls, Tracing, UnaryCalls
 from pyetcd.member.member import Member
 
 if TYPE_CHECKING:
     from pyetcd.api.audit import Audit, Lines
+    from pyetcd.api.recent_requests import RecentRequests
+    from pyetcd.api.tracing import StreamCalls, Tracing
+
+
+class TracingUnavailable(Exception):
+    """Tracing is enabled but its packages are not installed."""
 
 
 class CallObservers:
@@ -33,10 +37,14 @@ class CallObservers:
         self.audit: Audit | None = None
         self._unary: list[OnSlow] = [stats.note]
         if tracing is not None:
+            from pyetcd.api.tracing import StreamCalls, UnaryCalls
+
             self.spans = StreamCalls(tracing, clock)
             self.slow_seconds = EVERY_CALL_SECONDS
             self._unary.append(UnaryCalls(tracing, METHODS).note)
         if member.config.logging.level == "debug":  # at this level `stats` already asks for every call
+            from pyetcd.api.recent_requests import RecentRequests
+
             self.recent = RecentRequests(METHODS)
             self._unary.append(self.recent.note)
         if audit_lines is not None:

@@ -23,14 +23,14 @@ from pyetcd.api import http_log_level
 from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_health import HealthChecks, HealthSource
 from pyetcd.api.http_metrics import Scrapes
-from pyetcd.api.http_profiles import PREFIX, Profiles
 from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, PLAIN, Headers, Replier, Reply, escaped
-from pyetcd.api.recent_requests import EVENTS, REQUESTS, RecentRequests
 from pyetcd.logs import quote
 from pyetcd.version import SERVER_VERSION
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
+    from pyetcd.api.http_profiles import Profiles
+    from pyetcd.api.recent_requests import RecentRequests
 
     GatewayHandler = Callable[[int, HttpRequest, Meta, str, Headers], None]
 
@@ -184,11 +184,11 @@ class HttpRoutes:
                 self._send(call, self._version() if path == "/version" else self._vars(), headers)
         elif self._access is not None and path == http_log_level.PATH:
             self._send(call, http_log_level.change(request.method, request.body), headers)
-        elif self._profiles is not None and path == PREFIX[:-1]:
-            self._send(call, _redirect(PREFIX, query, request.method), headers)
-        elif self._profiles is not None and path.startswith(PREFIX):
+        elif self._profiles is not None and path == self._profiles.prefix[:-1]:
+            self._send(call, _redirect(self._profiles.prefix, query, request.method), headers)
+        elif self._profiles is not None and path.startswith(self._profiles.prefix):
             self._start(call, self._profiles.answer(path, query), headers)
-        elif self._recent is not None and path in (REQUESTS, EVENTS):
+        elif self._recent is not None and path in self._recent.paths:
             self._send(call, self._recent.answer(path, query), headers)
         else:
             self._send(call, NOT_FOUND, headers)

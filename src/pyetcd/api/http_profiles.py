@@ -32,6 +32,8 @@ _INDEX: Final = {
 class Profiles:
     """Serves the paths under PREFIX."""
 
+    prefix: Final = PREFIX
+
     def __init__(self) -> None:
         self._answers: dict[str, Callable[[str], Awaitable[Reply]]] = {
             "": self._index,

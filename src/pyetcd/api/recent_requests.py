@@ -69,6 +69,8 @@ class RecentRequests:
     hook, and needs the wire to report every call.
     """
 
+    paths: Final = (REQUESTS, EVENTS)
+
     def __init__(self, methods: Sequence[str]) -> None:
         self._methods = methods
         self._families = {

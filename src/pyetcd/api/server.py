@@ -27,10 +27,8 @@ from pyetcd.api.gateway.paths import STREAMED
 from pyetcd.api.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
 from pyetcd.api.health import Health
 from pyetcd.api.http import Access, HttpRoutes
-from pyetcd.api.http2_debug import Authorities
 from pyetcd.api.http_health import HealthChecks
 from pyetcd.api.http_metrics import Scrapes
-from pyetcd.api.http_profiles import PREFIX, Profiles
 from pyetcd.api.http_vars import variables
 from pyetcd.api.kv import KV
 from pyetcd.api.leader_interceptor import LeaderInterceptor
@@ -41,12 +39,9 @@ from pyetcd.api.local_counts import LocalCounts
 from pyetcd.api.lock import Lock
 from pyetcd.api.lock_places import Places
 from pyetcd.api.maintenance import Maintenance
-from pyetcd.api.metrics_port import MetricsPort
 from pyetcd.api.permissions import PermissionInterceptor
 from pyetcd.api.refusals import Refusals
-from pyetcd.api.request_limits import RequestLimits
 from pyetcd.api.rpcs import METHODS, STREAMS, UNARY, check_handlers
-from pyetcd.api.tracing import Tracing
 from pyetcd.api.watch import Watch
 from pyetcd.api.wire_metrics import bind_wire
 from pyetcd.auth.caller import NOBODY
@@ -60,6 +55,9 @@ from pyetcd.mvcc.watch_hub import WatchHub
 
 if TYPE_CHECKING:
     from pyetcd.api.audit import Lines
+    from pyetcd.api.http2_debug import Authorities
+    from pyetcd.api.metrics_port import MetricsPort
+    from pyetcd.api.tracing import Tracing
 
 STOP_GRACE_SECONDS = 1.0
 GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call may never end
@@ -173,7 +171,11 @@ class ClientServer:
         audit, spans = self._observers.audit, self._observers.spans
         permissions = PermissionInterceptor(member.identity)
         rates = member.config.max_requests_per_user, member.config.max_requests_per_connection
-        limits = RequestLimits(*rates, member.identity, outbox, self._loop.time) if any(rates) else None
+        limits = None
+        if any(rates):
+            from pyetcd.api.request_limits import RequestLimits
+
+            limits = RequestLimits(*rates, member.identity, outbox, self._loop.time)
         for intercept in (  # innermost first
             limits and limits.streams,
             audit and audit.inside,
@@ -214,6 +216,8 @@ class ClientServer:
         )
         scrapes = Scrapes(registry)
         if config.listen_metrics_urls:
+            from pyetcd.api.metrics_port import MetricsPort
+
             self._metrics_port = MetricsPort(member, checks, scrapes, loop)
         access = Access(frozenset(config.cors), frozenset(config.host_whitelist))
         gateway = None
@@ -221,10 +225,12 @@ class ClientServer:
             limit = config.max_receive_bytes
             gateway = Gateway(Parts(server, outbox, self._dispatcher, member.jobs, loop, limit)).handle
         profiles = None
-        if config.enable_pprof:
-            _log.info("pprof is enabled", {"path": PREFIX[:-1]})
         if config.enable_pprof or config.logging.level == "debug":
+            from pyetcd.api.http_profiles import Profiles
+
             profiles = Profiles()
+            if config.enable_pprof:
+                _log.info("pprof is enabled", {"path": profiles.prefix[:-1]})
         return HttpRoutes(
             server,
             member,

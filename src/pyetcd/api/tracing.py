@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
 from pyetcd._native import Meta
+from pyetcd.api.call_observers import TracingUnavailable as TracingUnavailable
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.span_attributes import Inner, inner_of_message, inner_of_unary
 from pyetcd.api.stream_interceptor import StreamInterceptor
@@ -66,10 +67,6 @@ _log = logs.get("embed")
 
 Soon = Callable[[Callable[[], None]], object]
 """Schedules a callback on the loop, from any thread."""
-
-
-class TracingUnavailable(Exception):
-    """Tracing is enabled but its packages are not installed."""
 
 
 class Tracing:

@@ -8,10 +8,11 @@ and a property named `effective_…` or `…_limit` gives the value to use. `con
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from pyetcd.cluster.urls import Url, parse_urls
+from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.member.features import FeatureGates
 
 DEFAULT_NAME: Final = "default"
@@ -36,7 +37,7 @@ NO_URLS: Final[tuple[Url, ...]] = ()
 DEFAULT_FEATURES: Final = FeatureGates()
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class TlsConfig:
     """TLS settings for clients or for peers. File names are kept as given; empty means not set."""
 
@@ -59,7 +60,7 @@ class TlsConfig:
         return not self.cert_file and not self.key_file
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class LogConfig:
     """Where and how lines are logged."""
 
@@ -71,7 +72,7 @@ class LogConfig:
     rotation_json: str = DEFAULT_LOG_ROTATION
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class AuditConfig:
     """Settings of the audit log. An empty path disables it."""
 
@@ -79,7 +80,7 @@ class AuditConfig:
     rotation_json: str = DEFAULT_AUDIT_ROTATION
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class ArchiveConfig:
     """Settings of the continuous archive. An empty place disables it."""
 
@@ -92,7 +93,7 @@ class ArchiveConfig:
     source: str = "leader"  # or "follower"
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class DiscoveryConfig:
     """How to find the other first members: through an etcd cluster (`endpoints`, `token`) or DNS (`srv`)."""
 
@@ -113,7 +114,7 @@ class DiscoveryConfig:
     srv_name: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class TracingConfig:
     """Distributed tracing (OpenTelemetry)."""
 
@@ -124,7 +125,7 @@ class TracingConfig:
     sampling_rate_per_million: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class ServerConfig:
     """Settings of one member. URLs are parsed; times are float seconds unless the name says ms."""
 

@@ -7,10 +7,11 @@ gates of a stage that are not set by name. Refusals are worded as etcd's (pkg/fe
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
+from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.logs.gotext import GoValueError, parse_bool
 
 ALPHA: Final = "ALPHA"
@@ -46,7 +47,7 @@ class FeatureError(ValueError):
     """An unknown feature gate or an invalid value. The text is etcd's."""
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class FeatureGates:
     """The gates of one server. `explicit` holds those set by name or through AllAlpha and AllBeta."""
 

@@ -23,12 +23,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import timedelta
 from types import TracebackType
 from typing import NamedTuple, TypeVar
 
 from pyetcd import logs
+from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.hash import Hasher, Hashes, KeyValueHash, any_alive, reborn_keys
@@ -54,7 +55,7 @@ class CompactionConfig(NamedTuple):
     sleep_seconds: float = SLEEP_SECONDS
 
 
-@dataclass(slots=True)
+@cold_dataclass()
 class CompactionTimes:
     """Compaction statistics, in seconds. The metrics drain the lists.
 

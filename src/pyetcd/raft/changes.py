@@ -6,8 +6,9 @@ number of changes together, through a joint configuration if necessary. Internal
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import IntEnum
+
+from pyetcd.cold_dataclass import cold_dataclass
 
 
 class ConfChangeType(IntEnum):
@@ -26,7 +27,7 @@ class Transition(IntEnum):
     ConfChangeTransitionJointExplicit = 2
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class ConfChangeSingle:
     """One change. Node 0 means "nothing": etcd blanks the ID of a change it rejected at apply."""
 
@@ -34,8 +35,10 @@ class ConfChangeSingle:
     node_id: int
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class ConfChangeV2:
+    """A change of any number of members."""
+
     transition: Transition = Transition.ConfChangeTransitionAuto
     changes: tuple[ConfChangeSingle, ...] = ()
     context: bytes = b""
@@ -56,7 +59,7 @@ class ConfChangeV2:
         return self.transition is not Transition.ConfChangeTransitionJointExplicit
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class ConfChange:
     """A single change. etcd uses `id` to find the waiting request; raft ignores it."""
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from typing import Protocol
 
+from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.raft.logger import Logger, SilentLogger
 from pyetcd.raft.storage import Storage
 from pyetcd.raft.types import APPEND_THREAD, APPLY_THREAD, NO_LIMIT, NONE
@@ -28,7 +29,7 @@ class ReadOnlyOption(Enum):
     LEASE = "lease-based"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@cold_dataclass(frozen=True, kw_only=True)
 class Config:
     """A node's settings. Times are in ticks, and sizes in bytes of encoded entries unless noted.
 

@@ -17,6 +17,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
+from pyetcd.cold_dataclass import cold_dataclass
+
 NONE: Final = 0
 NO_LIMIT: Final = 2**64 - 1
 
@@ -156,7 +158,7 @@ def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:
     return entries
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class ConfState:
     """The voters and learners. `voters_outgoing` is set during a joint change."""
 
@@ -179,14 +181,16 @@ class ConfState:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class SnapshotMetadata:
+    """The last entry that a snapshot covers, and the membership at that entry."""
+
     index: int = 0
     term: int = 0
     conf_state: ConfState = field(default_factory=ConfState)
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class Snapshot:
     """The application's state after `metadata.index`. Index 0 means that there is no snapshot."""
 

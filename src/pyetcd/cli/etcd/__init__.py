@@ -28,7 +28,6 @@ from pyetcd.cli.etcd.flags import (
 )
 from pyetcd.cli.etcd.log_setup import set_up_logs
 from pyetcd.cli.etcd.no_effect import warn_of_no_effect
-from pyetcd.cli.etcd.rotation_config import rotation_of
 from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import ConfigError, UnsetAdvertiseClientUrls, check_start, validate
@@ -112,6 +111,8 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
             config = from_settings(settings)
         set_up_logs(config.logging)
         if config.audit.path:
+            from pyetcd.cli.etcd.rotation_config import rotation_of
+
             rotation_of(config.audit.rotation_json)
         validate(config)
     except VariableShadowed as error:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import Executor
+from typing import TYPE_CHECKING
 
 from pyetcd import logs
-from pyetcd.api.audit_writer import AuditWriter
-from pyetcd.cli.etcd.rotation_config import rotation_of
-from pyetcd.logs.files import File
 from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import AuditConfig
+
+if TYPE_CHECKING:
+    from pyetcd.api.audit_writer import AuditWriter
 
 
 class CannotAudit(Exception):
@@ -23,6 +24,10 @@ def open_audit(
     """Return the writer, or None if auditing is off. Raise CannotAudit."""
     if not config.path:
         return None
+    from pyetcd.api.audit_writer import AuditWriter
+    from pyetcd.cli.etcd.rotation_config import rotation_of
+    from pyetcd.logs.files import File
+
     try:
         file = File(config.path, rotation_of(config.rotation_json), private=True)
     except OSError as error:

@@ -25,6 +25,8 @@ _log = logs.get("flags")
 def cleaned(environment: Mapping[str, str]) -> dict[str, str]:
     """Return a copy of the environment without stray whitespace around the values of etcd's variables."""
     result = dict(environment)
+    if not any("ETCD_" in name for name in result):
+        return result
     for flag in FLAGS:
         about = {"variable-name": flag.variable}
         if _BYTE_ORDER_MARK + flag.variable in environment:

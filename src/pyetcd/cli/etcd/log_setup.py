@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
-from pyetcd.cli.etcd.rotation_config import rotation_of
-from pyetcd.logs.files import File, Rotation
 from pyetcd.logs.gotext import os_error
-from pyetcd.logs.journal import SOCKET, Journal
 from pyetcd.logs.sinks import Sink, Writer
 from pyetcd.member.config import LogConfig
 from pyetcd.member.config_check import ConfigError
+
+if TYPE_CHECKING:
+    from pyetcd.logs.files import Rotation
 
 JOURNAL: Final = "systemd/journal"
 _ONE_FILE: Final = "--log-outputs requires a single file path when --log-rotate-config-json is defined"
@@ -44,6 +44,8 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
                 "running with systemd/journal but other '--log-outputs' values "
                 f"({given}) are configured with 'default'; override 'default' value with something else"
             )
+        from pyetcd.logs.journal import SOCKET, Journal
+
         try:
             return [Journal(Writer(2))]
         except OSError as error:
@@ -59,6 +61,8 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
         elif output == "stdout":
             sinks.append(Writer(1))
         else:
+            from pyetcd.logs.files import File
+
             path = output.removeprefix("file://")
             try:
                 sinks.append(File(path, rotation))
@@ -73,6 +77,8 @@ def _reason(error: OSError) -> str:
 
 
 def _rotation(config: LogConfig, outputs: tuple[str, ...]) -> Rotation:
+    from pyetcd.cli.etcd.rotation_config import rotation_of
+
     files = [output for output in outputs if output not in ("default", "stderr", "stdout")]
     if len(files) > 1 or (len(outputs) == 1 and not files):
         raise ConfigError(_ONE_FILE)

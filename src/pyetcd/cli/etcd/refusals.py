@@ -10,9 +10,9 @@ from __future__ import annotations
 import errno
 from typing import Final
 
+from pyetcd.api.call_observers import TracingUnavailable
 from pyetcd.api.certificates import BadCertificate
 from pyetcd.api.entrances import Unclaimed
-from pyetcd.api.tracing import TracingUnavailable
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.auth.tokens import BadTokenOptions
 from pyetcd.cli.etcd.audit_log import CannotAudit

@@ -16,19 +16,16 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd._native import Appender, Wake
 from pyetcd.api import http2_debug
-from pyetcd.api.audit_writer import AuditWriter
 from pyetcd.api.certificates import Certificates
 from pyetcd.api.entrances import Entrances, ListenerFailed, bind_all
 from pyetcd.api.http2_debug import Authorities
 from pyetcd.api.self_signed import CannotSign, with_certificates
 from pyetcd.api.server import ClientServer
-from pyetcd.api.tracing import Tracing
 from pyetcd.auth.provider import make_tokens
 from pyetcd.cli.etcd.audit_log import open_audit
 from pyetcd.cli.etcd.descriptors import RESERVED, TOO_LOW, Connections, TooFewDescriptors, connections
 from pyetcd.cli.etcd.host import Host
 from pyetcd.cli.etcd.local_address import local_address
-from pyetcd.cli.etcd.memory_lock import lock_memory
 from pyetcd.cli.etcd.refusals import REFUSALS, UNFORESEEN, heading, told
 from pyetcd.cli.etcd.taking_over import once_free
 from pyetcd.cluster.datadir import DataDirError
@@ -58,6 +55,8 @@ from pyetcd.storage.wal import exists
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
+    from pyetcd.api.audit_writer import AuditWriter
+    from pyetcd.api.tracing import Tracing
 
 _log = logs.get("etcd")
 
@@ -85,9 +84,13 @@ async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] |
         hashing = undo.enter_context(pool(os.cpu_count(), "etcd-hash"))
         try:
             if config.memory_mlock:
+                from pyetcd.cli.etcd.memory_lock import lock_memory
+
                 lock_memory()
             tracing = None
             if config.tracing.enabled:
+                from pyetcd.api.tracing import Tracing
+
                 tracing = Tracing(config.tracing, time.time, loop.call_soon_threadsafe)
                 undo.push_async_callback(loop.run_in_executor, executor, tracing.close)
             allowed = connections(host.descriptors())

@@ -11,9 +11,9 @@ opening, the seal shows that pyetcd wrote this meta page, and which state of the
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 
 from pyetcd._native import crc32c
+from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.bolt import page
 
 MAGIC = 0xED0CDAED
@@ -32,7 +32,7 @@ _SEAL_END = _SEAL_AT + _seal.size + 4
 SIZE = _SEAL_END  # bytes of the page that mean something
 
 
-@dataclass(frozen=True, slots=True)
+@cold_dataclass(frozen=True)
 class Meta:
     """A meta page. `seal` ties it to the checksum file, and is None if Go wrote it or checksums are off."""
 

@@ -12,11 +12,12 @@ from __future__ import annotations
 import re
 from array import array
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from itertools import pairwise
 from typing import Generic, TypeVar
 
 from pyetcd._native import crc32c
+from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.proto.splice import MORE, SMALL, varint
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.errors import WalCorrupt
@@ -55,7 +56,7 @@ E = TypeVar("E")
 EntryFactory = Callable[[int, int, int, bytes, int], E]
 
 
-@dataclass(slots=True)
+@cold_dataclass()
 class Stop:
     """Where and why reading a segment ended. `damage` is empty at a clean end (zeros or end of file)."""
 
@@ -63,7 +64,7 @@ class Stop:
     damage: str = ""
 
 
-@dataclass(slots=True)
+@cold_dataclass()
 class Contents(Generic[E]):
     """The content of one segment.
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from pyetcd import logs
+from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.files import Files, named
 from pyetcd.storage.wal.errors import WalCorrupt, WalError, WalLocked, WalMissing
 
@@ -25,7 +25,7 @@ LEFTOVER_NAMES = (*READY_NAMES, "0.tmp", "1.tmp")
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 
 
-@dataclass(slots=True)
+@cold_dataclass()
 class Segment:
     """One file of the log, and the descriptor by which we hold its lock (-1: not open)."""
 
