@@ -52,6 +52,16 @@ def test_it_is_found_by_its_name_and_ends_by_its_own_signals_alone(
         server.close()
 
 
+def test_a_page_that_the_disk_cannot_read_ends_it_with_its_stacks(tmp_path: Path) -> None:
+    server = Etcd(tmp_path)
+    try:
+        assert server.stop(signal.SIGBUS) == -signal.SIGBUS
+        assert "Bus error" in server.printed.text()
+        assert "most recent call first" in server.printed.text()
+    finally:
+        server.close()
+
+
 def test_a_start_waits_for_the_process_that_still_has_the_data(tmp_path: Path) -> None:
     old = Etcd(tmp_path)
     made: list[Etcd] = []

@@ -138,3 +138,11 @@ def test_only_hot_dataclasses_compile_their_comparisons(ready: Loaded) -> None:
 def test_serving_and_stopping_import_nothing(reports: tuple[Loaded, Loaded]) -> None:
     ready, stopped = reports
     assert set(stopped.modules) == set(ready.modules)
+
+
+def test_the_template_of_the_fixtures_imports_little_more_than_a_member(ready: Loaded) -> None:
+    program = "import sys; old = {*sys.modules}; import pyetcd.testing.template; print(*{*sys.modules} - old)"
+    modules = subprocess.check_output([sys.executable, "-I", "-c", program], text=True).split()
+    parts = {"pyetcd.testing", *(f"pyetcd.testing.{name}" for name in ("channel", "control", "template"))}
+    assert set(modules) - set(ready.modules) == parts
+    assert set(ready.modules) - set(modules) <= {"faulthandler"}, "each member would import it again"

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Unpack, cast
 
 from pyetcd.launching import Setting
-from pyetcd.testing.process import OPENED
+from pyetcd.testing.channel import OPENED
 from pyetcd.testing.server import LEADER_SECONDS, START_SECONDS, Server
 
 if TYPE_CHECKING:

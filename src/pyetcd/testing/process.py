@@ -6,8 +6,6 @@ each start. The test's own process never forks: it may have threads and patched 
 * Every member is a child of the test's process. The template orphans it, and this process adopts it. Systems
   without Linux's child subreapers start a new interpreter for each member instead.
 * The template and the members exit when their connection closes, so they cannot outlive a killed test run.
-* A request is `(tag, method of Control, arguments)`. The member sends `(tag, result)`, and announces the
-  stages of its start under the tags PID, OPENED and READY.
 """
 
 from __future__ import annotations
@@ -24,15 +22,11 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from multiprocessing.connection import Pipe
-from typing import Final, NamedTuple
+from typing import Final
 
-PID: Final = b"pid"
-OPENED: Final = b"opened the data directory"
-READY: Final = b"ready to serve client requests"
+from pyetcd.testing.channel import OPENED, PID, POLL_SECONDS, Channel, Launch
 
 LINES_KEPT: Final = 500
-POLL_SECONDS: Final = 0.002
 _LOG_BYTES_MAX: Final = 4 << 20
 _IMPORT_SECONDS: Final = 120.0
 _PR_SET_CHILD_SUBREAPER: Final = 36
@@ -47,15 +41,6 @@ class NoAnswer(Exception):
     """The member has exited, or has not answered in time."""
 
 
-class Launch(NamedTuple):
-    """The first message to a new process. `cut_off` holds the peer URLs that it must not reach."""
-
-    arguments: Sequence[str]
-    environment: dict[str, str]
-    directory: str
-    cut_off: Sequence[str]
-
-
 class Process:
     """One run of a member. `end` releases its resources."""
 
@@ -66,7 +51,10 @@ class Process:
         self._tags: Final = itertools.count()
         self._lock: Final = threading.RLock()
         self._has_exited = False
-        self._control, theirs = Pipe()
+        ours, theirs = socket.socketpair()
+        for end in (ours, theirs):
+            end.setblocking(True)  # whatever the program's default timeout is
+        self._control: Final = Channel(ours.detach())
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
         try:
             with theirs:

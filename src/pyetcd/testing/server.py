@@ -16,7 +16,8 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, Unpack
 
 from pyetcd.launching import Addressed, Setting, command_line, free_port
-from pyetcd.testing.process import READY, NoAnswer, NotReady, Process
+from pyetcd.testing.channel import READY
+from pyetcd.testing.process import NoAnswer, NotReady, Process
 
 if TYPE_CHECKING:
     from pyetcd.client.blocking.client import Client

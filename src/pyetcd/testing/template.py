@@ -7,7 +7,6 @@ import os
 import socket
 import sys
 import time
-from multiprocessing.connection import Connection
 from typing import NoReturn
 
 # `main` imports these late. The template imports them once for all members.
@@ -16,8 +15,8 @@ import pyetcd.cli.etcd.default_host
 import pyetcd.cli.etcd.run
 import pyetcd.loop  # noqa: F401
 from pyetcd.cli.etcd import main
+from pyetcd.testing.channel import PID, Channel, Launch
 from pyetcd.testing.control import Control
-from pyetcd.testing.process import PID, Launch
 
 
 def fork_members() -> None:
@@ -42,7 +41,7 @@ def fork_members() -> None:
 def run_member() -> NoReturn:
     gc.freeze()  # a collection would copy the pages that are shared with the template
     gc.enable()
-    connection = Connection(0)
+    connection = Channel(0)
     launch: Launch = connection.recv()
     connection.send((PID, os.getpid()))
     os.chdir(launch.directory)
