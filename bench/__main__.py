@@ -3,7 +3,7 @@
 python -m bench                                     everything, over forty minutes
 python -m bench --only put-64,get-64 --seconds 2    a few workloads
 python -m bench --keys 50000 --rounds 1             everything, small
-python -m bench --only clusters                     3 members beside 3 of real etcd, about five minutes
+python -m bench --only clusters                     3 members beside 3 of real etcd
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from collections.abc import Sequence
 from importlib.metadata import version
 from pathlib import Path
 
-from bench import archive, plot, starts
+from bench import archive, plot, recovery, starts
 from bench.elections import elections
-from bench.large import expire, large
+from bench.large import expire, large, watcher_memory
 from bench.load import LoadFailed
 from bench.machine import describe
 from bench.programs import REPOSITORY, NotBuilt, build
@@ -28,6 +28,7 @@ from bench.rounds import Settings, progress, repeated
 from bench.servers import ServerFailed
 from bench.workloads import (
     ARCHIVE,
+    CATCH_UP,
     CLUSTERED,
     ELECT,
     EXPIRE,
@@ -37,6 +38,7 @@ from bench.workloads import (
     REPEATED,
     SLOW_START,
     TOGETHER,
+    WATCHER_MEMORY,
 )
 
 ETCD = "3.7.4"  # what bench/go/go.mod pins
@@ -91,6 +93,8 @@ def measure(settings: Settings, wanted: Sequence[str], run: Run) -> None:
         if workload.name in wanted:
             run.comparisons.append(repeated(settings, workload))
     run.comparisons += large(settings, wanted)
+    if WATCHER_MEMORY in wanted:
+        run.comparisons.append(watcher_memory(settings))
     if EXPIRE in wanted:
         run.comparisons.append(expire(settings))
     for workload in CLUSTERED:
@@ -100,6 +104,9 @@ def measure(settings: Settings, wanted: Sequence[str], run: Run) -> None:
         run.comparisons.append(elections(settings))
     if TOGETHER in wanted:
         run.comparisons.append(starts.together(settings))
+    if CATCH_UP in wanted:
+        run.comparisons.append(recovery.catch_up(settings))
+    run.comparisons += recovery.many_leases(settings, wanted)
 
 
 def write(run: Run, directory: Path, name: str) -> str:

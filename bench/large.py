@@ -1,4 +1,4 @@
-"""Measures memory, restart, streaming and paging at a million keys, and 50,000 leases expiring together.
+"""Measures memory, restart, reads and upkeep at a million keys, and many watchers and expiring leases.
 
 The keys are written once to each server. The rounds then alternate as usual.
 """
@@ -6,11 +6,13 @@ The keys are written once to each server. The rounds then alternate as usual.
 from __future__ import annotations
 
 from collections.abc import Collection
+from functools import partial
 
 from bench.load import run
 from bench.process import anonymous_bytes
 from bench.results import Comparison
 from bench.rounds import Pair, Settings, both, progress, settle, tell
+from bench.servers import Server
 from bench.workloads import (
     EXPIRE,
     EXPIRE_TITLE,
@@ -19,9 +21,16 @@ from bench.workloads import (
     LEASES_PER_KEY,
     MEMORY,
     RESTART,
+    SLOWEST,
+    WATCHER_MEMORY,
+    WATCHER_MEMORY_TITLE,
+    WATCHERS,
+    WATCHERS_PER_CONNECTION,
+    WORK,
 )
 
 PAGE_SECONDS = 10.0  # Go needs minutes for all pages, so the rate is measured for this long
+WRITERS = 4  # beside a defragmentation
 MIB = 1 << 20
 
 
@@ -47,6 +56,12 @@ def large(settings: Settings, wanted: Collection[str]) -> list[Comparison]:
             _restart(settings, servers, made.get("restart"), made.get("memory-restarted"))
         if "page" in made:
             _page(settings, servers, made["page"])
+        if "defragment" in made:
+            _defragment(settings, servers, made["defragment"])
+        if "memory-deleted" in made:
+            for server in servers.values():
+                run(settings.programs, server, "delete-all", clients=1)
+            _memory(servers, made["memory-deleted"])
     return list(made.values())
 
 
@@ -57,11 +72,15 @@ def _fill(settings: Settings, servers: Pair) -> None:
 
 
 def _memory(servers: Pair, comparison: Comparison) -> None:
-    for kind, server in servers.items():
+    for server in servers.values():
         settle(server)
-        mib = anonymous_bytes(server.pid) / MIB
-        comparison.note(kind, MEMORY, mib)
-        progress(f"{comparison.name} {kind:6}  {mib:,.0f} MiB")
+        _note_memory(server, comparison)
+
+
+def _note_memory(server: Server, comparison: Comparison) -> None:
+    mib = anonymous_bytes(server.pid) / MIB
+    comparison.note(server.kind, MEMORY, mib)
+    progress(f"{comparison.name} {server.kind:6}  {mib:,.0f} MiB")
 
 
 def _read_all(settings: Settings, servers: Pair, comparison: Comparison) -> None:
@@ -94,6 +113,32 @@ def _page(settings: Settings, servers: Pair, comparison: Comparison) -> None:
             )
             comparison.note_sample(kind, sample)
             tell(settings, comparison.name, number, kind, sample)
+
+
+def _defragment(settings: Settings, servers: Pair, comparison: Comparison) -> None:
+    """Record the CPU time beyond that of the puts, of which a server that stands still answers fewer."""
+    options = {"clients": WRITERS, "keys": settings.keys, "seconds": settings.seconds}
+    for number in range(1, settings.rounds + 1):
+        for kind, server in servers.items():
+            put_seconds = run(settings.programs, server, "put-paced", **options).cpu_us_per_op / 1e6
+            sample = run(settings.programs, server, "defragment", **options)
+            cpu, slowest = max(sample.cpu_seconds - sample.ops * put_seconds, 0.0), sample.max_us / 1000
+            comparison.note(kind, WORK, cpu)
+            comparison.note(kind, SLOWEST, slowest)
+            progress(
+                f"defragment {number}/{settings.rounds} {kind:6}  {sample.seconds:.1f} s  CPU {cpu:.2f} s "
+                f"of {sample.cpu_seconds:.2f} s  slowest put {slowest:.0f} ms"
+            )
+
+
+def watcher_memory(settings: Settings) -> Comparison:
+    """Measure the memory of new servers while they hold many watchers, each of its own key."""
+    comparison = Comparison(WATCHER_MEMORY, WATCHER_MEMORY_TITLE)
+    options = {"watchers": WATCHERS, "conns": WATCHERS // WATCHERS_PER_CONNECTION, "seconds": 1.0}
+    with both(settings) as servers:
+        for server in servers.values():
+            run(settings.programs, server, "watch-hold", partial(_note_memory, server, comparison), **options)
+    return comparison
 
 
 def expire(settings: Settings) -> Comparison:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
@@ -53,8 +54,18 @@ class Sample:
         return self.cpu_seconds / self.ops * 1e6 if self.ops else 0.0
 
 
-def run(programs: Programs, server: System, workload: str, **options: float | str) -> Sample:
-    """Run `workload` to its end. Options are the load's own (`value_bytes` is -value-bytes)."""
+def run(
+    programs: Programs,
+    server: System,
+    workload: str,
+    on_held: Callable[[], object] = lambda: None,
+    /,
+    **options: float | str,
+) -> Sample:
+    """Run `workload` to its end. Options are the load's own (`value_bytes` is -value-bytes).
+
+    `on_held` is called when a workload says that it holds what it has created.
+    """
     command = [str(programs.load), "-endpoint", server.endpoint, "-workload", workload]
     for name, value in options.items():
         command += [f"-{name.replace('_', '-')}", f"{value:g}" if isinstance(value, float) else str(value)]
@@ -68,6 +79,8 @@ def run(programs: Programs, server: System, workload: str, **options: float | st
             word = line.strip()
             if word in ("begin", "end"):
                 marks[word], threads[word] = server.cpu_seconds(), server.thread_seconds()
+            elif word == "held":
+                on_held()
             else:
                 result = word
         complaint = process.stderr.read().strip()

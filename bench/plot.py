@@ -18,6 +18,7 @@ from matplotlib.figure import Figure
 from bench.results import Comparison, Run
 from bench.workloads import (
     CPU,
+    DURATION,
     ELECTION,
     HIGHER_IS_BETTER,
     LATE,
@@ -25,9 +26,11 @@ from bench.workloads import (
     P50,
     P99,
     RESTART,
+    SLOWEST,
     START,
     TARGETS,
     THROUGHPUT,
+    WORK,
 )
 
 BETTER, WORSE, TARGET = "#2a7f62", "#c0504d", "#222222"
@@ -40,7 +43,8 @@ PANELS = (
     ("Server CPU per operation", (CPU,)),
     ("Median latency", (P50,)),
     ("99th percentile of latency", (P99,)),
-    ("Memory, starts, leases, elections", (MEMORY, START, RESTART, LATE, ELECTION)),
+    ("Memory, starts, leases, elections", (MEMORY, START, RESTART, LATE, ELECTION, DURATION, WORK)),
+    ("Slowest request", (SLOWEST,)),
 )
 
 Row = tuple[str, float, float | None]

@@ -14,7 +14,7 @@ SMALL_KEYS = 10_000
 # The metrics. Higher is better for throughput, and lower for all others.
 THROUGHPUT, P50, P99, CPU = "throughput", "p50_us", "p99_us", "cpu_us"
 MEMORY, RESTART, LATE, ELECTION = "memory_mib", "restart_s", "late_s", "election_s"
-START = "start_s"
+START, DURATION, WORK, SLOWEST = "start_s", "duration_s", "cpu_s", "slowest_ms"
 LOOP, WIRE = "loop_us", "wire_us"  # CPU per operation in these threads; only pyetcd has them
 HIGHER_IS_BETTER = frozenset({THROUGHPUT})
 
@@ -30,6 +30,9 @@ LABELS = {
     LATE: "last key gone after its time, s",
     ELECTION: "until another leads, s",
     START: "until it serves, s",
+    DURATION: "duration, s",
+    WORK: "server CPU, s",
+    SLOWEST: "slowest request, ms",
 }
 
 
@@ -106,6 +109,14 @@ ELECT = "cluster-elect"
 ELECT_TITLE = "3 members: a new leader after kill -9"
 ELECTIONS_PER_ROUND = 4  # election timeouts are random, from one to two seconds, so it takes many
 
+CATCH_UP = "cluster-catch-up"
+CATCH_UP_TITLE = "3 members, {keys} keys: a follower starts and catches up by a snapshot"
+LIST_LEASES, NEW_LEADER = "cluster-list-leases", "cluster-new-leader"
+MANY_LEASES = {
+    LIST_LEASES: "3 members: listing {leases} leases",
+    NEW_LEADER: "3 members, {leases} leases: renewals while the leader changes",
+}
+
 TOGETHER = "cluster-restart"
 TOGETHER_TITLE = "3 members, killed and started together"
 FIRST_START = "start"
@@ -122,13 +133,18 @@ LARGE = {
     "keys-only": "{keys} keys without values, in one request",
     "large-pages": "{keys} keys, 10,000 a page",
     "page": "{keys} keys at an old revision, 500 a page, others writing",
+    "defragment": "{keys} keys: defragmentation, others writing",
+    "memory-deleted": "{keys} keys: memory after one request has deleted them",
 }
+WATCHERS, WATCHERS_PER_CONNECTION = 100_000, 100
+WATCHER_MEMORY = "memory-watchers"
+WATCHER_MEMORY_TITLE = "memory with 100,000 watchers on 1,000 connections"
 EXPIRE = "expire"
 EXPIRE_TITLE = "{leases} leases that end together"
 LEASES_PER_KEY = 1 / 20  # 50,000 at a million keys
 
-ALONE = (FIRST_START, SLOW_START, *(workload.name for workload in REPEATED), *LARGE, EXPIRE)
-CLUSTERS = (*(workload.name for workload in CLUSTERED), ELECT, TOGETHER)
+ALONE = (FIRST_START, SLOW_START, *(workload.name for workload in REPEATED), *LARGE, WATCHER_MEMORY, EXPIRE)
+CLUSTERS = (*(workload.name for workload in CLUSTERED), ELECT, TOGETHER, CATCH_UP, *MANY_LEASES)
 NAMES = (*ALONE, *CLUSTERS, ARCHIVE)
 GROUPS = {"alone": ALONE, "clusters": CLUSTERS}
 
@@ -185,6 +201,12 @@ TARGETS = (
     Target("memory-fresh", MEMORY, 1.0),
     Target("memory", MEMORY, 0.8),
     Target("memory-restarted", MEMORY, 0.8),
+    Target("memory-deleted", MEMORY, 1.0),
+    Target(WATCHER_MEMORY, MEMORY, 1.0),
+    Target("defragment", WORK, 1.0),
+    Target(CATCH_UP, DURATION, 1.0),
+    Target(LIST_LEASES, THROUGHPUT, 1.0),
+    Target(NEW_LEADER, SLOWEST, 1.0),
     Target("restart", RESTART, 1.5),
     Target(FIRST_START, START, 0.35, absolute=True),
     Target(SLOW_START, START, 2.0),

@@ -102,6 +102,31 @@ func main() {
 		result = readAll(ctx, pool[0], clientv3.WithKeysOnly())
 	case "large-pages":
 		result = readAll(ctx, pool[0], clientv3.WithLimit(10000))
+	case "put-each":
+		result = each(pool, func(c *clientv3.Client, n int64) error {
+			_, err := c.Put(ctx, key(n), value())
+			return err
+		})
+	case "grant-each":
+		result = each(pool, func(c *clientv3.Client, _ int64) error {
+			_, err := c.Grant(ctx, longTTL)
+			return err
+		})
+	case "list-leases":
+		result = listLeases(ctx, pool[0])
+	case "move-leader":
+		result = moveLeader(ctx, pool)
+	case "put-paced":
+		result = besidePuts(ctx, pool[0], pause)
+	case "defragment":
+		result = defragment(ctx, pool[0])
+	case "delete-all":
+		result = deleteAll(ctx, pool[0])
+	case "watch-hold":
+		result = createWatchers(ctx, pool)
+		pause()
+		say("held")
+		pause()
 	case "fill":
 		result = fill(ctx, pool)
 	case "page":
