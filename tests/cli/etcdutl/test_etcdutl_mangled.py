@@ -66,6 +66,16 @@ def test_restore_says_where_to_cut_off_appended_text(
     assert utl("snapshot", "status", "s").out == utl("snapshot", "status", str(made.path)).out != ""
 
 
+@pytest.mark.parametrize(("size", "cause"), [(0, "is empty"), (40_000, "is cut off after 40000 bytes")])
+def test_restore_names_an_incomplete_copy(
+    utl: Utl, made: Made, tmp_path: Path, size: int, cause: str
+) -> None:
+    made.copy(tmp_path / "s", lambda data: data[:size])
+    ran = utl("snapshot", "restore", "s")
+    assert ran.code == 1
+    assert f"(the file {cause}" in ran.error
+
+
 def test_no_cut_is_suggested_if_the_hash_is_wrong(utl: Utl, made: Made, tmp_path: Path) -> None:
     made.copy(tmp_path / "s", lambda data: data[:-32] + bytes(33))
     assert utl("snapshot", "restore", "s").error == "snapshot missing hash but --skip-hash-check=false"

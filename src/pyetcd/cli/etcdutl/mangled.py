@@ -50,6 +50,17 @@ def with_cause(message: str, files: Files, path: str) -> str:
     return f"{message} (the file {cause})" if cause else message
 
 
+def with_shortfall(message: str, files: Files, fd: int) -> str:
+    """Return `message`, followed by a note if the snapshot is empty or ends within its database."""
+    size = files.size(fd)
+    if not size:
+        return f"{message} (the file is empty)"
+    first = meta.decode(files.pread(fd, _CHUNK_BYTES, 0))
+    if isinstance(first, str) or size >= first.high_water * first.page_size:
+        return message
+    return f"{message} (the file is cut off after {size} bytes; {_COPY_AGAIN})"
+
+
 def _cause(files: Files, fd: int) -> str | None:
     head = files.pread(fd, _CHUNK_BYTES, 0)
     for signature, cause in _SIGNATURES:

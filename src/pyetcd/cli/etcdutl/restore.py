@@ -21,7 +21,7 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.mangled import HASH_BYTES, with_cause
+from pyetcd.cli.etcdutl.mangled import HASH_BYTES, with_cause, with_shortfall
 from pyetcd.cli.etcdutl.new_member import BadStart, NewMember, new_member
 from pyetcd.cli.etcdutl.places import database_in, join, reason, said
 from pyetcd.cli.etcdutl.progress import Progress
@@ -189,10 +189,11 @@ class Restoration:
         try:
             size = files.size(source)
             if size < HASH_BYTES:
-                raise Refused(f"seek {wanted.snapshot}: invalid argument")
+                raise Refused(with_shortfall(f"seek {wanted.snapshot}: invalid argument", files, source))
             has_hash = size % SECTOR_BYTES == HASH_BYTES
             if not has_hash and not wanted.skip_hash_check:
-                raise self._bad_snapshot("snapshot missing hash but --skip-hash-check=false")
+                missing = "snapshot missing hash but --skip-hash-check=false"
+                raise self._bad_snapshot(with_shortfall(missing, files, source))
             length = size - HASH_BYTES if has_hash else size
             self._make_directory(wanted.snap_dir)
             found = self._copy_bytes(source, target, length)
