@@ -13,7 +13,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "proto": set(),
     "version": set(),
     "logs": set(),
-    "containers": set(),
+    "containers": {"_native"},
     "metrics": {"logs"},
     "raft": {"proto", "logs"},
     "storage": {"proto", "_native", "logs"},

@@ -8,7 +8,7 @@ const WIRE_TYPE: u8 = 7;
 const VARINT: u8 = 0;
 
 /// A field's varint and, if that is a length, its bytes.
-type Value<'a> = (u64, &'a [u8]);
+pub type Value<'a> = (u64, &'a [u8]);
 
 /// Decode the messages that follow `tag`, from `at` on. Each becomes a tuple of the fields with the tags `columns`.
 /// Stops before another field or a message with an unknown or malformed field. Returns the tuples and that position.
@@ -47,7 +47,7 @@ fn take_message<'a>(rest: &mut &'a [u8], tag: u8, columns: &[u8], values: &mut [
 }
 
 /// Take a field with one of the one-byte `tags`, and return the index of its tag and its value.
-fn take_field<'a>(rest: &mut &'a [u8], tags: &[u8]) -> Option<(usize, Value<'a>)> {
+pub fn take_field<'a>(rest: &mut &'a [u8], tags: &[u8]) -> Option<(usize, Value<'a>)> {
     let (tag, after) = rest.split_first()?;
     let index = tags.iter().position(|known| known == tag)?;
     let last = after.iter().take(10).position(|byte| *byte < 0x80)?;

@@ -4,6 +4,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
+use crate::decode::take_field;
 use crate::pages::{ELEMENT_BYTES, HEADER_BYTES, LEAF};
 
 type Items<'py> = Vec<Bound<'py, PyBytes>>;
@@ -19,6 +20,31 @@ pub fn delimited<'py>(py: Python<'py>, tag: &[u8], items: Items<'py>) -> Bound<'
         put_field(&mut out, tag, item.as_bytes());
     }
     PyBytes::new(py, &out)
+}
+
+/// Like `delimited`, but leave the field `omitted` out of each item. Returns None if an item is malformed or has a field
+/// whose tag is not among `columns`.
+#[pyfunction]
+pub fn delimited_without<'py>(
+    py: Python<'py>,
+    tag: &[u8],
+    items: Items<'py>,
+    columns: &[u8],
+    omitted: u8,
+) -> Option<Bound<'py, PyBytes>> {
+    let (mut out, mut kept) = (Vec::new(), Vec::new());
+    for item in &items {
+        let mut rest = item.as_bytes();
+        kept.clear();
+        while let field @ [first, ..] = rest {
+            take_field(&mut rest, columns)?;
+            if *first != omitted {
+                kept.extend_from_slice(&field[..field.len() - rest.len()]);
+            }
+        }
+        put_field(&mut out, tag, &kept);
+    }
+    Some(PyBytes::new(py, &out))
 }
 
 /// Frame each of `bodies` for the log (`storage/wal/frames.py`). A record is `head`, the rolling checksum, `tag`, the

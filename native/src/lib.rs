@@ -16,6 +16,7 @@ mod fallocate;
 mod grpc;
 mod lookup;
 mod map;
+mod numbers;
 mod pages;
 mod pem;
 mod server;
@@ -43,6 +44,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<appender::Appender>()?;
     module.add_class::<lookup::Cache>()?;
     module.add_class::<map::Map>()?;
+    module.add_class::<pages::Verified>()?;
     module.add_class::<server::Limits>()?;
     module.add_class::<server::Tls>()?;
     module.add_class::<server::Meta>()?;
@@ -57,11 +59,17 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(crc::crc32c, module)?)?;
     module.add_function(wrap_pyfunction!(decode::flat_messages, module)?)?;
     module.add_function(wrap_pyfunction!(encode::delimited, module)?)?;
+    module.add_function(wrap_pyfunction!(encode::delimited_without, module)?)?;
     module.add_function(wrap_pyfunction!(encode::leaf_page, module)?)?;
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;
+    module.add_function(wrap_pyfunction!(lookup::sorted_bytes, module)?)?;
+    module.add_function(wrap_pyfunction!(numbers::joined_numbers, module)?)?;
+    module.add_function(wrap_pyfunction!(numbers::split_numbers, module)?)?;
     module.add_function(wrap_pyfunction!(pem::plain_pem, module)?)?;
     module.add_function(wrap_pyfunction!(pages::find_many, module)?)?;
+    module.add_function(wrap_pyfunction!(pages::is_plain_leaf, module)?)?;
+    module.add_function(wrap_pyfunction!(pages::leaf_items, module)?)?;
     Ok(())
 }

@@ -1,19 +1,53 @@
 //! Look-ups of many keys in memory. Their time goes to cache misses, which overlap only in tight loops.
 
-use pyo3::exceptions::PyValueError;
+use pyo3::exceptions::{PyKeyError, PyValueError};
+use pyo3::ffi;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList};
+use pyo3::types::{PyBytes, PyDict, PyList};
 use rustc_hash::FxHashMap;
 
-/// `[parts[hash(key) % len(parts)][key] for key in keys]`.
+/// `[parts[hash(key) % len(parts)][key] for key in keys]`, where all keys are plain bytes.
 #[pyfunction]
 pub fn sharded_values<'py>(parts: &Bound<'py, PyList>, keys: &Bound<'py, PyList>) -> PyResult<Vec<Bound<'py, PyAny>>> {
-    let count = parts.len() as isize;
-    if count == 0 {
+    let py = parts.py();
+    let parts: Vec<Bound<'py, PyDict>> = parts.iter().map(|part| Ok(part.cast_into()?)).collect::<PyResult<_>>()?;
+    if parts.is_empty() {
         return Err(PyValueError::new_err("there are no parts"));
     }
+    let keys: Vec<_> = keys.iter().collect();
     let hashes: Vec<isize> = keys.iter().map(|key| key.hash()).collect::<PyResult<_>>()?;
-    keys.iter().zip(hashes).map(|(key, hash)| parts.get_item(hash.rem_euclid(count) as usize)?.get_item(key)).collect()
+    let mut values = Vec::with_capacity(keys.len());
+    for (key, hash) in keys.iter().zip(hashes) {
+        let part = &parts[hash.rem_euclid(parts.len() as isize) as usize];
+        // SAFETY: both objects are alive, and `part` is a dict.
+        let value = unsafe { ffi::PyDict_GetItemWithError(part.as_ptr(), key.as_ptr()) };
+        if value.is_null() {
+            return Err(PyErr::take(py).unwrap_or_else(|| PyKeyError::new_err(key.clone().unbind())));
+        }
+        values.push(value);
+    }
+    // Taking a reference misses the cache, so it has a loop of its own.
+    // SAFETY: the dicts still hold the values: the GIL was not released, and comparing bytes runs no Python code.
+    Ok(values.into_iter().map(|value| unsafe { Bound::from_borrowed_ptr(py, value) }).collect())
+}
+
+/// `sorted(items)`. Comparing the first bytes behind the common prefix as numbers avoids most cache misses.
+#[pyfunction]
+pub fn sorted_bytes(items: Vec<Bound<'_, PyBytes>>) -> Vec<Bound<'_, PyBytes>> {
+    let contents: Vec<&[u8]> = items.iter().map(|item| item.as_bytes()).collect();
+    let mut prefix = contents.first().copied().unwrap_or_default();
+    for content in &contents {
+        prefix = &prefix[..prefix.iter().zip(*content).take_while(|(ours, theirs)| ours == theirs).count()];
+    }
+    let head = |content: &[u8]| {
+        let (mut head, rest) = ([0; 16], &content[prefix.len()..]);
+        let length = rest.len().min(head.len());
+        head[..length].copy_from_slice(&rest[..length]);
+        u128::from_be_bytes(head)
+    };
+    let mut order: Vec<_> = contents.iter().enumerate().map(|(at, content)| (head(content), *content, at)).collect();
+    order.sort();
+    order.into_iter().map(|(_, _, at)| items[at].clone()).collect()
 }
 
 /// The bytes object and the table's entry beside each value.

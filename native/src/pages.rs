@@ -5,21 +5,83 @@
 //! * No read leaves the map, even if pages are corrupt. Any inconsistency returns None; the caller then repeats the
 //!   lookup in Python to identify the page.
 //! * Keys are looked up in sorted order, so neighbours share their path and each page is verified once.
+//! * All keys take each step together, because the time goes to cache misses and these can overlap.
+//! * A read that takes many calls may pass `Verified`. It then verifies each content of a page once.
+
+use std::cell::RefCell;
+use std::cmp::Ordering;
 
 use pyo3::buffer::PyBuffer;
-use pyo3::exceptions::PyBufferError;
+use pyo3::exceptions::{PyBufferError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
+use rustc_hash::FxHashMap;
 
 pub const HEADER_BYTES: usize = 16;
 pub const ELEMENT_BYTES: usize = 16;
 const BRANCH: u16 = 1;
 pub const LEAF: u16 = 2;
 const DEPTH_MAX: usize = 64;
+const LINE_BYTES: usize = 64;
+/// How much of a page and of a value is loaded ahead. The processor follows longer runs by itself.
+const ELEMENTS_TOUCHED_BYTES: usize = 4 * LINE_BYTES;
+const TOUCHED_BYTES: usize = 6 * LINE_BYTES;
+/// Growing the table to this size takes about 3 ms, and it then holds 4 MiB.
+const VERIFIED_PAGES_MAX: usize = 400_000;
+
+type Items<'py> = Vec<Bound<'py, PyBytes>>;
+
+/// The pages that one read has verified, each with its checksum at that time.
+#[pyclass(module = "pyetcd._native")]
+#[derive(Default)]
+pub struct Verified(FxHashMap<u32, u32>);
+
+#[pymethods]
+impl Verified {
+    #[new]
+    fn new() -> Self {
+        Self::default()
+    }
+}
+
+/// Keys, values and flags of a leaf page. Keys and values that reach beyond the page are cut off.
+#[pyfunction]
+pub fn leaf_items<'py>(py: Python<'py>, bytes: &[u8], count: usize) -> PyResult<(Items<'py>, Items<'py>, Vec<u32>)> {
+    let page = Page { kind: LEAF, count, bytes };
+    let cut = |start: usize, end: usize| PyBytes::new(py, &bytes[start.min(bytes.len())..end.min(bytes.len())]);
+    let room = count.min(bytes.len() / ELEMENT_BYTES);
+    let mut items = (Vec::with_capacity(room), Vec::with_capacity(room), Vec::with_capacity(room));
+    for at in 0..count {
+        let element = page.element(at).ok_or_else(|| PyValueError::new_err("the elements do not fit on the page"))?;
+        items.0.push(cut(element.key, element.value));
+        items.1.push(cut(element.value, element.end));
+        items.2.push(element.flags);
+    }
+    Ok(items)
+}
+
+/// Whether a leaf has no flags, all its items lie within it, and its keys are not empty and ascend within [low, high).
+#[pyfunction]
+pub fn is_plain_leaf(bytes: &[u8], count: usize, low: &[u8], high: Option<&[u8]>) -> bool {
+    let page = Page { kind: LEAF, count, bytes };
+    let mut before: &[u8] = &[];
+    for at in 0..count {
+        let Some(element) = page.element(at).filter(|element| element.flags == 0 && element.end <= bytes.len()) else {
+            return false;
+        };
+        let key = &bytes[element.key..element.value];
+        if key <= before || key < low || high.is_some_and(|high| key >= high) {
+            return false;
+        }
+        before = key;
+    }
+    true
+}
 
 /// The values of `keys` in the tree of `root`, with None for missing keys. Returns None if a page is corrupt. `sums`
 /// holds the CRC-32C of every page; None skips verification.
 #[pyfunction]
+#[pyo3(signature = (map, page_bytes, root, keys, sums, verified=None))]
 pub fn find_many<'py>(
     py: Python<'py>,
     map: &Bound<'py, PyAny>,
@@ -27,11 +89,16 @@ pub fn find_many<'py>(
     root: u64,
     keys: Vec<Bound<'py, PyBytes>>,
     sums: Option<&Bound<'py, PyAny>>,
+    mut verified: Option<PyRefMut<'py, Verified>>,
 ) -> PyResult<Option<Bound<'py, PyList>>> {
     let map = PyBuffer::<u8>::get(map)?;
     let sums = sums.map(PyBuffer::<u32>::get).transpose()?;
-    let tree =
-        Tree { map: bytes_of(py, &map)?, page_bytes, sums: sums.as_ref().map(|sums| bytes_of(py, sums)).transpose()? };
+    let tree = Tree {
+        map: bytes_of(py, &map)?,
+        page_bytes,
+        sums: sums.as_ref().map(|sums| bytes_of(py, sums)).transpose()?,
+        verified: verified.as_deref_mut().map(RefCell::new),
+    };
     let sought: Vec<&[u8]> = keys.iter().map(|key| key.as_bytes()).collect();
     let Some(values) = tree.find_many(root, &sought) else { return Ok(None) };
     PyList::new(py, values.into_iter().map(|value| value.map(|bytes| PyBytes::new(py, bytes)))).map(Some)
@@ -49,68 +116,102 @@ struct Tree<'a> {
     map: &'a [u8],
     page_bytes: usize,
     sums: Option<&'a [u32]>,
+    verified: Option<RefCell<&'a mut Verified>>,
+}
+
+/// An item of a leaf: its flags, and the offsets at which its key starts, its value starts and its value ends.
+struct Element {
+    flags: u32,
+    key: usize,
+    value: usize,
+    end: usize,
 }
 
 /// A branch or leaf page with its overflow pages.
+#[derive(Clone, Copy)]
 struct Page<'a> {
     kind: u16,
     count: usize,
     bytes: &'a [u8],
 }
 
-/// A page on the way down, and which keys lie below it: [low, high), None where there is no bound.
-struct Step<'a> {
-    page: Page<'a>,
-    low: Option<&'a [u8]>,
-    high: Option<&'a [u8]>,
+/// A binary search for the key number `at` among the elements `first..last` of a leaf.
+struct Search<'a> {
+    at: usize,
+    leaf: Page<'a>,
+    first: usize,
+    last: usize,
 }
 
-impl Step<'_> {
-    fn covers(&self, key: &[u8]) -> bool {
-        self.low.is_none_or(|low| low <= key) && self.high.is_none_or(|high| key < high)
-    }
+/// Start loading these bytes. Independent loads in a tight loop wait for memory together, not one after the other.
+fn touch<'a>(bytes: impl Iterator<Item = Option<&'a u8>>) {
+    std::hint::black_box(bytes.flatten().fold(0, |all, byte| all | byte));
 }
 
 impl<'a> Tree<'a> {
     fn find_many(&self, root: u64, keys: &[&[u8]]) -> Option<Vec<Option<&'a [u8]>>> {
-        let mut order: Vec<usize> = (0..keys.len()).collect();
-        order.sort_unstable_by_key(|&at| keys[at]);
         let mut values = vec![None; keys.len()];
-        let mut path = vec![Step { page: self.page(root)?, low: None, high: None }];
-        for at in order {
-            let key = keys[at];
-            while path.last().is_some_and(|step| !step.covers(key)) {
-                path.pop();
+        let mut searches = self.leaves(root, keys)?;
+        let mut probes = Vec::with_capacity(searches.len());
+        loop {
+            searches.retain(|search| search.first < search.last);
+            if searches.is_empty() {
+                break;
             }
-            while path.last()?.page.kind == BRANCH {
-                if path.len() > DEPTH_MAX {
-                    return None;
+            probes.clear();
+            for search in &searches {
+                probes.push(search.leaf.element((search.first + search.last) / 2)?);
+            }
+            touch(searches.iter().zip(&probes).map(|(search, probe)| search.leaf.bytes.get(probe.key)));
+            for (search, probe) in searches.iter_mut().zip(&probes) {
+                let middle = (search.first + search.last) / 2;
+                match search.leaf.bytes.get(probe.key..probe.value)?.cmp(keys[search.at]) {
+                    Ordering::Less => search.first = middle + 1,
+                    Ordering::Greater => search.last = middle,
+                    Ordering::Equal => {
+                        values[search.at] = Some(search.leaf.bytes.get(probe.value..probe.end)?);
+                        search.last = search.first;
+                    }
                 }
-                let step = self.below(path.last()?, key)?;
-                path.push(step);
             }
-            values[at] = path.last()?.page.value(key)?;
+        }
+        for offset in (0..TOUCHED_BYTES).step_by(LINE_BYTES) {
+            touch(values.iter().flatten().map(|value| value.get(offset).or(value.last())));
         }
         Some(values)
     }
 
-    /// The page below a branch that would hold `key`.
-    fn below(&self, above: &Step<'a>, key: &[u8]) -> Option<Step<'a>> {
-        let page = &above.page;
-        // Skip the first separator: smaller keys also belong to the first child.
-        let (mut first, mut last) = (1, page.count);
-        while first < last {
-            let middle = (first + last) / 2;
-            if page.separator(middle)? <= key {
-                first = middle + 1;
-            } else {
-                last = middle;
+    /// Descend one level at a time, and start a search for each key on the leaf that would hold it.
+    fn leaves(&self, root: u64, keys: &[&[u8]]) -> Option<Vec<Search<'a>>> {
+        let mut order: Vec<usize> = (0..keys.len()).collect();
+        order.sort_unstable_by_key(|&at| keys[at]);
+        let mut searches = Vec::with_capacity(keys.len());
+        let (mut level, mut below) = (vec![(root, &order[..])], Vec::new());
+        for _ in 0..=DEPTH_MAX {
+            for offset in (0..ELEMENTS_TOUCHED_BYTES).step_by(LINE_BYTES) {
+                let start = |id: u64| (id as usize).wrapping_mul(self.page_bytes).wrapping_add(offset);
+                touch(level.iter().map(|(id, _)| self.map.get(start(*id))));
             }
+            for (id, mut rest) in level.drain(..) {
+                let page = self.page(id)?;
+                if page.kind == LEAF {
+                    searches.extend(rest.iter().map(|&at| Search { at, leaf: page, first: 0, last: page.count }));
+                    continue;
+                }
+                while let [first, others @ ..] = rest {
+                    let child = page.place_of(keys[*first])?;
+                    let high = if child + 1 < page.count { Some(page.separator(child + 1)?) } else { None };
+                    let more = others.iter().take_while(|&&at| high.is_none_or(|high| keys[at] < high)).count();
+                    below.push((page.child(child)?, &rest[..=more]));
+                    rest = &others[more..];
+                }
+            }
+            if below.is_empty() {
+                return Some(searches);
+            }
+            std::mem::swap(&mut level, &mut below);
         }
-        let child = first - 1;
-        let low = if child > 0 { Some(page.separator(child)?) } else { above.low };
-        let high = if first < page.count { Some(page.separator(first)?) } else { above.high };
-        Some(Step { page: self.page(page.child(child)?)?, low, high })
+        None
     }
 
     fn page(&self, id: u64) -> Option<Page<'a>> {
@@ -136,31 +237,50 @@ impl<'a> Tree<'a> {
     fn proved(&self, number: usize) -> Option<&'a [u8]> {
         let start = number.checked_mul(self.page_bytes)?;
         let bytes = self.map.get(start..start.checked_add(self.page_bytes)?)?;
-        match self.sums {
-            Some(sums) if *sums.get(number)? != crc32c::crc32c(bytes) => None,
-            _ => Some(bytes),
+        let Some(sums) = self.sums else { return Some(bytes) };
+        let sum = *sums.get(number)?;
+        let (Some(verified), Ok(number)) = (&self.verified, u32::try_from(number)) else {
+            return (sum == crc32c::crc32c(bytes)).then_some(bytes);
+        };
+        let verified = &mut verified.borrow_mut().0;
+        if verified.get(&number) != Some(&sum) {
+            if sum != crc32c::crc32c(bytes) {
+                return None;
+            }
+            if verified.len() < VERIFIED_PAGES_MAX {
+                verified.insert(number, sum);
+            }
         }
+        Some(bytes)
     }
 }
 
 impl<'a> Page<'a> {
-    /// The value of `key` on a leaf: `Some(None)` if it is missing, None if the page is corrupt.
-    fn value(&self, key: &[u8]) -> Option<Option<&'a [u8]>> {
-        let (mut first, mut last) = (0, self.count);
+    /// The number of the child of a branch that would hold `key`.
+    fn place_of(&self, key: &[u8]) -> Option<usize> {
+        // Skip the first separator: smaller keys also belong to the first child.
+        let (mut first, mut last) = (1, self.count);
         while first < last {
             let middle = (first + last) / 2;
-            let element = HEADER_BYTES + ELEMENT_BYTES * middle;
-            let start = element + word(self.bytes, element + 4)? as usize;
-            let end = start + word(self.bytes, element + 8)? as usize;
-            match self.bytes.get(start..end)?.cmp(key) {
-                std::cmp::Ordering::Less => first = middle + 1,
-                std::cmp::Ordering::Greater => last = middle,
-                std::cmp::Ordering::Equal => {
-                    return Some(Some(self.bytes.get(end..end + word(self.bytes, element + 12)? as usize)?));
-                }
+            if self.separator(middle)? <= key {
+                first = middle + 1;
+            } else {
+                last = middle;
             }
         }
-        Some(None)
+        Some(first - 1)
+    }
+
+    fn element(&self, at: usize) -> Option<Element> {
+        let start = HEADER_BYTES + ELEMENT_BYTES * at;
+        let key = start + word(self.bytes, start + 4)? as usize;
+        let value = key + word(self.bytes, start + 8)? as usize;
+        Some(Element {
+            flags: word(self.bytes, start)?,
+            key,
+            value,
+            end: value + word(self.bytes, start + 12)? as usize,
+        })
     }
 
     fn separator(&self, at: usize) -> Option<&'a [u8]> {

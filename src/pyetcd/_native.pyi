@@ -351,6 +351,15 @@ class Cache:
 def sharded_values(parts: list[dict[bytes, int]], keys: list[bytes]) -> list[int]:
     """`[parts[hash(key) % len(parts)][key] for key in keys]`."""
 
+def sorted_bytes(items: list[bytes]) -> list[bytes]:
+    """`sorted(items)`, with fewer cache misses."""
+
+def split_numbers(numbers: list[int], shift: int, separator: int) -> list[bytes] | None:
+    """Encode each number as a key of the form in `mvcc.revision`. Return None if one exceeds 64 bits."""
+
+def joined_numbers(keys: list[bytes], shift: int, separator: int) -> list[int]:
+    """Undo `split_numbers`. A key that it cannot have made yields 0."""
+
 def flat_messages(
     data: bytes, at: int, tag: int, columns: bytes
 ) -> tuple[list[tuple[bytes | int, ...]], int]:
@@ -361,6 +370,12 @@ def flat_messages(
 def delimited(tag: bytes, items: Sequence[bytes]) -> bytes:
     """Join `items` as a repeated protobuf field: each follows `tag` and its length."""
 
+def delimited_without(tag: bytes, items: Sequence[bytes], columns: bytes, omitted: int) -> bytes | None:
+    """Like `delimited`, but leave the field with the tag `omitted` out of each item.
+
+    Return None if an item is malformed or has a tag that is not among `columns`.
+    """
+
 def log_frames(head: bytes, tag: bytes, bodies: Sequence[bytes], crc: int) -> tuple[bytes, int]:
     """Frame each body for the log, behind `head`, the rolling checksum and `tag`. Return the last one too."""
 
@@ -368,6 +383,12 @@ def leaf_page(
     page_id: int, keys: Sequence[bytes], values: Sequence[bytes], flags: Sequence[int] | None, overflow: int
 ) -> bytes:
     """Encode a leaf page without padding. If `flags` is None, all flags are 0."""
+
+def leaf_items(page: bytes, count: int) -> tuple[list[bytes], list[bytes], list[int]]:
+    """Decode keys, values and flags, cut off at the page's end. Raise ValueError if `count` exceeds it."""
+
+def is_plain_leaf(page: bytes, count: int, low: bytes, high: bytes | None) -> bool:
+    """Return whether a leaf is sound, has no flags, and its keys ascend within [low, high)."""
 
 def crc32c(data: bytes | bytearray | memoryview, crc: int = ...) -> int:
     """CRC-32C (Castagnoli) of `data`, continued from `crc`."""
@@ -395,12 +416,21 @@ class Map:
     def read(self, offset: int, length: int) -> bytes:
         """Read up to `length` bytes without the GIL. Call this from a worker thread."""
 
+class Verified:
+    """The pages that one read has verified, each with its checksum at that time."""
+
 def find_many(
-    map: Map, page_bytes: int, root: int, keys: Sequence[bytes], sums: array[int] | None
+    map: Map,
+    page_bytes: int,
+    root: int,
+    keys: Sequence[bytes],
+    sums: array[int] | None,
+    verified: Verified | None = None,
 ) -> list[bytes | None] | None:
     """Look up `keys` in a bbolt B+tree and return their values, with None for missing keys.
 
-    If `sums` is given, every page is first checked against its CRC-32C. Return None if a page is corrupt.
+    If `sums` is given, every page is first checked against its CRC-32C, unless `verified` has it with that
+    checksum. Return None if a page is corrupt.
     """
 
 class RpcError(Exception):

@@ -58,6 +58,10 @@ def test_parts_of_a_record_are_found_without_decoding_it(
     assert record.value_of(data) == value
     message.value = b""
     assert record.without_value(data) == message.SerializeToString()
+    expected = RangeResponse(kvs=[message] * 2)
+    assert record.KVS.pack_without_values([data, data]) == [expected.SerializeToString()]
+    unusual = b"\x38\x01" + data  # an unknown field
+    assert record.KVS.pack_without_values([data, unusual]) == [expected.SerializeToString()]
 
 
 @SETTINGS

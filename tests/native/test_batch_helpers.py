@@ -6,8 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd._native import Cache, delimited, flat_messages, leaf_page, sharded_values
+from pyetcd._native import Cache, delimited, flat_messages, leaf_page, sharded_values, sorted_bytes
 from pyetcd.containers.shards import Shards
+from pyetcd.mvcc import revision
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse, RangeResponse
 
 
@@ -62,3 +63,31 @@ def test_a_number_beyond_64_bits_is_not_taken_for_another() -> None:
     cache.put(1, b"small")
     cache.put(1 + (1 << 64), b"large")
     assert [cache.get(1), cache.get(1 + (1 << 64))] == [b"small", None]
+
+
+@given(st.binary(max_size=3), st.lists(st.lists(st.sampled_from([b"\0", b"\xff", bytes(15)]), max_size=5)))
+def test_bytes_are_sorted_as_python_sorts_them(prefix: bytes, pieces: list[list[bytes]]) -> None:
+    items = [prefix + b"".join(some) for some in pieces]
+    assert sorted_bytes(items) == sorted(items)
+
+
+MAINS = st.integers(0, 300) | st.integers(2**37 - 2, 2**37 + 2) | st.integers(0, 2**63 - 1)
+
+
+@given(st.lists(st.tuples(MAINS, st.integers(0, revision.MAX_SUB), st.booleans())))
+def test_many_revisions_are_converted_as_one_is(parts: list[tuple[int, int, bool]]) -> None:
+    puts = [revision.revision_of(main, sub) for main, sub, _ in parts]
+    assert revision.bucket_keys(puts) == [revision.bucket_key(number) for number in puts]
+    numbers = [revision.revision_of(main, sub) | deleted for main, sub, deleted in parts]
+    assert revision.parse_bucket_keys([revision.bucket_key(number) for number in numbers]) == numbers
+
+
+ONE = (1).to_bytes(8)
+
+
+@pytest.mark.parametrize(
+    "key", [b"", ONE + b"-" + ONE, ONE + b"_" + ONE + b"x", ONE + b"_" + (revision.MAX_SUB + 1).to_bytes(8)]
+)
+def test_a_malformed_revision_among_many_is_refused(key: bytes) -> None:
+    with pytest.raises(revision.MalformedRevision):
+        revision.parse_bucket_keys([ONE + b"_" + ONE, key])

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from array import array
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyetcd._native import crc32c, find_many
+from pyetcd._native import Verified, crc32c, find_many, is_plain_leaf, leaf_items
 from pyetcd.storage.bolt import page
 
 PAGE = 128
@@ -94,3 +95,48 @@ def test_an_empty_leaf_has_no_keys() -> None:
     tree = Tree({b"a": b"1"})
     tree.pages[2 * PAGE :] = page.encode_leaf(2, [], [], None, 0).ljust(PAGE, b"\0")
     assert tree.find([b"a"], sums=False) == [None]
+
+
+def test_a_read_verifies_each_content_of_a_page_once() -> None:
+    tree, verified = Tree({b"a": b"1"}), Verified()
+
+    def find(verified: Verified) -> list[bytes | None] | None:
+        return find_many(tree.pages, PAGE, tree.root, [b"a"], tree.sums, verified)
+
+    tree.pages[-1] ^= 1  # padding
+    assert find(verified) is find(verified) is None
+    tree.pages[-1] ^= 1
+    assert find(verified) == [b"1"]
+    tree.pages[-1] ^= 1
+    assert find(verified) == [b"1"]
+    assert find(Verified()) is None
+    tree.sums[tree.root] ^= 1  # as if a commit had reused the page
+    assert find(verified) is None
+
+
+@settings(max_examples=500, deadline=None)
+@given(ITEMS, st.binary(max_size=1), st.none() | KEYS, st.data())
+def test_a_changed_leaf_is_decoded_and_judged_as_its_elements_say(
+    items: dict[bytes, bytes], low: bytes, high: bytes | None, data: st.DataObject
+) -> None:
+    keys, count = sorted(items), len(items)
+    leaf = page.encode_leaf(2, keys, [items[key] for key in keys], None, 0)
+    assert is_plain_leaf(leaf, count, low, high) == (low <= keys[0] and (high is None or keys[-1] < high))
+    at = data.draw(st.integers(page.HEADER_SIZE, page.HEADER_SIZE + page.ELEMENT_SIZE * count - 1))
+    leaf = leaf[:at] + data.draw(st.binary(min_size=1, max_size=1)) + leaf[at + 1 :]
+    numbers = page.leaf_elements(count).unpack_from(leaf, page.HEADER_SIZE)
+    keys, values, flags, sound = [], [], list(numbers[::4]), True
+    for at in range(count):
+        _, offset, key_size, value_size = numbers[4 * at : 4 * at + 4]
+        end = page.HEADER_SIZE + page.ELEMENT_SIZE * at + offset + key_size
+        keys.append(leaf[end - key_size : end])
+        values.append(leaf[end : end + value_size])
+        sound = sound and key_size > 0 and end + value_size <= len(leaf)
+    assert leaf_items(leaf, count) == (keys, values, flags)
+    assert is_plain_leaf(leaf, count, b"", None) == (sound and not any(flags) and keys == sorted(set(keys)))
+
+
+def test_a_leaf_with_more_elements_than_room_is_refused() -> None:
+    assert not is_plain_leaf(bytes(40), 2, b"", None)
+    with pytest.raises(ValueError, match="do not fit"):
+        leaf_items(bytes(40), 2)

@@ -271,5 +271,5 @@ def test_a_page_of_an_impossible_shape_is_not_decoded_beyond_its_bytes() -> None
     data = pages.encode_leaf(7, [b"a", b"b"], [b"1", b"2"], None, 0)
     keys, values, flags = pages.decode_leaf(data, 2)
     assert (keys, values, list(flags)) == ([b"a", b"b"], [b"1", b"2"], [0, 0])
-    with pytest.raises(Exception, match="requires a buffer"):
+    with pytest.raises(ValueError, match="do not fit on the page"):
         pages.decode_leaf(data[:40], 2)

@@ -17,6 +17,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import chain
 
+from pyetcd._native import sorted_bytes
 from pyetcd.containers.untracked import untracked
 
 CHUNK_MAX = 2048
@@ -372,8 +373,7 @@ def in_order(batches: Iterable[list[bytes]]) -> Generator[None, None, KeyList]:
     samples: list[bytes] = []
     for batch in batches:
         for first in range(0, len(batch), RUN_KEYS):
-            run = untracked(batch[first : first + RUN_KEYS])
-            run.sort()
+            run = untracked(sorted_bytes(batch[first : first + RUN_KEYS]))
             runs.append(run)
             samples += run[SAMPLED_KEYS::SAMPLED_KEYS]
             yield
@@ -386,8 +386,7 @@ def in_order(batches: Iterable[list[bytes]]) -> Generator[None, None, KeyList]:
             upto = len(run) if cut is None else bisect_left(run, cut, begun[at])
             part += run[begun[at] : upto]
             begun[at] = upto
-        part.sort()
-        keys.merge(part)
+        keys.merge(sorted_bytes(part))
         yield
     while runs:
         runs.pop()

@@ -18,9 +18,10 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
+from pyetcd._native import Verified
 from pyetcd.mvcc.answer import Answer, Job, Work
 from pyetcd.mvcc.reader import MAX_ROWS, SLICE_KEYS, Reader
-from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE, without_value
+from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.revision import main_of, whole_main
 from pyetcd.mvcc.sorting import SortedRows, TopRows
 from pyetcd.proto import errors
@@ -137,9 +138,10 @@ class Ranges:
         parts: Parts = []
         last = start
         found = 0
+        verified = Verified() if wanted > SLICE_KEYS else None
         for keys, revisions in reader.rows(start, end, bound, wanted):
             if keys:
-                parts += kvs(request, reader.records(revisions))
+                parts += kvs(request, reader.records(revisions, verified))
                 found += len(keys)
                 last = keys[-1]
             if found < wanted:
@@ -262,6 +264,4 @@ def _passes(request: RangeRequest, record: bytes) -> bool:
 
 def kvs(request: RangeRequest, records: list[bytes]) -> Parts:
     """Field 2, `kvs`, for every record."""
-    if request.keys_only:
-        records = [without_value(record) for record in records]
-    return KVS.pack(records)
+    return KVS.pack_without_values(records) if request.keys_only else KVS.pack(records)

@@ -24,13 +24,12 @@ from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.past import push
 from pyetcd.mvcc.record import key_of
 from pyetcd.mvcc.revision import (
-    REVISION_BYTES,
-    SHIFT,
     TOMBSTONE,
     bound_of,
     bucket_key,
     main_of,
     parse_bucket_key,
+    parse_bucket_keys,
     revision_of,
 )
 from pyetcd.mvcc.seams import Backend, Paging
@@ -99,12 +98,8 @@ def _revision_in(backend: Backend, key: bytes) -> int:
 def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes, int]) -> int:
     """Index one chunk of stored revisions, and return the number of the last one."""
     number = 0
-    for bucket, record in rows:
-        # The common case of parse_bucket_key, in place: a put whose sub revision is below 2**24.
-        if len(bucket) == REVISION_BYTES and bucket[8:14] == b"_\0\0\0\0\0":
-            number = int.from_bytes(bucket[:8], "big") << SHIFT | int.from_bytes(bucket[14:], "big") << 1
-        else:
-            number = parse_bucket_key(bucket)
+    for at, number in enumerate(parse_bucket_keys([row[0] for row in rows])):
+        record = rows[at][1]
         length = record[1] if len(record) > 1 else 0x80
         key = record[2 : 2 + length] if length < 0x80 and record[0] == 0x0A else key_of(record)
         part = hash(key) % SHARDS

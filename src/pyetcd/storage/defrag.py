@@ -242,12 +242,12 @@ class _Copy:
             commit.create_bucket(name)
             self._place = (name, key if name == reached else b"")
             yield from self._fetched()
-            for batch in batches(pin, *self._place):
+            for keys, values, size in _runs(pin, *self._place):
                 if copied >= COMMIT_BYTES or (copied and self._changed.count >= CHANGES_MAX):
                     return
-                yield from commit.apply(name, list(batch), batch, APPEND_FILL)
-                copied += _size(batch)
-                self._place = (name, next(reversed(batch)) + b"\0")
+                yield from commit.append(name, keys, values)
+                copied += size
+                self._place = (name, keys[-1] + b"\0")
                 yield from self._fetched()
             self._place = (name + b"\0", b"")
         self._place = _END
@@ -335,12 +335,12 @@ def _copy_now(files: Files, pin: Pinned, path: str, reached: Callable[[int], obj
         commit = target.begin()
         for bucket in pin.buckets():
             commit.create_bucket(bucket)
-            for batch in batches(pin, bucket):
-                for _ in commit.apply(bucket, list(batch), batch, APPEND_FILL):
+            for keys, values, size in _runs(pin, bucket):
+                for _ in commit.append(bucket, keys, values):
                     pass
                 if commit.unwritten_bytes:
                     target.write(commit.take())
-                copied += _size(batch)
+                copied += size
                 reached(copied)
         target.commit(commit)
         return target.size_bytes, target.size_in_use_bytes
@@ -349,21 +349,31 @@ def _copy_now(files: Files, pin: Pinned, path: str, reached: Callable[[int], obj
 
 
 def batches(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[Batch]:
-    """Yield a bucket's rows from `start` on, in order, in non-empty batches.
+    """Yield a bucket's rows from `start` on, in order, in non-empty batches."""
+    for keys, values, _ in _runs(pin, bucket, start):
+        yield dict(zip(keys, values, strict=True))
 
-    The batches are large enough that few pages at the tree's right edge are written twice.
+
+def _runs(pin: Pinned, bucket: bytes, start: bytes = b"") -> Iterator[tuple[list[bytes], list[bytes], int]]:
+    """Like `batches`, but yield keys, values and their size in bytes.
+
+    The runs are large enough that few pages at the tree's right edge are written twice.
     """
-    batch: Batch = {}
+    run_keys: list[bytes] = []
+    run_values: list[bytes] = []
     size = 0
     for keys, values in pin.leaves(bucket, start):
-        first = bisect_left(keys, start)
-        batch.update(zip(keys[first:], values[first:], strict=True))
-        size += sum(map(len, values[first:]))
-        if len(batch) >= BATCH_ITEMS or size >= BATCH_BYTES:
-            yield batch
-            batch, size = {}, 0
-    if batch:
-        yield batch
+        if keys and keys[0] < start:
+            first = bisect_left(keys, start)
+            keys, values = keys[first:], values[first:]
+        run_keys += keys
+        run_values += values
+        size += sum(map(len, values))
+        if len(run_keys) >= BATCH_ITEMS or size >= BATCH_BYTES:
+            yield run_keys, run_values, size + sum(map(len, run_keys))
+            run_keys, run_values, size = [], [], 0
+    if run_keys:
+        yield run_keys, run_values, size + sum(map(len, run_keys))
 
 
 def _told(sizes: Sizes) -> dict[str, object]:
@@ -390,10 +400,6 @@ def _log_finished(path: str, before: Sizes, after: Sizes, took: str) -> None:
         "took": took,
     }
     _log.info("finished defragmenting directory", fields)
-
-
-def _size(batch: Batch) -> int:
-    return sum(map(len, batch)) + sum(len(value or b"") for value in batch.values())
 
 
 def _remove(files: Files, path: str) -> None:

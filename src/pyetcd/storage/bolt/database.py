@@ -26,7 +26,15 @@ from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt, DatabaseError, DatabaseLocked, NotADatabase
 from pyetcd.storage.bolt.free_pages import FreePages
 from pyetcd.storage.bolt.meta import NO_FREELIST, Meta
-from pyetcd.storage.bolt.rewrite import SPLIT_FILL, LeafDraft, Steps, merge_leaf, rewrite_tree, write_root
+from pyetcd.storage.bolt.rewrite import (
+    APPEND_FILL,
+    SPLIT_FILL,
+    LeafDraft,
+    Steps,
+    merge_leaf,
+    rewrite_tree,
+    write_root,
+)
 from pyetcd.storage.bolt.tree import EMPTY_BUCKET, Bucket, Leaf, Pages
 from pyetcd.storage.bolt.walk import Walk, sums_of
 from pyetcd.storage.checksums import SumFile, SumWrites
@@ -330,6 +338,11 @@ class Commit:
         for first in range(0, len(keys), _PORTION):
             portion = keys[first : first + _PORTION]
             yield from self._apply(name, portion, [values[key] for key in portion], fill)
+
+    def append(self, name: bytes, keys: list[bytes], values: list[bytes]) -> Steps:
+        """Like `apply`, for a few hundred rows that mostly follow the bucket's last key."""
+        self._buckets.setdefault(name, EMPTY_BUCKET)
+        return self._apply(name, keys, values, APPEND_FILL)
 
     def _apply(
         self, name: bytes, keys: Sequence[bytes], values: Sequence[bytes | None], fill: float

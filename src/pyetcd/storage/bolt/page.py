@@ -5,7 +5,7 @@ follow that belong to this one). Then `count` elements of 16 bytes, then keys an
 flags, pos, key length, value length; a branch element is pos, key length, child page (8). `pos` counts from
 the start of its own element.
 
-Hot code: the crate encodes leaves. The rest takes one `struct` call per page, which costs 0.35 us an item,
+Hot code: the crate encodes and decodes leaves. A branch takes one `struct` call, which costs 0.35 us an item,
 against 1 us with a call per item.
 """
 
@@ -18,7 +18,7 @@ from itertools import accumulate
 from operator import add
 from typing import Final
 
-from pyetcd._native import leaf_page
+from pyetcd._native import leaf_items, leaf_page
 
 BRANCH: Final = 0x01
 LEAF: Final = 0x02
@@ -51,16 +51,7 @@ def branch_elements(count: int) -> struct.Struct:
 
 def decode_leaf(page: bytes, count: int) -> tuple[list[bytes], list[bytes], Sequence[int]]:
     """Keys, values and flags of a leaf page, given with its overflow pages."""
-    ints = leaf_elements(count).unpack_from(page, HEADER_SIZE)
-    keys: list[bytes] = []
-    values: list[bytes] = []
-    elements = range(HEADER_SIZE, HEADER_SIZE + ELEMENT_SIZE * count, ELEMENT_SIZE)
-    for element, pos, key_size, value_size in zip(elements, ints[1::4], ints[2::4], ints[3::4], strict=True):
-        start = element + pos
-        end = start + key_size
-        keys.append(page[start:end])
-        values.append(page[end : end + value_size])
-    return keys, values, ints[0::4]
+    return leaf_items(page, count)
 
 
 def decode_branch(page: bytes, count: int) -> tuple[list[bytes], Sequence[int]]:

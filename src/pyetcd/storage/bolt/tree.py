@@ -21,7 +21,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyetcd._native import Map, crc32c, find_many
+from pyetcd._native import Map, Verified, crc32c, find_many
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 
@@ -140,16 +140,18 @@ class Pages:
         """The value of a key, or None."""
         if bucket.inline is not None:
             return _inline_get(bucket.inline, key)
-        return self._find(bucket.root, (key,))[0]
+        return self._find(bucket.root, (key,), None)[0]
 
-    def get_many(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
-        """The values of `keys`, None where there is none."""
+    def get_many(
+        self, bucket: Bucket, keys: Sequence[bytes], verified: Verified | None = None
+    ) -> list[bytes | None]:
+        """The values of `keys`, None where there is none. Pages in `verified` are not verified again."""
         if bucket.inline is not None:
             return [_inline_get(bucket.inline, key) for key in keys]
-        return self._find(bucket.root, keys)
+        return self._find(bucket.root, keys, verified)
 
-    def _find(self, root: int, keys: Sequence[bytes]) -> list[bytes | None]:
-        found = find_many(self.map, self.page_size, root, keys, self.sums)
+    def _find(self, root: int, keys: Sequence[bytes], verified: Verified | None) -> list[bytes | None]:
+        found = find_many(self.map, self.page_size, root, keys, self.sums, verified)
         # None means that a page is damaged. The slow lookup reports which one.
         return found if found is not None else [self._look_up(root, key) for key in keys]
 

@@ -8,7 +8,7 @@ checksums.
 A page that is reached twice, a page outside the file or a cycle raises `DatabaseCorrupt`. The walk is
 iterative, so a hostile file cannot exhaust the stack.
 
-A page costs 1.5 us with known checksums and 8 us without, or more if it has many items.
+A page costs 1.5 us with known checksums and little more without.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Sequence
 
-from pyetcd._native import Map, crc32c
+from pyetcd._native import Map, crc32c, is_plain_leaf
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 from pyetcd.storage.bolt.meta import NO_FREELIST, Meta
 from pyetcd.storage.bolt.tree import Bucket, Leaf
 
-REST_PAGES = 16  # visited between two rests, a millisecond at most
+REST_PAGES = 64  # visited between two rests, a millisecond at most
 
 # A page to visit, with the range [low, high) that its keys must lie in. None means no upper bound.
 _Visit = tuple[int, bytes, bytes | None]
@@ -116,6 +116,7 @@ class Walk:
                 before_rest -= 1
             page_id, low, high = visits.pop()
             kind, count, overflow, data = self._take(page_id)
+            before_rest = max(before_rest - overflow, 0)
             if pages is not None:
                 pages.append((page_id, overflow + 1))
             if kind == page.BRANCH:
@@ -135,7 +136,9 @@ class Walk:
     def _leaf_items(
         self, page_id: int, data: bytes, count: int, low: bytes, high: bytes | None, everything: bool
     ) -> list[tuple[bytes, bytes, int]]:
-        keys, values, flags = self._check_leaf(page_id, data, count, low, high)
+        if not everything and is_plain_leaf(data, count, low, high):
+            return []
+        keys, values, flags = self._check_leaf(page_id, data, count, low, high)  # names the damage
         if not everything and not any(flags):
             return []
         return [item for item in zip(keys, values, flags, strict=True) if everything or item[2]]
