@@ -11,6 +11,7 @@ from pyetcd.auth.caller import Caller
 from pyetcd.auth.intervals import Intervals
 from pyetcd.auth.requests import RequestChecks
 from pyetcd.proto import errors
+from pyetcd.proto.plain_put import PlainPut, PlainPuts
 
 USER = Caller("user", 1)
 
@@ -74,3 +75,12 @@ def test_what_is_asked_does_not_grow_with_the_keys() -> None:
     keys = [b"%05d" % number for number in [*range(5000), *range(50_000, 55_000)]]
     RequestChecks(rules, lambda lease: Sorted(keys)).write_lease(USER, 7)
     assert rules.asked == 2
+
+
+def test_a_batch_of_puts_needs_each_key_and_each_lease() -> None:
+    checks = RequestChecks(OneUser(Intervals([(b"a", b"c")])), lambda lease: Sorted([b"z"]))
+    first = PlainPut(b"a", b"", 0)
+    checks.txn(USER, PlainPuts([first, PlainPut(b"b", b"", 0)]))
+    for second in (PlainPut(b"c", b"", 0), PlainPut(b"b", b"", 7)):
+        with pytest.raises(errors.PERMISSION_DENIED):
+            checks.txn(USER, PlainPuts([first, second]))

@@ -1,4 +1,4 @@
-"""A plain update has the effect, the answer and the counts of the transaction that it stands for."""
+"""Plain updates and batches have the effect, answer and counts of the transactions that they stand for."""
 
 import random
 from functools import partial
@@ -6,7 +6,7 @@ from functools import partial
 from mvcc_pair import LEASES, Pair, decode, outcome
 
 from pyetcd.mvcc.answer import Answer, finish
-from pyetcd.proto.plain_put import PlainPut, PlainUpdate
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, TxnResponse
 
 
@@ -28,4 +28,21 @@ def test_both_forms_of_an_update_do_the_same() -> None:
                 store.delete_range(DeleteRangeRequest(key=put.key))
         assert plain.counts == ordinary.counts
     assert plain.counts.puts > 100
+    assert finish(plain.hash_kv(0)) == finish(ordinary.hash_kv(0))
+
+
+def test_both_forms_of_a_batch_of_puts_do_the_same() -> None:
+    chance = random.Random(1)
+    plain, ordinary = Pair().store, Pair().store
+    for _ in range(500):
+        keys = chance.sample((b"a", b"b", b"c"), chance.randint(1, 3))
+        batch = PlainPuts([PlainPut(key, b"v", chance.choice((0, 0, 99, *LEASES))) for key in keys])
+        ours = outcome(partial(plain.txn, batch))
+        expected = outcome(partial(ordinary.txn, batch.message()))
+        if isinstance(expected, Answer):
+            assert decode(TxnResponse, ours) == decode(TxnResponse, expected)
+        else:
+            assert ours == expected
+        assert plain.counts == ordinary.counts
+    assert 100 < plain.revision < 500
     assert finish(plain.hash_kv(0)) == finish(ordinary.hash_kv(0))

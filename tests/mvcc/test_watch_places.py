@@ -80,3 +80,19 @@ def test_a_watcher_is_not_placed_while_earlier_events_wait() -> None:
     revision = world.put(b"a")
     with pytest.raises(AssertionError, match="flush first"):
         world.hub._place(Watcher(stream, 2, KEY, revision + 1))
+
+
+def test_the_answers_to_a_turns_requests_reach_the_wire_together() -> None:
+    world = World()
+    world.wire.open(3)
+    stream = world.hub.open(3)
+    for watch_id in (1, 2, 3):
+        world.hub.create(stream, watch_id, KEY)
+    world.hub.cancel(stream, 1)
+    assert not world.wire.lines[3].unsent
+    world.put(b"a")
+    world.hub.create(stream, 4, KEY)
+    world.loop.settle()
+    world.wire.client_reads(3)
+    told = [(each.watch_id, len(each.events)) for each in world.wire.lines[3].read]
+    assert told == [(1, 0), (2, 0), (3, 0), (1, 0), (2, 1), (3, 1), (4, 0)]

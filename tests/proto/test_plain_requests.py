@@ -1,21 +1,26 @@
-"""Gets and updates that are parsed without protobuf mean what protobuf says they mean."""
+"""Requests that are parsed without protobuf mean what protobuf says they mean."""
 
 from collections.abc import Iterator
 from itertools import product
 
 import pytest
 
+from pyetcd.member.quota import cost_of
 from pyetcd.proto.plain_put import (
     PlainGet,
     PlainPut,
+    PlainPuts,
     PlainUpdate,
     plain_get,
     plain_lease_id,
+    plain_puts,
+    plain_puts_of_entry,
     plain_update,
     plain_update_of_entry,
+    plain_watch,
 )
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, RangeRequest, TxnRequest
+from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, RangeRequest, TxnRequest, WatchRequest
 
 
 def neighbours(data: bytes) -> Iterator[bytes]:
@@ -68,3 +73,26 @@ def test_empty_keys_are_left_to_the_ordinary_checks() -> None:
     data = PlainUpdate(0, PlainPut(b"", b"v", 0), False).message().SerializeToString()
     assert plain_update(data, 0, len(data)) is None
     assert plain_get(b"\x0a\x00") is None
+
+
+def test_a_changed_batch_of_puts_is_left_to_protobuf_or_read_alike() -> None:
+    txn = PlainPuts([PlainPut(b"a", b"v", 5), PlainPut(b"b", b"", 0)]).message()
+    entry = InternalRaftRequest(header={"ID": 7}, txn=txn).SerializeToString()
+    assert plain_puts_of_entry(entry).message() == txn
+    for data in neighbours(txn.SerializeToString()):
+        if (batch := plain_puts(data, 0, len(data))) is not None:
+            parsed = TxnRequest.FromString(data)
+            assert batch.message() == parsed
+            assert cost_of(batch) == cost_of(parsed)
+            assert len({put.key for put in batch.puts} - {b""}) == len(parsed.success) > 0
+
+
+def test_a_changed_watch_is_left_to_protobuf_or_read_alike() -> None:
+    fields = {"key": b"a", "range_end": b"b", "start_revision": 300, "watch_id": 2}
+    fields |= {"progress_notify": True, "prev_kv": True, "fragment": True}
+    original = WatchRequest(create_request=fields).SerializeToString()
+    assert plain_watch(original) is not None
+    for data in neighbours(original):
+        if (watch := plain_watch(data)) is not None:
+            found = {name: getattr(watch, name) for name in fields}
+            assert WatchRequest(create_request=found) == WatchRequest.FromString(data)

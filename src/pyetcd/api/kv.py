@@ -17,12 +17,12 @@ from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.range_stream import RangeStream
 from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.member.member import Member
-from pyetcd.member.quota import KEY_COST, put_cost, txn_cost
+from pyetcd.member.quota import KEY_COST, cost_of, put_cost, txn_cost
 from pyetcd.member.requests import Done
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import deep, errors, strict
-from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_update
+from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_puts, plain_update
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 
@@ -194,6 +194,11 @@ class KV:
         update = plain_update(payload, 0, len(payload))
         if update is not None and self._max_txn_ops > 0:
             self._writes.propose(TXN, payload, update, self._done, call, put_cost(update.put), meta)
+            return None
+        puts = plain_puts(payload, 0, len(payload))
+        if puts is not None and len(puts.puts) <= self._max_txn_ops:
+            cost = cost_of(puts) if self._member.quota.is_nearly_full() else 0
+            self._writes.propose(TXN, payload, puts, self._done, call, cost, meta)
             return None
         try:
             request = deep.txn_request(payload)

@@ -19,6 +19,7 @@ from pyetcd.mvcc.watch_hub import WatchHub
 from pyetcd.mvcc.watch_index import FROM_KEY
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, RESOURCE_EXHAUSTED, EtcdError
+from pyetcd.proto.plain_put import PlainWatch, plain_watch
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchRequest
 
 Finish = Callable[[int, int, str], None]
@@ -93,13 +94,17 @@ class WatchCall:
         self.watchers: WatchStream = hub.open(call)
 
     def on_message(self, payload: bytes) -> None:
+        creation = plain_watch(payload)
+        if creation is not None:
+            self._create(creation)
+            return
         try:
             request = strict.parse(WatchRequest, payload)
         except DecodeError:
             raise EtcdError(INTERNAL, MALFORMED) from None
         kind = request.WhichOneof("request_union")
         if kind == "create_request":
-            self._create(request.create_request)
+            self._create(_fields_of(request.create_request))
         elif kind == "cancel_request":
             self._hub.cancel(self.watchers, request.cancel_request.watch_id)
         elif kind == "progress_request":
@@ -107,7 +112,7 @@ class WatchCall:
         else:
             _log.info("invalid watch request received in gRPC stream")
 
-    def _create(self, request: WatchCreateRequest) -> None:
+    def _create(self, request: PlainWatch) -> None:
         key = request.key or _SMALLEST_KEY
         if request.start_revision < 0:
             self._hub.refuse(self.watchers, errors.COMPACTED.message)
@@ -122,15 +127,8 @@ class WatchCall:
             end = None
         elif end == _NO_END:
             end = FROM_KEY
-        filters = request.filters[:]  # searching the container itself ends in a costly IndexError
-        shape = Shape(
-            key,
-            end,
-            no_put=_NO_PUT in filters,
-            no_delete=_NO_DELETE in filters,
-            prev_kv=request.prev_kv,
-            fragment=request.fragment,
-        )
+        fields = key, end, request.no_put, request.no_delete, request.prev_kv, request.fragment
+        shape = tuple.__new__(Shape, fields)  # skips the generated constructor, which is written in Python
         self._hub.create(
             self.watchers, request.watch_id, shape, request.start_revision, request.progress_notify
         )
@@ -143,6 +141,17 @@ class WatchCall:
 
     def on_writable(self) -> None:
         self._hub.writable(self.watchers)
+
+
+def _fields_of(request: WatchCreateRequest) -> PlainWatch:
+    watch = PlainWatch()
+    watch.key, watch.range_end = request.key, request.range_end
+    watch.start_revision, watch.watch_id = request.start_revision, request.watch_id
+    watch.progress_notify, watch.prev_kv = request.progress_notify, request.prev_kv
+    filters = request.filters[:]  # searching the container itself ends in a costly IndexError
+    watch.no_put, watch.no_delete = _NO_PUT in filters, _NO_DELETE in filters
+    watch.fragment = request.fragment
+    return watch
 
 
 def _as_go_prints(error: EtcdError) -> str:

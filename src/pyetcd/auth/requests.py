@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from pyetcd.auth.caller import Caller
-from pyetcd.proto.plain_put import PlainPut, PlainUpdate
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 
 
@@ -54,11 +54,15 @@ class RequestChecks:
         if request.prev_kv:
             self._rules.check_read(caller, request.key, request.range_end)
 
-    def txn(self, caller: Caller, request: TxnRequest | PlainUpdate) -> None:
+    def txn(self, caller: Caller, request: TxnRequest | PlainUpdate | PlainPuts) -> None:
         """Check the comparisons and both branches, regardless of which one will run."""
         if isinstance(request, PlainUpdate):
             self._rules.check_read(caller, request.put.key, b"")
             self.put(caller, request.put)
+            return
+        if isinstance(request, PlainPuts):
+            for put in request.puts:
+                self.put(caller, put)
             return
         for compare in request.compare:
             self._rules.check_read(caller, compare.key, compare.range_end)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.proto.plain_put import PlainPut, PlainUpdate, Request
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, PutRequest, RequestOp, TxnRequest
 from pyetcd.storage.backend import Backend
 
@@ -44,6 +44,8 @@ def cost_of(request: Request) -> int:
         return put_cost(request)
     if isinstance(request, PlainUpdate):
         return put_cost(request.put)
+    if isinstance(request, PlainPuts):
+        return sum(put_cost(put) for put in request.puts)
     if isinstance(request, TxnRequest):
         return txn_cost(request)
     return lease_cost(request) if isinstance(request, LeaseGrantRequest) else 0

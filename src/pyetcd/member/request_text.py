@@ -12,7 +12,7 @@ from typing import Final
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from pyetcd.proto.plain_put import PlainPut, PlainUpdate, Request
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
 
@@ -45,7 +45,7 @@ def operation_name(kind: int) -> str:
 
 def proposal_text(kind: int, request: Request, request_id: int) -> str:
     """Format a request from the raft log."""
-    if isinstance(request, PlainPut | PlainUpdate):
+    if isinstance(request, PlainPut | PlainUpdate | PlainPuts):
         request = request.message()
     name = field_name(kind)
     if isinstance(request, PutRequest | TxnRequest):

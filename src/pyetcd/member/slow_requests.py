@@ -16,7 +16,7 @@ from pyetcd.logs import duration
 from pyetcd.member.phases import Phases, Spent
 from pyetcd.member.request_text import field_name
 from pyetcd.mvcc.answer import Answer
-from pyetcd.proto.plain_put import PlainPut, PlainUpdate, Request
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 
 SLOW_SECONDS: Final = 0.1
@@ -157,7 +157,7 @@ def response_revision(answer: object) -> int:
 
 
 def _details(request: Request) -> list[tuple[str, object]]:
-    if isinstance(request, PlainPut | PlainUpdate):
+    if isinstance(request, PlainPut | PlainUpdate | PlainPuts):
         request = request.message()
     if isinstance(request, PutRequest):
         return [("key", _text(request.key)), ("req_size", request.ByteSize())]

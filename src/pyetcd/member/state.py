@@ -47,7 +47,15 @@ from pyetcd.proto.membership_pb2 import (
     ClusterVersionSetRequest,
     DowngradeInfoSetRequest,
 )
-from pyetcd.proto.plain_put import PlainPut, PlainUpdate, Request, plain_put_of_entry, plain_update_of_entry
+from pyetcd.proto.plain_put import (
+    PlainPut,
+    PlainPuts,
+    PlainUpdate,
+    Request,
+    plain_put_of_entry,
+    plain_puts_of_entry,
+    plain_update_of_entry,
+)
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.proto.rpc_pb2 import (
@@ -136,6 +144,9 @@ def decode(data: bytes) -> Command:
     update = plain_update_of_entry(data)
     if update is not None:
         return Command(TXN, update, data)
+    puts = plain_puts_of_entry(data)
+    if puts is not None:
+        return Command(TXN, puts, data)
     for field, value in deep.raft_request(data).ListFields():
         if field.number != InternalRaftRequest.HEADER_FIELD_NUMBER and isinstance(value, Message):
             return Command(field.number, value, data)
@@ -277,7 +288,7 @@ class ReplicatedState:
             self.checks.delete_range(self._caller, request)
         return self.store.delete_range(request)
 
-    def _txn(self, request: TxnRequest | PlainUpdate) -> Applied:
+    def _txn(self, request: TxnRequest | PlainUpdate | PlainPuts) -> Applied:
         self._check_healthy()
         self._check_space(request)
         if self.auth.enabled:

@@ -13,7 +13,7 @@ from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.revision import bound_of
 from pyetcd.mvcc.txn_compare import MOD
 from pyetcd.mvcc.writer import AT_ONCE_KEYS
-from pyetcd.proto.plain_put import PlainPut, PlainUpdate, Request
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 
 
@@ -31,6 +31,9 @@ def _needs(reader: Reader, request: Request, bound: int) -> Iterator[int]:
         yield reader.index.at(request.key, bound)  # the new record is derived from this one
     elif isinstance(request, PlainUpdate):
         yield reader.index.at(request.put.key, bound)
+    elif isinstance(request, PlainPuts):
+        for put in request.puts:
+            yield reader.index.at(put.key, bound)
     elif isinstance(request, DeleteRangeRequest):
         if not request.range_end:
             yield reader.index.at(request.key, bound)  # watchers may want it

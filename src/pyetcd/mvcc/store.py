@@ -34,7 +34,7 @@ from pyetcd.mvcc.stream import Stream, range_stream
 from pyetcd.mvcc.txn import Transactions
 from pyetcd.mvcc.writer import Writer
 from pyetcd.proto import errors
-from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainUpdate, Request
+from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.proto.splice import view
 
@@ -316,13 +316,15 @@ class Store:
         self._writer.end()
         return count
 
-    def txn(self, request: TxnRequest | PlainUpdate, answered: bool = True) -> Applied:
+    def txn(self, request: TxnRequest | PlainUpdate | PlainPuts, answered: bool = True) -> Applied:
         """Apply a transaction. Raises EtcdError with nothing changed.
 
         `answered` says whether a client is waiting for the results of its ranges.
         """
         if isinstance(request, PlainUpdate):
             return self._transactions.update(request, answered)
+        if isinstance(request, PlainPuts):
+            return self._transactions.puts(request)
         return self._transactions.write(request, answered)
 
     # Compaction and hashes

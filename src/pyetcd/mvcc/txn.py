@@ -24,11 +24,20 @@ from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, PREV_KV, PREV_KVS, value_of
 from pyetcd.mvcc.revision import bound_of, main_of, whole_main
 from pyetcd.mvcc.seams import LeaseBook
-from pyetcd.mvcc.txn_answer import DELETE_TAG, EMPTY_HEADER, PUT_TAG, RANGE_TAG, TXN_TAG, Pieces, answer_of
+from pyetcd.mvcc.txn_answer import (
+    DELETE_TAG,
+    EMPTY_HEADER,
+    PUT_TAG,
+    RANGE_TAG,
+    TXN_TAG,
+    Pieces,
+    answer_of,
+    answer_of_puts,
+)
 from pyetcd.mvcc.txn_compare import MOD, missing_holds, record_holds, satisfies
 from pyetcd.mvcc.writer import AT_ONCE_KEYS, Writer
 from pyetcd.proto import errors
-from pyetcd.proto.plain_put import PlainUpdate
+from pyetcd.proto.plain_put import PlainPuts, PlainUpdate
 from pyetcd.proto.rpc_pb2 import (
     Compare,
     DeleteRangeRequest,
@@ -110,6 +119,19 @@ class Transactions:
                 body = [KVS(len(record)), record, COUNT_ONE]
             pieces.pieces.append((RANGE_TAG, self._header(writer.revision), body))
         return answer_of(writer.revision, pieces)
+
+    def puts(self, request: PlainPuts) -> Answer:
+        """Do what `write` does with the same request, counts included, without protobuf objects."""
+        writer, puts = self._writer, request.puts
+        for put in puts:
+            if put.lease and not self._leases.exists(put.lease):
+                raise errors.LEASE_NOT_FOUND
+        for put in puts:
+            writer.put(put.key, put.value, put.lease)
+        if len(puts) > 1:
+            self.transactions += 1
+        writer.end()
+        return answer_of_puts(writer.revision, self._header(writer.revision), len(puts))
 
     def _write_steps(
         self, request: TxnRequest, answered: bool

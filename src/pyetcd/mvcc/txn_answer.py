@@ -54,6 +54,14 @@ def answer_of(revision: int, pieces: Pieces) -> Answer | Job[Answer]:
     return Answer(revision, _assemble(pieces))
 
 
+def answer_of_puts(revision: int, header: bytes, count: int) -> Answer:
+    """Answer a transaction of `count` puts whose responses have only `header`."""
+    pieces = Pieces(True)
+    pieces.pieces.append((PUT_TAG, header, []))
+    succeeded, response = _assemble(pieces)
+    return Answer(revision, [succeeded, response * count])
+
+
 def _assemble_later(revision: int, pieces: Pieces) -> Job[Answer]:
     yield from _run_jobs(pieces)
     return Answer(revision, _assemble(pieces))

@@ -3,7 +3,7 @@
 * A *shape* determines which events a watcher gets and how they are encoded.
 * A *group* holds the watchers of one shape.
 * A *cohort* holds the watchers of a group that have the same watch ID. They get the same message, each on its
-  own stream.
+  own stream. Most groups have a single watcher. They have no cohort, which saves 0.5 KB each.
 * An *audience* is a set of groups that receive the same part of history. The live watchers are one audience,
   and each catch-up round is another (see `watch_catchup`).
 
@@ -184,6 +184,7 @@ class Group:
         "prev_kv",
         "sent",
         "shape",
+        "sole",
     )
 
     def __init__(self, audience: Audience, shape: Shape, min_revision: int) -> None:
@@ -194,13 +195,45 @@ class Group:
         self.no_delete = shape.no_delete
         self.prev_kv = shape.prev_kv
         self.fragment = shape.fragment
+        self.sole: Watcher | None = None  # the first watcher, until a second one joins
         self.cohorts: dict[int, Cohort] = {}
         self.batches: list[Batch] = []
         self.sent = 0  # the number of the last flush that sent it an event
 
     def watchers(self) -> Iterator[Watcher]:
+        if self.sole is not None:
+            yield self.sole
         for cohort in self.cohorts.values():
             yield from cohort.members.values()
+
+    def admit(self, watcher: Watcher) -> None:
+        sole = self.sole
+        if sole is None and not self.cohorts:
+            self.sole = watcher
+            return
+        if sole is not None:
+            self.sole = None
+            self._enrol(sole)
+        self._enrol(watcher)
+
+    def _enrol(self, watcher: Watcher) -> None:
+        cohort = self.cohorts.get(watcher.id)
+        if cohort is None:
+            cohort = self.cohorts[watcher.id] = Cohort()
+        cohort.members[watcher.stream.call] = watcher
+        cohort.changed()
+
+    def dismiss(self, watcher: Watcher) -> bool:
+        """Remove a watcher, and return whether it was the last."""
+        if self.sole is watcher:
+            self.sole = None
+            return True
+        cohort = self.cohorts[watcher.id]
+        del cohort.members[watcher.stream.call]
+        cohort.changed()
+        if not cohort.members:
+            del self.cohorts[watcher.id]
+        return not self.cohorts
 
     def add(self, revision: int, event: bytes) -> None:
         """Append an encoded event (0.3 us)."""
@@ -237,7 +270,7 @@ class Audience:
         self.dirty: list[Group] = []  # groups with events to send
         self.pending_bytes = 0  # bytes encoded for them, including for groups dropped since
         self.watchers = 0
-        self._groups: dict[tuple[Shape, int], Group] = {}
+        self._groups: dict[object, Group] = {}
         self._previous = previous
 
     def __iter__(self) -> Iterator[Group]:
@@ -250,15 +283,12 @@ class Audience:
         """
         assert watcher.group is None, "a watcher hears of an event once"
         shape = watcher.shape
-        group = self._groups.get((shape, min_revision))
+        name = _name(shape, min_revision)
+        group = self._groups.get(name)
         if group is None:
-            group = self._groups[shape, min_revision] = Group(self, shape, min_revision)
+            group = self._groups[name] = Group(self, shape, min_revision)
             self.index.add(shape.key, shape.end, group)
-        cohort = group.cohorts.get(watcher.id)
-        if cohort is None:
-            cohort = group.cohorts[watcher.id] = Cohort()
-        cohort.members[watcher.stream.call] = watcher
-        cohort.changed()
+        group.admit(watcher)
         watcher.group = group
         watcher.joined = flush
         self.watchers += 1
@@ -268,20 +298,15 @@ class Audience:
         group = watcher.group
         assert group is not None, "only who hears can leave"
         assert group.audience is self, "it is one of ours"
-        cohort = group.cohorts[watcher.id]
-        del cohort.members[watcher.stream.call]
-        cohort.changed()
-        if not cohort.members:
-            del group.cohorts[watcher.id]
-            if not group.cohorts:
-                self._forget(group)
+        if group.dismiss(watcher):
+            self._forget(group)
         watcher.heard = watcher.last_heard()
         watcher.group = None
         self.watchers -= 1
 
     def _forget(self, group: Group) -> None:
         shape = group.shape
-        del self._groups[shape, group.min_revision]
+        del self._groups[_name(shape, group.min_revision)]
         self.index.remove(shape.key, shape.end, group)
         if group.batches:
             group.batches.clear()
@@ -330,6 +355,11 @@ class Audience:
         dirty, self.dirty = self.dirty, []
         self.pending_bytes = 0
         return dirty
+
+
+def _name(shape: Shape, min_revision: int) -> object:
+    """Identify a group within its audience. Live groups have no `min_revision`, and need no tuple."""
+    return (shape, min_revision) if min_revision else shape
 
 
 def _encode(deleted: bool, record: bytes, previous: bytes | None) -> bytes:

@@ -177,7 +177,7 @@ class WatchHub:
         elif watch_id in stream.watchers:
             self.refuse(stream, DUPLICATE_ID)
             return
-        self.flush()
+        self._flush_events()
         current = self._history.revision
         watcher = Watcher(stream, watch_id, shape, start_revision)
         stream.watchers[watch_id] = watcher
@@ -199,7 +199,7 @@ class WatchHub:
         watcher = stream.watchers.get(watch_id)
         if watcher is None:
             return
-        self.flush()
+        self._flush_events()
         self._remove(watcher)
         self._control(stream, self._history.revision, field_varint(2, watch_id) + _CANCELED)
 
@@ -269,6 +269,11 @@ class WatchHub:
             self._sender.send(self._live, self._stall)
         elif self._sender.has_controls:
             self._sender.flush_controls()
+
+    def _flush_events(self) -> None:
+        """Like `flush`, but let control messages gather: each call of the wire may wake its thread."""
+        if self._live.dirty:
+            self.flush()
 
     def _schedule_flush(self) -> None:
         if not self._flush_scheduled:

@@ -124,19 +124,26 @@ class Sender:
         group.sent = self.flushes
         if len(group.cohorts) > 1 and len(batch.parts) > 8 and not group.fragment:
             batch.parts = [b"".join(batch.parts)]
+        sole = group.sole
+        if sole is not None:
+            if sole.stream.call in self.full:
+                stall(sole, batch.first_revision)
+            else:
+                self._send_events([sole.stream.call], head + field_varint(2, sole.id), batch, group.fragment)
+            return
         for watch_id, cohort in list(group.cohorts.items()):
             if self.full:
                 _stall_full(cohort, self.full, batch.first_revision, stall)
-            calls = cohort.calls
-            if not calls:
-                continue
-            self.events_sent += batch.count * len(calls)
-            start = head + field_varint(2, watch_id)
-            if group.fragment and len(start) + batch.size >= self._message_bytes_max:
-                for body in fragments(start, batch.parts, self._message_bytes_max):
-                    self._send_body(calls, body)
-            else:
-                self._send_body(calls, [start, *batch.parts])
+            if cohort.members:
+                self._send_events(cohort.calls, head + field_varint(2, watch_id), batch, group.fragment)
+
+    def _send_events(self, calls: list[int], start: bytes, batch: Batch, fragment: bool) -> None:
+        self.events_sent += batch.count * len(calls)
+        if fragment and len(start) + batch.size >= self._message_bytes_max:
+            for body in fragments(start, batch.parts, self._message_bytes_max):
+                self._send_body(calls, body)
+        else:
+            self._send_body(calls, [start, *batch.parts])
 
     def _send_body(self, calls: list[int], body: list[bytes]) -> None:
         if len(calls) == 1:

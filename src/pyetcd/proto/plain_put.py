@@ -1,4 +1,4 @@
-"""Parses the most frequent requests without protobuf: puts, single gets, Kubernetes' updates, keep-alives.
+"""Parses frequent requests without protobuf: puts, gets, simple transactions, keep-alives, watches.
 
 Compiled, this takes a quarter of the time of upb and its attributes, and every member parses every write. A
 function returns None for anything unusual: fields that are reordered, repeated, overlong or unknown, flags,
@@ -33,7 +33,15 @@ _MOD_REVISION: Final = 0x30  # Compare.mod_revision, field 6
 _REQUEST_RANGE: Final = 0x0A  # RequestOp.request_range, field 1
 _REQUEST_PUT: Final = 0x12  # RequestOp.request_put, field 2
 _SERIALIZABLE: Final = b"\x38\x01"  # RangeRequest.serializable, field 7
+_CREATE: Final = 0x0A  # WatchRequest.create_request, field 1
+_RANGE_END: Final = 0x12  # WatchCreateRequest.range_end, field 2
+_START_REVISION: Final = 0x18  # field 3
+_PROGRESS_NOTIFY: Final = 0x20  # field 4
+_PREV_KV: Final = 0x30  # field 6
+_WATCH_ID: Final = 0x38  # field 7
+_FRAGMENT: Final = 0x40  # field 8
 _NONE: Final = -1
+PLAIN_PUTS_MAX: Final = 4096  # bounds the work on a request that is refused for its length afterwards
 
 
 class PlainPut:
@@ -82,7 +90,40 @@ class PlainUpdate:
         )
 
 
-Request: TypeAlias = Message | PlainPut | PlainUpdate
+class PlainPuts:
+    """A TxnRequest without conditions that has only plain puts, of different keys that are not empty."""
+
+    __slots__ = ("puts",)
+
+    def __init__(self, puts: list[PlainPut]) -> None:
+        self.puts = puts
+
+    def message(self) -> TxnRequest:
+        return TxnRequest(success=[RequestOp(request_put=put.message()) for put in self.puts])
+
+
+class PlainWatch:
+    """The fields of a WatchCreateRequest."""
+
+    __slots__ = (
+        "fragment",
+        "key",
+        "no_delete",
+        "no_put",
+        "prev_kv",
+        "progress_notify",
+        "range_end",
+        "start_revision",
+        "watch_id",
+    )
+
+    def __init__(self) -> None:
+        self.key = self.range_end = b""
+        self.start_revision = self.watch_id = 0
+        self.progress_notify = self.no_put = self.no_delete = self.prev_kv = self.fragment = False
+
+
+Request: TypeAlias = Message | PlainPut | PlainUpdate | PlainPuts
 """A decoded request from the log."""
 
 
@@ -130,6 +171,42 @@ def plain_lease_id(data: bytes) -> int | None:
     return varint_of(data, 1, len(data))
 
 
+def plain_watch(data: bytes) -> PlainWatch | None:
+    """Return the creation in a WatchRequest, if it has no filters."""
+    end = len(data)
+    at = _content(data, 0, end, _CREATE)
+    if at < 0:
+        return None
+    watch = PlainWatch()
+    last = 0
+    while at < end:
+        tag = data[at]
+        behind = _shortest_end(data, at + 1, end)
+        if tag <= last or behind < 0:
+            return None
+        number = varint_of(data, at + 1, behind)
+        last, at = tag, behind
+        if tag == _KEY and number <= end - at:
+            at += number
+            watch.key = data[behind:at]
+        elif tag == _RANGE_END and number <= end - at:
+            at += number
+            watch.range_end = data[behind:at]
+        elif tag == _START_REVISION:
+            watch.start_revision = number
+        elif tag == _WATCH_ID:
+            watch.watch_id = number
+        elif tag == _PROGRESS_NOTIFY and number == 1:
+            watch.progress_notify = True
+        elif tag == _PREV_KV and number == 1:
+            watch.prev_kv = True
+        elif tag == _FRAGMENT and number == 1:
+            watch.fragment = True
+        else:
+            return None
+    return watch
+
+
 def plain_update(data: bytes, at: int, end: int) -> PlainUpdate | None:
     """Return the TxnRequest in `data[at:end]` if it is a plain update of a key that is not empty."""
     success = _field_end(data, at, end, _COMPARE)
@@ -149,6 +226,27 @@ def plain_update(data: bytes, at: int, end: int) -> PlainUpdate | None:
         if not _holds(data, get_at, end, _KEY, put.key):
             return None
     return PlainUpdate(varint_of(data, key_end + 1, success), put, failure != end)
+
+
+def plain_puts(data: bytes, at: int, end: int) -> PlainPuts | None:
+    """Return the TxnRequest in `data[at:end]` if it is a batch of one or more plain puts."""
+    puts: list[PlainPut] = []
+    keys: set[bytes] = set()
+    while at < end:
+        stop = _field_end(data, at, end, _SUCCESS)
+        put_at = _content(data, _content(data, at, stop, _SUCCESS), stop, _REQUEST_PUT)
+        put = None if put_at < 0 else plain_put(data, put_at, stop)
+        if put is None or not put.key or len(puts) == PLAIN_PUTS_MAX:
+            return None
+        puts.append(put)
+        keys.add(put.key)
+        at = stop
+    return PlainPuts(puts) if puts and len(keys) == len(puts) else None
+
+
+def plain_puts_of_entry(data: bytes) -> PlainPuts | None:
+    at, end = _request_of_entry(data, _TXN)
+    return None if at < 0 else plain_puts(data, at, end)
 
 
 def plain_put_of_entry(data: bytes) -> PlainPut | None:
