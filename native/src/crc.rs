@@ -1,4 +1,4 @@
-//! CRC-32C for the write-ahead log and snapshots. The hardware instruction does 10-20 GB/s; Python does not offer it.
+//! The checksums of the files. The hardware instruction for CRC-32C does 10-20 GB/s; Python does not offer it.
 
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyBufferError;
@@ -17,4 +17,10 @@ pub fn crc32c(py: Python<'_>, data: &Bound<'_, PyAny>, crc: u32) -> PyResult<u32
     // SAFETY: `cells` covers the buffer, which stays exported, and the GIL is held, so that no Python code writes to it.
     let bytes = unsafe { std::slice::from_raw_parts(cells.as_ptr().cast::<u8>(), cells.len()) };
     Ok(::crc32c::crc32c_append(crc, bytes))
+}
+
+/// FNV-1a with 64 bits, the checksum of a database's meta pages.
+#[pyfunction]
+pub fn fnv64a(data: &[u8]) -> u64 {
+    data.iter().fold(0xCBF2_9CE4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01B3))
 }

@@ -390,6 +390,9 @@ def leaf_items(page: bytes, count: int) -> tuple[list[bytes], list[bytes], list[
 def is_plain_leaf(page: bytes, count: int, low: bytes, high: bytes | None) -> bool:
     """Return whether a leaf is sound, has no flags, and its keys ascend within [low, high)."""
 
+def fnv64a(data: bytes) -> int:
+    """FNV-1a with 64 bits."""
+
 def crc32c(data: bytes | bytearray | memoryview, crc: int = ...) -> int:
     """CRC-32C (Castagnoli) of `data`, continued from `crc`."""
 

@@ -12,6 +12,7 @@ import struct
 from dataclasses import dataclass
 from typing import Final
 
+from pyetcd._native import fnv64a
 from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
 from pyetcd.storage.files import Files
@@ -63,7 +64,7 @@ class RawMeta:
     @staticmethod
     def sum_of(data: bytes | bytearray) -> int:
         """The checksum that belongs to a page's fields."""
-        return metas.fnv64a(bytes(data[page.HEADER_SIZE : _META_END - 8]))
+        return fnv64a(bytes(data[page.HEADER_SIZE : _META_END - 8]))
 
     def problem(self, data: bytes | bytearray) -> str:
         """Return why the page in `data` is invalid, or an empty string if it is valid."""

@@ -31,13 +31,20 @@ const UPDATES_PER_FRAME: u32 = 4;
 impl Session {
     /// Answer a unary call with its message.
     pub fn reply(&mut self, id: u32, body: Body, queues: &Queues) {
-        if !self.streams.contains_key(&id) {
-            return;
-        }
+        let Some(stream) = self.streams.get(&id) else { return };
+        let window = self.send_window.min(self.initial_window + stream.credit);
         self.put_headers(id, false, |encoder, out| {
             encoder.status(200, out);
             encoder.grpc_content(out);
         });
+        if let Body::Joined(bytes) = &body {
+            // Most answers fit into one frame, and need no flow.
+            if bytes.len() <= PAYLOAD_BYTES_MAX && bytes.len() as i64 <= window && self.has_room() {
+                self.put_data(id, bytes);
+                self.put_trailers(id, &Status::new(0, ""));
+                return self.finish(id);
+            }
+        }
         self.begin_flow(id, 0, None);
         self.push(id, body, queues);
         self.end(id, End::Status(Status::new(0, "")), queues);
@@ -161,30 +168,39 @@ impl Session {
             }
             let most = usize::try_from(window.min(self.send_window)).unwrap_or(usize::MAX);
             let length = flow.chunk.len().min(most).min(self.frame_bytes_max.min(FRAME_BYTES_MAX));
-            frames::put(self.core.out(), frames::DATA, 0, id, &flow.chunk.split_to(length));
-            let moved = i64::try_from(length).expect("a frame is short");
-            stream.credit -= moved;
-            self.send_window -= moved;
+            let data = flow.chunk.split_to(length);
+            stream.credit -= length as i64;
             flow.unsent_bytes -= length;
             self.unsent_bytes -= length;
-            self.last_sent = turn::now().into();
-            self.spoke = true;
-            self.idle_frames.earn(UPDATES_PER_FRAME);
             if let Some(backlog) = &flow.backlog {
                 queues.note_sent(flow.call, backlog, length);
             }
+            self.put_data(id, &data);
         }
         let end = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut()?.end.take());
         match end {
             None => return,
-            Some(End::Status(status)) => self.put_headers(id, true, |encoder, out| {
-                encoder.begin(out);
-                put_status(encoder, out, &status);
-            }),
+            Some(End::Status(status)) => self.put_trailers(id, &status),
             Some(End::Data) => self.put(frames::DATA, END_STREAM, id, &[]),
             Some(End::Reset) => return self.reset(id, Reason::Internal),
         }
         self.finish(id);
+    }
+
+    /// Write a DATA frame and charge it to the connection's window.
+    fn put_data(&mut self, id: u32, data: &[u8]) {
+        self.put(frames::DATA, 0, id, data);
+        self.send_window -= data.len() as i64;
+        self.last_sent = turn::now().into();
+        self.spoke = true;
+        self.idle_frames.earn(UPDATES_PER_FRAME);
+    }
+
+    fn put_trailers(&mut self, id: u32, status: &Status) {
+        self.put_headers(id, true, |encoder, out| {
+            encoder.begin(out);
+            put_status(encoder, out, status);
+        });
     }
 
     /// Close a stream whose response is complete. If the client is still sending, RST_STREAM tells it to stop.

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import struct
 
-from pyetcd._native import crc32c
+from pyetcd._native import crc32c, fnv64a
 from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.bolt import page
 
@@ -44,14 +44,6 @@ class Meta:
     txid: int
     flags: int = 0
     seal: int | None = None
-
-
-def fnv64a(data: bytes) -> int:
-    """FNV-1a, 64 bits: 5 us for the 56 bytes of a meta page."""
-    value = 0xCBF29CE484222325
-    for byte in data:
-        value = ((value ^ byte) * 0x100000001B3) & 0xFFFF_FFFF_FFFF_FFFF
-    return value
 
 
 def encode(meta: Meta, page_id: int | None = None) -> bytes:
