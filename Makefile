@@ -10,7 +10,7 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 PYTHON := $(shell find src/pyetcd -name '*.py')
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup interpreted test test-native test-pythons fuzz simulate simulate-proof lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-proof lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -33,10 +33,13 @@ $(COMPILED): $(STAMP) $(PYTHON) scripts/compile.py
 	@$(PY) scripts/compile.py
 	@touch -r $(@D)/began $@  # what has changed meanwhile is newer
 
+simulator: setup
+	@$(PY) scripts/compile.py --simulator
+
 interpreted: $(STAMP)  ## the same without compiled modules: nothing to wait for after an edit
 	@$(PY) scripts/compile.py --remove
 
-test: setup  ## set up and pass the tests, WORKERS files at a time
+test: simulator  ## set up and pass the tests, WORKERS files at a time
 	$(PY) tests/go_programs.py
 	@# 5: none of these tests are among those asked for
 	$(PY) -m pytest -n $(WORKERS) --dist loadfile -m "not alone" $(ARGS); many=$$?; \
@@ -54,10 +57,10 @@ fuzz: setup  ## feed changed bytes to all that faces the network, SECONDS long
 	$(PY) tests/fuzz $(SECONDS) $(ARGS)
 
 simulate: SECONDS = 60
-simulate: setup  ## simulate clusters with faults in virtual time, SECONDS long
+simulate: simulator  ## simulate clusters with faults in virtual time, SECONDS long
 	$(PY) tests/simulator $(SECONDS) $(ARGS)
 
-simulate-proof: setup  ## put known defects into a copy of the code: the simulator must find each
+simulate-proof: simulator  ## put known defects into a copy of the code: the simulator must find each
 	$(PY) tests/simulator/proof.py $(ARGS)
 
 lint: setup  ## ruff, mypy --strict, rustfmt and clippy

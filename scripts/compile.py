@@ -3,7 +3,7 @@
 What is made are shared objects beside their sources; `import` prefers them. They serve the Python they were
 made with. What stays interpreted: what is not hot, what tests put others in the place of (the disk, the wire,
 whole services), and what mypyc has no translation for. `scripts/compile.py --remove` goes back to the
-interpreter, which understands the same sources.
+interpreter, which understands the same sources. `--simulator` compiles the simulator's core instead.
 
 Whoever imports compiled modules whose sources have changed since would test and run yesterday's code: `stale`
 names them, and the tests refuse to start.
@@ -16,13 +16,12 @@ import json
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[1]
 SOURCE = ROOT / "src"
-BUILD = ROOT / "build" / "compiled"
-MADE_OF = BUILD / "made-of.json"  # source -> its SHA-256
 
 HOT = (
     "containers/*.py",
@@ -32,21 +31,66 @@ HOT = (
     "auth/{access,caller,entries,intervals,requests,simple_tokens,store}.py",
     "storage/bolt/*.py",
     "storage/{backend,checksums,overlay,schema,write_buffer}.py",
-    "storage/wal/{frames,log}.py",
-    "peer/{entries,frames,headers,msgappv2,peer,stream_in,stream_out}.py",
+    "storage/wal/{frames,log,scan}.py",
+    "peer/{context,entries,frames,headers,msgappv2,peer,picker,status,stream_in,stream_out,wire}.py",
     "member/{apply,apply_times,consensus,identity,member,pacing,peers,phases,position,proposals}.py",
     "member/{quota,reads,renewals,request_times,requests,state,turn,writes}.py",
+    "member/{leases,pause_guard,slow_disks,ticker,token_waits}.py",
     "api/{dispatch,kv,leadership,lease,watch}.py",
     "proto/{deep,plain_put,splice,strict}.py",
     "archive/{backlog,batches}.py",
     "client/codec.py",
 )
+SIMULATED = ("{client,disk,network,surroundings,threads,wire,world}.py",)
+# Calls between files, and into the interpreter, need no detour through a table. Debian's Python would add
+# debugging information, which doubles the time to compile.
+C_FLAGS = ("-fvisibility=hidden", "-fno-plt", "-g0")
 
 
-def sources() -> list[Path]:
-    """The modules that are compiled, in a fixed order."""
-    package = SOURCE / "pyetcd"
-    return [path for pattern in HOT for one in _each(pattern) for path in sorted(package.glob(one))]
+@dataclass(frozen=True)
+class Group:
+    """Modules of one package that are compiled together, into one library that they share."""
+
+    package: Path
+    patterns: tuple[str, ...]
+    build: Path
+
+    @property
+    def made_of(self) -> Path:
+        """The record of each source's SHA-256."""
+        return self.build / "made-of.json"
+
+    def sources(self) -> list[Path]:
+        """The modules that are compiled, in a fixed order."""
+        names = [one for pattern in self.patterns for one in _each(pattern)]
+        return [path for name in names for path in sorted(self.package.glob(name))]
+
+    def digests(self) -> dict[str, str]:
+        return {
+            str(path.relative_to(ROOT)): hashlib.sha256(path.read_bytes()).hexdigest()
+            for path in [*self.sources(), Path(__file__)]
+        }
+
+    def is_compiled(self) -> bool:
+        return self.made_of.exists()
+
+    def stale(self) -> list[str]:
+        """Sources that are not what was compiled. Empty also where nothing is compiled."""
+        if not self.is_compiled():
+            return []
+        made_of, now = json.loads(self.made_of.read_text()), self.digests()
+        return sorted(name for name in made_of.keys() | now.keys() if made_of.get(name) != now.get(name))
+
+    def remove(self) -> None:
+        self.made_of.unlink(missing_ok=True)
+        for made in self.package.parent.rglob("*.so"):
+            if ".abi3." not in made.name:
+                made.unlink()
+
+
+PRODUCT = Group(SOURCE / "pyetcd", HOT, ROOT / "build" / "compiled")
+SIMULATOR = Group(ROOT / "tests" / "simulator", SIMULATED, ROOT / "build" / "simulator")
+GROUPS = (PRODUCT, SIMULATOR)
 
 
 def _each(pattern: str) -> list[str]:
@@ -58,34 +102,7 @@ def _each(pattern: str) -> list[str]:
     return [f"{before}{name}{after}" for name in names.split(",")]
 
 
-def digests() -> dict[str, str]:
-    own = Path(__file__)
-    return {
-        str(path.relative_to(ROOT)): hashlib.sha256(path.read_bytes()).hexdigest()
-        for path in [*sources(), own]
-    }
-
-
-def is_compiled() -> bool:
-    return MADE_OF.exists()
-
-
-def stale() -> list[str]:
-    """Sources that are not what was compiled. Empty also where nothing is compiled."""
-    if not is_compiled():
-        return []
-    made_of, now = json.loads(MADE_OF.read_text()), digests()
-    return sorted(name for name in made_of.keys() | now.keys() if made_of.get(name) != now.get(name))
-
-
-def remove() -> None:
-    MADE_OF.unlink(missing_ok=True)
-    for made in SOURCE.rglob("*.so"):
-        if ".abi3." not in made.name:
-            made.unlink()
-
-
-def build() -> None:
+def build(group: Group) -> None:
     from mypyc.build import mypycify
     from setuptools import Distribution
     from setuptools.command.build_ext import build_ext
@@ -99,8 +116,7 @@ def build() -> None:
                     [source],
                     output_dir=self.build_temp,
                     include_dirs=ext.include_dirs,
-                    # Calls between files need no table of their own: a hundredth of the CPU of a put.
-                    extra_postargs=[*ext.extra_compile_args, "-fvisibility=hidden"],
+                    extra_postargs=[*ext.extra_compile_args, *C_FLAGS],
                 )
                 return made
 
@@ -110,32 +126,42 @@ def build() -> None:
             super().build_extension(ext)
 
     os.chdir(ROOT)
-    paths = [str(path.relative_to(ROOT)) for path in sources()]
-    print(f"compiling {len(paths)} modules: takes about two minutes", flush=True)
-    made_of = digests()
+    above = str(group.package.parent.relative_to(ROOT))
+    paths = [str(path.relative_to(ROOT)) for path in group.sources()]
+    print(f"compiling {len(paths)} modules of {group.package.name}: this may take minutes", flush=True)
+    made_of = group.digests()
+    # The simulator's other modules are not typed strictly.
+    lenient = ["--follow-imports=silent"] if group is SIMULATOR else []
     extensions = mypycify(
-        ["--strict", *paths],
+        ["--strict", *lenient, *paths],
         opt_level="3",
         debug_level="0",
         multi_file=True,
-        group_name="pyetcd",
-        target_dir=str(BUILD),
+        group_name=group.package.name,
+        target_dir=str(group.build),
     )
-    remove()
-    command = Build(Distribution({"ext_modules": extensions, "package_dir": {"": "src"}}))
+    group.remove()
+    command = Build(Distribution({"ext_modules": extensions, "package_dir": {"": above}}))
     command.inplace = True
-    command.build_temp = str(BUILD / "objects")
+    command.build_temp = str(group.build / "objects")
     command.ensure_finalized()
     command.run()
-    MADE_OF.write_text(json.dumps(made_of, indent=1))
+    group.made_of.write_text(json.dumps(made_of, indent=1))
+
+
+def main(arguments: list[str]) -> None:
+    if "--remove" in arguments:
+        for group in GROUPS:
+            group.remove()
+    elif "--remove-stale" in arguments:
+        if PRODUCT.stale():
+            PRODUCT.remove()
+            print("sources have changed; 'make setup' compiles them again", flush=True)
+    else:
+        group = SIMULATOR if "--simulator" in arguments else PRODUCT
+        if not group.is_compiled() or group.stale():
+            build(group)
 
 
 if __name__ == "__main__":
-    if "--remove" in sys.argv:
-        remove()
-    elif "--remove-stale" in sys.argv:
-        if stale():
-            remove()
-            print("sources have changed; 'make setup' compiles them again", flush=True)
-    elif not is_compiled() or stale():
-        build()
+    main(sys.argv[1:])

@@ -25,7 +25,7 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-from compile import ROOT, SOURCE, is_compiled, sources, stale
+from compile import PRODUCT, ROOT, SOURCE
 from release import launcher
 from release.project import DIST, PROGRAMS, PROJECT, VERSION
 
@@ -67,7 +67,7 @@ def compiled_modules() -> dict[str, bytes]:
     objects = sorted(path for path in SOURCE.rglob("*.so") if not path.name.endswith(NATIVE))
     made_for = sysconfig.get_config_var("EXT_SUFFIX")
     assert all(path.name.endswith(made_for) for path in objects), "compiled for another Python"
-    assert len(objects) > len(sources()), "every hot module, and what they share"
+    assert len(objects) > len(PRODUCT.sources()), "every hot module, and what they share"
     return {str(path.relative_to(SOURCE)): path.read_bytes() for path in objects}
 
 
@@ -117,7 +117,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Make the wheels in dist/ and prove them.")
     parser.add_argument("--skip-proof", action="store_true", help="only make them")
     arguments = parser.parse_args()
-    if not is_compiled() or stale():
+    if not PRODUCT.is_compiled() or PRODUCT.stale():
         sys.exit("make setup comes first: the hot rooms have to be compiled")
     DIST.mkdir(exist_ok=True)
     for older in DIST.glob("*.whl"):

@@ -19,7 +19,8 @@ def pytest_configure() -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGQUIT, signal.SIG_DFL)
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
-    stale = runpy.run_path(str(Path(__file__).parents[1] / "scripts" / "compile.py"))["stale"]()
+    groups = runpy.run_path(str(Path(__file__).parents[1] / "scripts" / "compile.py"))["GROUPS"]
+    stale = [name for group in groups for name in group.stale()]
     if stale:
-        advice = "`make setup` compiles, `make interpreted` goes without"
+        advice = "`make test` compiles, `make interpreted` goes without"
         pytest.exit(f"not as compiled: {', '.join(stale)}. {advice}", returncode=4)

@@ -74,6 +74,8 @@ class SameAs:
             raise errors.MEMBER_NOT_LEARNER
         raise errors.MEMBER_NOT_FOUND
 
+    is_caught_up = True
+
     async def catch_up(self) -> None: ...
 
     async def renew(self, lease_id: int) -> int:

@@ -14,12 +14,12 @@ from concurrent.futures import Executor, Future
 from contextlib import suppress
 from functools import partial
 from math import inf
-from types import SimpleNamespace
 from typing import Any, TypeVar
 from unittest import mock
 
 from google.protobuf.message import Message as Request
-from simulator.wire import GrpcCall, Server
+from simulator.surroundings import idle_process
+from simulator.wire import GrpcCall, Server, Wake
 
 from pyetcd._native import CANCEL, UNARY, Meta
 from pyetcd.api import server as server_module
@@ -27,7 +27,9 @@ from pyetcd.api.server import ClientServer
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.metrics import Registry
+from pyetcd.peer import wire as wire_module
 from pyetcd.peer.seams import Database, Refused
+from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
 from pyetcd.raft import InvalidMessage, Message, MessageType, ProposalDropped
 from pyetcd.storage.files import Files, OsFiles
@@ -284,6 +286,13 @@ class Line:
         self._network.carry(message, database)
 
 
+def silent_wire() -> PeerWire:
+    """A wire on which nobody can be reached."""
+    server = mock.Mock(**{"dial.side_effect": RuntimeError("dial tcp: connect: connection refused")})
+    with mock.patch.multiple(wire_module, Wake=mock.Mock, Server=lambda *_, **__: server):
+        return PeerWire(asyncio.get_running_loop(), tls=None, dial_timeout_seconds=1.0)
+
+
 class _Call(GrpcCall):
     """A unary call that ends in a future instead of crossing a simulated network."""
 
@@ -305,8 +314,8 @@ class Clients:
     def __init__(self, member: Member) -> None:
         self._responses: dict[int, asyncio.Future[bytes]] = {}
         registry, loop = Registry(), asyncio.get_running_loop()
-        wake: Any = SimpleNamespace(clear=lambda: None, ring=lambda: None, fileno=lambda: -1)
-        process: Any = SimpleNamespace(machine=SimpleNamespace(network=None, name=""), servers=[])
+        process = idle_process()
+        wake: Any = Wake(process)
         with mock.patch.object(server_module, "Server", partial(Server, process)):
             services = ClientServer(
                 member,

@@ -16,12 +16,21 @@ from concurrent.futures import Executor
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 from unittest import mock
 
-from fake_peers import silent
 from google.protobuf.message import Message as Request
-from member_seams import Clients, InPlace, LaterAppender, Line, Network, NowAppender, SlowDisk, UnsyncedFiles
+from member_seams import (
+    Clients,
+    InPlace,
+    LaterAppender,
+    Line,
+    Network,
+    NowAppender,
+    SlowDisk,
+    UnsyncedFiles,
+    silent_wire,
+)
 from simulator.world import Loop
 
 from pyetcd._native import Appender
@@ -32,7 +41,6 @@ from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened, open_member
 from pyetcd.mvcc.answer import Answer, finish
-from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -109,7 +117,7 @@ async def running(
     unexpected: list[BaseException] = []
     on_failure = (unexpected if failures is None else failures).append
     data = opened(config, files, appender=appender, **parts)
-    loop, wire = asyncio.get_running_loop(), cast(PeerWire, silent())
+    loop, wire = asyncio.get_running_loop(), silent_wire()
     with mock.patch.object(member_module, "Transport", return_value=Line(network)):
         member = Member(config, data, loop, 1_700_000_000_000, wire, on_failure, lambda: None)
     if isinstance(appender, LaterAppender):

@@ -120,6 +120,8 @@ class FakeMember:
         self._fail()
         return self.listed
 
+    is_caught_up = False
+
     async def catch_up(self) -> None:
         if self.behind:
             raise TimeoutError  # as the time that is allowed for it runs out

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
@@ -30,6 +29,76 @@ class CallFailed(Exception):
         self.call = call
 
 
+class Stream:
+    """An open call. With a `request` it is unary, and ends at its deadline."""
+
+    def __init__(
+        self,
+        around: Surroundings,
+        address: str,
+        method: str,
+        metadata: Headers = (),
+        request: Message | None = None,
+        timeout_seconds: float | None = None,
+    ) -> None:
+        self._loop = around.loop
+        self._inbox = _Inbox(request is None)
+        payload = None if request is None else request.SerializeToString()
+        metadata = metadata or around.metadata
+        self._call = GrpcCall(around, address, method, self._inbox.told, metadata, timeout_seconds, payload)
+
+    def send(self, request: Message) -> None:
+        self._call.message(request.SerializeToString())
+
+    async def receive(self, timeout_seconds: float | None = None) -> bytes:
+        """Return the next message. Raise CallFailed once the stream has ended, or when the time is up."""
+        inbox = self._inbox
+        if not inbox.has_news():
+            news = inbox.news = self._loop.create_future()
+            timer = None if timeout_seconds is None else self._loop.call_later(timeout_seconds, inbox.wake)
+            await news
+            if timer is not None:
+                timer.cancel()
+        if not inbox.has_news():
+            raise CallFailed(DEADLINE_EXCEEDED, "context deadline exceeded", self._call)
+        if not inbox.messages or (inbox.code and not inbox.is_stream):
+            raise CallFailed(inbox.code, inbox.text)
+        return inbox.messages.pop(0)
+
+    def close(self) -> None:
+        self._call.cancel()
+
+
+class _Inbox:
+    """What has arrived for a call. It does not refer to the call, so the two form no cycle."""
+
+    def __init__(self, is_stream: bool) -> None:
+        self.is_stream = is_stream
+        self.messages: list[bytes] = []
+        self.has_ended = False
+        self.code = 0
+        self.text = ""
+        self.news: asyncio.Future[None] | None = None
+
+    def has_news(self) -> bool:
+        """The message of a unary call counts only together with its status."""
+        return self.has_ended or (self.is_stream and bool(self.messages))
+
+    def told(self, what: str, data: Any) -> None:
+        if what == "message":
+            self.messages.append(data)
+        else:
+            self.has_ended = True
+            self.code, self.text = data
+        if self.has_news():
+            self.wake()
+
+    def wake(self) -> None:
+        news, self.news = self.news, None
+        if news is not None and not news.done():
+            news.set_result(None)
+
+
 async def unary(
     around: Surroundings,
     address: str,
@@ -40,74 +109,15 @@ async def unary(
     metadata: Headers = (),
 ) -> Answer:
     """Make one call. Raises CallFailed."""
-    future: asyncio.Future[bytes] = around.loop.create_future()
-    bodies: list[bytes] = []
-
-    def told(what: str, data: Any) -> None:
-        if what == "message":
-            bodies.append(data)
-        elif not future.done():
-            code, message = data
-            if code:
-                future.set_exception(CallFailed(code, message))
-            else:
-                future.set_result(bodies[0])
-
-    metadata = metadata or around.metadata
-    call = GrpcCall(
-        around, address, method, told, metadata, timeout_seconds, payload=request.SerializeToString()
-    )
-    deadline = around.loop.call_later(timeout_seconds, _expire, future)
+    call = Stream(around, address, method, metadata, request, timeout_seconds)
     try:
-        return answer.FromString(await future)
-    except TimeoutError:
-        raise CallFailed(DEADLINE_EXCEEDED, "context deadline exceeded", call) from None
+        return answer.FromString(await call.receive(timeout_seconds))
     except CallFailed as error:
         if error.code == UNAUTHENTICATED:
             around.metadata = ()  # makes `Users` log in again
         raise
     finally:
-        deadline.cancel()
-        call.cancel()
-
-
-def _expire(future: asyncio.Future[bytes]) -> None:
-    if not future.done():
-        future.set_exception(TimeoutError())
-
-
-class Stream:
-    """An open stream."""
-
-    def __init__(self, around: Surroundings, address: str, method: str, metadata: Headers = ()) -> None:
-        self._loop = around.loop
-        self._messages: deque[bytes] = deque()
-        self._end: CallFailed | None = None
-        self._news: asyncio.Future[None] | None = None
-        self._call = GrpcCall(around, address, method, self._told, metadata or around.metadata)
-
-    def send(self, request: Message) -> None:
-        self._call.message(request.SerializeToString())
-
-    async def receive(self) -> bytes:
-        """Return the next message. Raise CallFailed once the stream has ended."""
-        while not self._messages:
-            if self._end is not None:
-                raise self._end
-            self._news = self._loop.create_future()
-            await self._news
-        return self._messages.popleft()
-
-    def close(self) -> None:
-        self._call.cancel()
-
-    def _told(self, what: str, data: Any) -> None:
-        if what == "message":
-            self._messages.append(data)
-        else:
-            self._end = CallFailed(*data)
-        if self._news is not None and not self._news.done():
-            self._news.set_result(None)
+        call.close()
 
 
 def may_have_happened(error: CallFailed) -> bool:

@@ -14,6 +14,7 @@ from simulator.world import World
 CLIENTS = "10.0.1.1"  # the machine that clients run on
 START_SECONDS = 20.0
 RESTART_SECONDS = 1.0
+LOOK_SECONDS = 0.01
 REMOVED = b"data-dir used by this member must be removed"
 NOISE = (
     "closed TCP ",
@@ -71,8 +72,12 @@ class Cluster:
 
     def until(self, holds: Callable[[], bool], seconds: float) -> bool:
         """Advance time until `holds()`, at most by `seconds`. Return whether it holds."""
-        self.world.advance(self.world.now + seconds, holds)
-        return holds()
+        world, end = self.world, self.world.now + seconds
+        while not holds():
+            if world.now >= end:
+                return False
+            world.advance(min(world.now + LOOK_SECONDS, end))
+        return True
 
     @property
     def names(self) -> list[str]:

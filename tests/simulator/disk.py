@@ -16,26 +16,26 @@ import os
 import random
 import shutil
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final, NamedTuple
 
 from pyetcd._native import Map
 from pyetcd.storage.files import Data, OsFiles
 from simulator.pages import WarmMap
 
-SECTOR = 512
+SECTOR: Final = 512
 
 
 class PowerCut(BaseException):
     """The process is gone; nothing in it may catch this."""
 
 
-@dataclass(slots=True)
 class _File:
     """The synced contents of a file's changed sectors, and its synced length (-1 if unchanged)."""
 
-    overwritten: list[tuple[int, int, bytes]] = field(default_factory=list)  # start, end, former bytes
-    length: int = -1
+    def __init__(self) -> None:
+        self.overwritten: list[tuple[int, int, bytes]] = []  # start, end, former bytes
+        self.length = -1
 
     def sectors(self) -> dict[int, bytes]:
         """Return the synced contents of each changed sector. Only a power loss needs them split up."""
@@ -46,8 +46,7 @@ class _File:
         }
 
 
-@dataclass(slots=True)
-class _Change:
+class _Change(NamedTuple):
     """An unsynced change of names. `undo` takes the directory's path and reverts it."""
 
     number: int
@@ -55,13 +54,11 @@ class _Change:
 
 
 class Disk:
-    """One machine's disk. `root` is an empty directory. `sync_seconds()` is the duration of a sync."""
+    """One machine's disk. Call `format` first. `sync_seconds()` is the duration of a sync."""
 
     def __init__(self, root: Path, rnd: random.Random) -> None:
         self.root = root / "disk"
-        self.root.mkdir()
         self._trash = root / "trash"
-        self._trash.mkdir()
         self._random = rnd
         self._files: dict[str, _File] = {}  # files with unsynced changes, by current path
         self._names: dict[str, list[_Change]] = {}  # by directory
@@ -74,6 +71,11 @@ class Disk:
         self.is_full = False
         self.hangs = False  # no sync ends
         self.is_broken = False  # every write fails
+
+    def format(self) -> None:
+        """Create its directories."""
+        self.root.mkdir(parents=True)
+        self._trash.mkdir()
 
     def be_quick(self) -> None:
         self.sync_seconds = _quick
@@ -289,7 +291,8 @@ class SimulatedFiles(OsFiles):
         self.spent += self._disk.sync_seconds()
         self._disk.synced(self._fds[fd])
 
-    fsync = fdatasync
+    def fsync(self, fd: int) -> None:
+        self.fdatasync(fd)
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
         """A hint; nothing is promised."""

@@ -20,12 +20,12 @@ from tempfile import TemporaryDirectory
 from history import Violation
 
 from simulator import shrinking
+from simulator.patches import install, prepare
 from simulator.run import Report, Run
-from simulator.surroundings import collect, install, prepare
 
 MEMORY = Path("/dev/shm")  # keeps the files in memory
 RUN_SECONDS = 60.0
-RUNS_PER_PROCESS = 40  # then the worker is replaced, to free its memory
+RUNS_PER_PROCESS = 12  # then the worker is replaced, which frees its memory faster than a collection
 
 Outcome = tuple[int, Report | str, float]
 """A run's seed, its report or the text of its violation, and its CPU time."""
@@ -150,8 +150,6 @@ def _attempt(seed: int, seconds: float) -> Outcome:
         outcome = str(violation)
     finally:
         run.close()
-    del run
-    collect()
     return seed, outcome, time.process_time() - began
 
 

@@ -148,14 +148,13 @@ class Holder:
         """Renew once. Return the TTL, or 1 if there was no response."""
         stream = Stream(self._around, self._any(), "/etcdserverpb.Lease/LeaseKeepAlive")
         try:
-            async with asyncio.timeout(1.0):
-                asked = self._now()
-                stream.send(LeaseKeepAliveRequest(ID=held.id))
-                answer = LeaseKeepAliveResponse.FromString(await stream.receive())
+            asked = self._now()
+            stream.send(LeaseKeepAliveRequest(ID=held.id))
+            answer = LeaseKeepAliveResponse.FromString(await stream.receive(1.0))
             if answer.TTL > 0:
                 held.until = max(held.until, asked + answer.TTL)
             return answer.TTL
-        except (CallFailed, TimeoutError):
+        except CallFailed:
             return 1
         finally:
             stream.close()

@@ -36,6 +36,7 @@ from simulator.surroundings import Surroundings
 PREFIX = b"load/"
 PREFIX_END = b"load0"
 KEYS = 5
+SILENCE_SECONDS = 5.0  # then a watcher reconnects, as after a failed keep-alive
 KINDS = (
     (Kind.PUT, 30),
     (Kind.SWAP, 30),
@@ -80,7 +81,10 @@ class Client:
         while not self.is_stopped:
             await asyncio.sleep(self._pause_seconds * 2 * self._random.random())
             at = self._random.randrange(len(self._members))
-            await asyncio.gather(*(self._ask(at) for _ in range(self._at_once)))
+            if self._at_once == 1:
+                await self._ask(at)
+            else:
+                await asyncio.gather(*(self._ask(at) for _ in range(self._at_once)))
 
     async def _ask(self, at: int) -> None:
         """After a failure, move on to the next member at once, as a client with several endpoints does."""
@@ -204,7 +208,7 @@ class Watcher:
         create = WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=self.last + 1)
         stream.send(WatchRequest(create_request=create))
         while not self.is_stopped:
-            answer = WatchResponse.FromString(await self._next(stream))
+            answer = WatchResponse.FromString(await stream.receive(SILENCE_SECONDS))
             if answer.canceled:
                 self.trouble = f"cancelled: {answer.cancel_reason}"
                 return
@@ -212,14 +216,6 @@ class Watcher:
                 self.seen.append((revision, changes))
                 self.told.append(self._around.world.now)
                 self.last = max(self.last, revision)
-
-    async def _next(self, stream: Stream) -> bytes:
-        """Return the next message. Fail after a long silence, as a keep-alive would, to force a reconnect."""
-        try:
-            async with asyncio.timeout(5.0):
-                return await stream.receive()
-        except TimeoutError:
-            raise CallFailed(14, "silence") from None
 
 
 def _revisions(events: Iterable[Event]) -> Iterator[tuple[int, Changes]]:

@@ -25,11 +25,11 @@ class Machine:
     """`name` is its address."""
 
     def __init__(self, world: World, network: Network, name: str, root: Path) -> None:
-        root.mkdir()
         self.world = world
         self.network = network
         self.name = name
         self.disk = Disk(root, world.random)
+        self.disk.format()
         self.disk.on_cut = self._cut
         self.clock_rate = 1.0 + (world.random.random() - 0.5) / 1000
         self.clock_error_seconds = 0.0
@@ -66,6 +66,11 @@ class Machine:
     @property
     def is_up(self) -> bool:
         return self.around is not None
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether its member has ceased to take part, and only closes its files."""
+        return self.member is not None and self.member.consensus._ended
 
     def look(self) -> None:
         """Record the published members that this member knows. Call it periodically."""

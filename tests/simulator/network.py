@@ -9,25 +9,28 @@ link's delay, and is held back while the link is cut. Rules that hold here:
 
 from __future__ import annotations
 
-import weakref
-from collections import Counter
-from collections.abc import Callable, Iterable
-from typing import Any, Protocol
+from collections.abc import Iterable
+from typing import Any, Final
 
-from simulator.world import World
+from mypy_extensions import mypyc_attr
 
-LATENCY_SECONDS = 0.0003
-RETRANSMISSION_SECONDS = 0.2
+from simulator.world import Event, World
+
+LATENCY_SECONDS: Final = 0.0003
+RETRANSMISSION_SECONDS: Final = 0.2
 
 
-class Connection(Protocol):
-    """A connection between two machines."""
+class Link:
+    """The way from one machine to another."""
 
-    source: str
-    target: str
-
-    def reset(self) -> None:
-        """Both ends learn that it is broken, and nothing more arrives."""
+    def __init__(self, ends: tuple[str, str]) -> None:
+        self.ends = ends
+        self.cuts = 0  # how many faults cut it
+        self.held: list[Flow] = []
+        self.normal_seconds = LATENCY_SECONDS if ends[0] != ends[1] else LATENCY_SECONDS / 10
+        self.seconds = self.normal_seconds
+        self.sent_at = -1.0  # the latest send
+        self.arrival = 0.0  # and when it arrives
 
 
 class Network:
@@ -36,46 +39,49 @@ class Network:
     def __init__(self, world: World) -> None:
         self.world = world
         self.listeners: dict[str, Any] = {}  # by address, `host:port`
-        self._cut: Counter[tuple[str, str]] = Counter()  # how many faults cut it
-        self._slow: dict[tuple[str, str], float] = {}
-        self._last: dict[tuple[str, str], tuple[float, float]] = {}  # the latest send and arrival times
+        self._links: dict[tuple[str, str], Link] = {}
         self.frail: dict[tuple[str, str], float] = {}  # probability of a reset at each delivery
-        self._held: dict[tuple[str, str], list[Flow]] = {}
         self.connections: dict[Connection, None] = {}  # those that are open, in order
         self.delivered = 0
 
-    def is_cut(self, source: str, target: str) -> bool:
-        return bool(self._cut) and self._cut[source, target] > 0
+    def link(self, source: str, target: str) -> Link:
+        link = self._links.get((source, target))
+        if link is None:
+            link = self._links[source, target] = Link((source, target))
+        return link
 
     @property
     def is_sound(self) -> bool:
         """No link is cut, slow or frail."""
-        return not self._cut and not self._slow and not self.frail
+        is_harmed = any(link.cuts or link.seconds != link.normal_seconds for link in self._links.values())
+        return not is_harmed and not self.frail
 
     def cut(self, links: Iterable[tuple[str, str]]) -> None:
-        self._cut.update(links)
+        for source, target in links:
+            self.link(source, target).cuts += 1
 
     def mend(self, links: Iterable[tuple[str, str]]) -> None:
         """Undo one `cut`. Held data is delivered on each link that is no longer cut."""
-        for link in links:
-            self._cut[link] -= 1
-            if self._cut[link] <= 0:
-                del self._cut[link]
-                for flow in self._held.pop(link, ()):
-                    flow.go_on(self.world.random.random() * RETRANSMISSION_SECONDS)
+        world = self.world
+        for source, target in links:
+            link = self.link(source, target)
+            link.cuts = max(link.cuts - 1, 0)
+            if not link.cuts:
+                held, link.held = link.held, []
+                for flow in held:
+                    world.schedule(world.now + world.random.random() * RETRANSMISSION_SECONDS, flow)
 
     def heal(self) -> None:
         """Repair all links."""
-        self._slow.clear()
         self.frail.clear()
-        self.mend([link for link, count in self._cut.items() for _ in range(count)])
+        for link in self._links.values():
+            link.seconds = link.normal_seconds
+            self.mend([link.ends] * link.cuts)
 
-    def slow_down(self, link: tuple[str, str], seconds: float | None) -> None:
+    def slow_down(self, ends: tuple[str, str], seconds: float | None) -> None:
         """Set a link's latency. None restores the default."""
-        if seconds is None:
-            self._slow.pop(link, None)
-        else:
-            self._slow[link] = seconds
+        link = self.link(*ends)
+        link.seconds = link.normal_seconds if seconds is None else seconds
 
     def reset(self, one: str, other: str) -> None:
         """Reset all connections between two machines, whatever their state."""
@@ -83,80 +89,104 @@ class Network:
             if {connection.source, connection.target} == {one, other}:
                 connection.reset()
 
-    def breaks(self, source: str, target: str) -> bool:
+    def breaks(self, link: Link) -> bool:
         """Decide whether a connection breaks at this delivery."""
-        return self.world.random.random() < self.frail.get((source, target), 0.0)
+        return self.world.random.random() < self.frail.get(link.ends, 0.0)
 
-    def arrival(self, link: tuple[str, str]) -> float:
+    def arrival(self, link: Link) -> float:
         """Return the arrival time of data sent now. Data sent together on one link arrives together."""
         now = self.world.now
-        last = self._last.get(link)
-        if last is not None and last[0] == now:
-            return last[1]
-        seconds = self._slow.get(link, LATENCY_SECONDS if link[0] != link[1] else LATENCY_SECONDS / 10)
-        arrival = now + seconds * (0.5 + self.world.random.random())
-        self._last[link] = now, arrival
-        return arrival
-
-    def hold(self, flow: Flow) -> None:
-        self._held.setdefault((flow.source, flow.target), []).append(flow)
+        if link.sent_at != now:
+            link.sent_at = now
+            link.arrival = now + link.seconds * (0.5 + self.world.random.random())
+        return link.arrival
 
 
-class Flow:
-    """One direction of one connection. It passes each sent item to `deliver`, in order."""
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Connection:
+    """A connection that `source` has opened to `target`. It carries items, each a name and some data."""
 
-    __slots__ = (
-        "_busy_for",
-        "_link",
-        "_method",
-        "_network",
-        "_owner",
-        "_queue",
-        "is_closed",
-        "source",
-        "target",
-        "unsent",
-    )
-
-    def __init__(self, network: Network, source: str, target: str, deliver: Callable[..., object]) -> None:
-        self._network = network
+    def __init__(self, network: Network, source: str, target: str) -> None:
+        self.network = network
         self.source = source
         self.target = target
-        self._link = source, target
+        self.up = Flow(network, source, target, True)
+        self.down = Flow(network, target, source, False)
+        network.connections[self] = None
+
+    def to_server(self, size: int, what: str, data: Any = None) -> None:
+        self.up.send(self, size, what, data)
+
+    def to_client(self, size: int, what: str, data: Any = None) -> None:
+        self.down.send(self, size, what, data)
+
+    def arrived(self, what: str, data: Any) -> None:
+        """An item has reached the server."""
+        raise NotImplementedError
+
+    def returned(self, what: str, data: Any) -> None:
+        """An item has reached the client."""
+        raise NotImplementedError
+
+    def reset(self) -> None:
+        """Both ends learn that it is broken, and nothing more arrives."""
+        raise NotImplementedError
+
+
+class _Item:
+    def __init__(self, arrival: float, size: int, what: str, data: Any) -> None:
+        self.arrival = arrival
+        self.size = size
+        self.what = what
+        self.data = data
+
+
+class Flow(Event):
+    """One direction of one connection. It delivers the sent items in order."""
+
+    def __init__(self, network: Network, source: str, target: str, is_up: bool) -> None:
+        self._network = network
+        self._is_up = is_up
+        self.link = network.link(source, target)
         # Only pending deliveries keep the connection alive. A reference cycle would keep every finished
         # call in memory until the run ends, because the collector is off.
-        self._owner, self._method = weakref.ref(deliver.__self__), deliver.__func__
         self._busy_for: Connection | None = None
-        self._queue: list[tuple[float, int, tuple[Any, ...]]] = []
+        self._queue: list[_Item] = []
         self.unsent = 0  # bytes that have not arrived
         self.is_closed = False
 
-    def send(self, size: int, *what: Any) -> None:
+    def send(self, connection: Connection, size: int, what: str, data: Any) -> None:
         if self.is_closed:
             return
         network = self._network
-        when = network.arrival(self._link)
-        if self._queue and when < self._queue[-1][0]:
-            when = self._queue[-1][0]
-        self._queue.append((when, size, what))
+        when = network.arrival(self.link)
+        if self._queue:
+            when = max(when, self._queue[-1].arrival)
+        self._queue.append(_Item(when, size, what, data))
         self.unsent += size
         if self._busy_for is None:
-            self._busy_for = self._owner()
-            network.world.at(when, self._arrive)
+            self._busy_for = connection
+            network.world.schedule(when, self)
+
+    def _deliver(self, what: str, data: Any) -> None:
+        connection = self._busy_for
+        assert connection is not None, "an item was pending"
+        if self._is_up:
+            connection.arrived(what, data)
+        else:
+            connection.returned(what, data)
 
     def break_off(self) -> None:
         """Break the connection. A prefix of the data in flight still arrives, and may end at any byte."""
-        queue, network = self._queue, self._network
-        whole = not network.is_cut(self.source, self.target)
+        queue, chance = self._queue, self._network.world.random
+        whole = not self.link.cuts
         while queue and whole:
-            _, _, what = queue.pop(0)
-            whole = network.world.random.random() < 0.5
+            item = queue.pop(0)
+            whole = chance.random() < 0.5
             if whole:
-                self._method(self._busy_for, *what)
-            elif what[0] == "part" and len(what[1]) > 1:
-                self._method(
-                    self._busy_for, "part", what[1][: network.world.random.randrange(1, len(what[1]))]
-                )
+                self._deliver(item.what, item.data)
+            elif item.what == "part" and len(item.data) > 1:
+                self._deliver("part", item.data[: chance.randrange(1, len(item.data))])
         self.close()
 
     def close(self) -> None:
@@ -165,24 +195,21 @@ class Flow:
         self._queue.clear()
         self.unsent = 0
 
-    def go_on(self, seconds: float) -> None:
-        self._network.world.after(seconds, self._arrive)
-
-    def _arrive(self) -> None:
+    def happen(self) -> None:
         queue, network = self._queue, self._network
-        if queue and self._link in network._cut:
-            network.hold(self)
+        if queue and self.link.cuts:
+            self.link.held.append(self)
             return
         now = network.world.now
-        if network.frail and network.breaks(*self._link):
+        if network.frail and network.breaks(self.link) and self._busy_for is not None:
             self._busy_for.reset()
             return
-        while queue and queue[0][0] <= now:
-            _, size, what = queue.pop(0)
-            self.unsent -= size
+        while queue and queue[0].arrival <= now:
+            item = queue.pop(0)
+            self.unsent -= item.size
             network.delivered += 1
-            self._method(self._busy_for, *what)
+            self._deliver(item.what, item.data)
         if queue:
-            network.world.at(queue[0][0], self._arrive)
+            network.world.schedule(queue[0].arrival, self)
         else:
             self._busy_for = None

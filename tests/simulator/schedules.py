@@ -19,7 +19,7 @@ if __name__ == "__main__":
         os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONHASHSEED": "0"})
     sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
     from simulator import archiving, past_etcd, past_here, promises
-    from simulator.surroundings import install, prepare
+    from simulator.patches import install, prepare
 
     install()
     prepare()

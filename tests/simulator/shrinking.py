@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from history import Violation
 
 from simulator.faults import Fault
+from simulator.patches import collect
 from simulator.run import Run
-from simulator.surroundings import collect
 
 TRIES_MAX = 60
 STORY_LINES_MAX = 200

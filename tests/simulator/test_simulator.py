@@ -8,8 +8,6 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -19,17 +17,20 @@ sys.path.append(str(Path(__file__).parents[1]))
 
 from simulator.defects import DEFECTS, Defect
 from simulator.disk import SECTOR, Disk, SimulatedFiles
-from simulator.network import Network
+from simulator.surroundings import idle_process
 from simulator.wire import Server, Wake
-from simulator.world import World
 
 HERE = Path(__file__).parent
 SOURCE = HERE.parents[1] / "src" / "pyetcd"
 
 
-def simulate(*arguments: str) -> str:
+def simulate(*arguments: str, simulator: Path = HERE) -> str:
     run = subprocess.run(
-        [sys.executable, str(HERE), *arguments], stdout=subprocess.PIPE, text=True, check=True, timeout=170
+        [sys.executable, str(simulator), *arguments],
+        stdout=subprocess.PIPE,
+        text=True,
+        check=True,
+        timeout=170,
     )
     return run.stdout
 
@@ -46,9 +47,10 @@ def test_compiled_and_interpreted_code_give_the_same_run(
     if not any(SOURCE.rglob("*.cpython-*.so")):
         pytest.skip("nothing is compiled")
     compiled = simulate("--seed", "7", "--run-seconds", "20")
-    shutil.copytree(SOURCE, tmp_path / "pyetcd", ignore=shutil.ignore_patterns("*.cpython-*"))
+    for source in (SOURCE, HERE, HERE.parent / "clusters"):
+        shutil.copytree(source, tmp_path / source.name, ignore=shutil.ignore_patterns("*.cpython-*"))
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    assert compiled == simulate("--seed", "7", "--run-seconds", "20")
+    assert compiled == simulate("--seed", "7", "--run-seconds", "20", simulator=tmp_path / HERE.name)
 
 
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
@@ -61,9 +63,7 @@ def test_a_defect_still_fits_the_source(defect: Defect) -> None:
 
 def test_a_call_that_is_given_up_before_it_begins_does_not_begin() -> None:
     """As below the native wire, however many events come before its end."""
-    machine = SimpleNamespace(network=Network(World(1)), name="10.0.0.1")
-    loop = SimpleNamespace(readable=lambda descriptor: None)
-    around: Any = SimpleNamespace(machine=machine, servers=[], new_descriptor=lambda: 1, loop=loop)
+    around = idle_process()
     server = Server(around, Wake(around), [], None)
     for call in (1, 2):
         server.tell(UNARY, call, payload=b"request")
@@ -75,8 +75,8 @@ def test_a_call_that_is_given_up_before_it_begins_does_not_begin() -> None:
 def test_what_is_synced_survives_a_loss_of_power_and_the_rest_does_or_does_not(tmp_path: Path) -> None:
     outcomes = set()
     for seed in range(40):
-        (tmp_path / str(seed)).mkdir()
         disk = Disk(tmp_path / str(seed), random.Random(seed))
+        disk.format()
         files = SimulatedFiles(disk)
         path = str(disk.root / "file")
         fd = files.open(path, create=True)

@@ -6,55 +6,73 @@ process's work is dropped. A suspended process's work waits until it resumes.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
-from concurrent.futures import Executor, Future
-from typing import TYPE_CHECKING, Any
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from simulator.disk import PowerCut
+from simulator.world import DirectExecutor
 
 if TYPE_CHECKING:
     from simulator.surroundings import Surroundings
     from simulator.wire import Wake
 
-START_SECONDS = 50e-6
+START_SECONDS: Final = 50e-6
+
+AnyFuture: TypeAlias = "Future[Any] | asyncio.Future[Any]"
 
 
-class Threads(Executor):
+class Threads(DirectExecutor):
     """An executor of one process."""
 
     def __init__(self, around: Surroundings) -> None:
         self._around = around
 
-    def submit(self, work: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+    def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]:
         future: Future[Any] = Future()
-        self._around.later(START_SECONDS, self._work, future, work, args, kwargs)
+        self._around.later(START_SECONDS, self._work, future, work, args)
         return future
 
-    def _work(
-        self,
-        future: Future[Any],
-        work: Callable[..., Any],
-        args: tuple[Any, ...],
-        kwargs: dict[str, Any],
-    ) -> None:
-        if not future.set_running_or_notify_cancel():
+    def start(self, future: asyncio.Future[Any], work: Callable[..., Any], args: tuple[Any, ...]) -> None:
+        self._around.later(START_SECONDS, self._work, future, work, args)
+
+    def _work(self, future: AnyFuture, work: Callable[..., Any], args: tuple[Any, ...]) -> None:
+        if future.cancelled() or (isinstance(future, Future) and not future.set_running_or_notify_cancel()):
             return
         around = self._around
         paid = around.files.spent
         around.files.spent = 0.0
-        done: Callable[..., object]
+        result, failure = None, None
         try:
-            outcome = work(*args, **kwargs)
-            done = future.set_result
+            result = work(*args)
         except PowerCut:
             return
         except BaseException as error:
-            outcome, done = error, future.set_exception
+            failure = error
         took, around.files.spent = around.files.spent, paid
-        around.once_synced(took, done, outcome)
+        around.once_synced(took, self._worked, future, result, failure)
 
-    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+    def _worked(self, future: AnyFuture, result: object, failure: BaseException | None) -> None:
+        if isinstance(future, Future):
+            _complete(future, result, failure)
+        else:
+            self._around.loop.call_soon(_complete, future, result, failure)
+
+    def __enter__(self) -> Threads:
+        return self
+
+    def __exit__(self, *_: object) -> None:
         """Do nothing: there are no real threads to join."""
+
+
+def _complete(future: AnyFuture, result: object, failure: BaseException | None) -> None:
+    if future.cancelled():
+        return
+    if failure is None:
+        future.set_result(result)
+    else:
+        future.set_exception(failure)
 
 
 class Appender:
@@ -137,5 +155,5 @@ class Appender:
             queue, self._queue = self._queue, []
             for fd, offset, data, _ in queue:
                 files.pwrite(fd, data, offset)
-            for fd in dict.fromkeys([*synced, *(fd for fd, _, _, sync in queue if sync)]):
+            for fd in dict.fromkeys([*synced, *[fd for fd, _, _, sync in queue if sync]]):
                 files.fdatasync(fd)

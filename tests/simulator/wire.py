@@ -9,8 +9,9 @@ arrives, after it, or during the response. As in the native wire, events queue u
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
+
+from mypy_extensions import mypyc_attr
 
 from pyetcd._native import (
     CANCEL,
@@ -24,17 +25,16 @@ from pyetcd._native import (
     WRITABLE,
     Meta,
 )
-from simulator.network import Flow
+from simulator.network import Connection, Network
 
 if TYPE_CHECKING:
     from simulator.surroundings import Surroundings
 
 Body = bytes | Sequence[bytes]
 Headers = Sequence[tuple[str, str]]
-UNAVAILABLE = 14
-UNIMPLEMENTED = 12
-CLOSED = "transport is closing"
-BEGINNINGS = frozenset((UNARY, OPEN, HTTP))  # events that a call begins with
+UNAVAILABLE: Final = 14
+CLOSED: Final = "transport is closing"
+BEGINNINGS: Final = frozenset((UNARY, OPEN, HTTP))  # events that a call begins with
 
 
 def _lowered(headers: Headers) -> Headers:
@@ -46,30 +46,30 @@ def joined(body: Body) -> bytes:
     return body if isinstance(body, bytes) else b"".join(body)
 
 
-@dataclass(slots=True)
 class Request:
     """`_native.HttpRequest`."""
 
-    method: str
-    target: str
-    headers: Headers
-    body: bytes
+    def __init__(self, method: str, target: str, headers: Headers, body: bytes) -> None:
+        self.method = method
+        self.target = target
+        self.headers = headers
+        self.body = body
 
 
-@dataclass(slots=True)
 class Response:
     """`_native.HttpResponse`."""
 
-    status: int
-    headers: Headers
-    body: bytes
+    def __init__(self, status: int, headers: Headers, body: bytes) -> None:
+        self.status = status
+        self.headers = headers
+        self.body = body
 
 
 class Wake:
     """`_native.Wake`: its descriptor is a number that only simulated loops know."""
 
     def __init__(self, around: Surroundings) -> None:
-        self._around = around
+        self._loop = around.loop
         self._fd = around.new_descriptor()
         self._rung = False
 
@@ -82,7 +82,7 @@ class Wake:
     def ring(self) -> None:
         if not self._rung:
             self._rung = True
-            self._around.loop.readable(self._fd)
+            self._loop.readable(self._fd)
 
 
 class Server:
@@ -99,8 +99,8 @@ class Server:
         **_: object,
     ) -> None:
         self.around = around
-        self.network = around.machine.network
-        self.name = around.machine.name
+        self.network: Network = around.network
+        self.name = around.name
         self.methods = {name: (place, streams) for place, (name, streams) in enumerate(methods)}
         self.streamed_paths = frozenset(streamed_paths)
         self.backlog_bytes = 1 << 20
@@ -272,11 +272,11 @@ class Server:
         return list(calls.values())
 
 
-class Exchange:
+class Exchange(Connection):
     """A request of one member to another, and its answer."""
 
     def __init__(self, dialler: Server, address: str, request: Request, stream: bool, upload: bool) -> None:
-        network = dialler.network
+        super().__init__(dialler.network, dialler.name, address.rpartition(":")[0])
         self._dialler = dialler
         self._address = address
         self._request = request
@@ -288,15 +288,11 @@ class Exchange:
         self._head: tuple[int, Headers] | None = None
         self._gathered: list[bytes] = []
         self._is_over = False
-        self._moved_at = network.world.now
-        self.source, self.target = dialler.name, address.rpartition(":")[0]
-        self._up = Flow(network, self.source, self.target, self._arrived)
-        self._down = Flow(network, self.target, self.source, self._returned)
-        network.connections[self] = None
+        self._moved_at = self.network.world.now
 
     def begin(self, connect_timeout: float, idle_timeout: float, timeout: float) -> None:
         around = self._dialler.around
-        self._up.send(len(self._request.body) + 200, "request", None)
+        self.to_server(len(self._request.body) + 200, "request")
         if connect_timeout:
             around.later(connect_timeout, self._connect_timed_out)
         if idle_timeout:
@@ -312,7 +308,7 @@ class Exchange:
         """Fail the exchange if it has been idle for `idle_timeout`."""
         if self._is_over:
             return
-        world = self._dialler.network.world
+        world = self.network.world
         left = self._moved_at + idle_timeout - world.now
         if left <= 0:
             self._fail("i/o timeout")
@@ -321,7 +317,7 @@ class Exchange:
 
     # At the server
 
-    def _arrived(self, what: str, data: Any) -> None:
+    def arrived(self, what: str, data: Any) -> None:
         if what == "request":
             self._accepted()
             return
@@ -330,7 +326,7 @@ class Exchange:
             return
         if what == "part":
             server.tell(MESSAGE, self._served, payload=data)
-            if self._up.unsent < self._dialler.backlog_bytes:
+            if self.up.unsent < self._dialler.backlog_bytes:
                 self._dialler.tell(WRITABLE, self.call)
         elif what == "end":
             server.tell(HALF_CLOSE, self._served)
@@ -340,9 +336,9 @@ class Exchange:
 
     def _accepted(self) -> None:
         request = self._request
-        server = self._dialler.network.listeners.get(self._address)
+        server = self.network.listeners.get(self._address)
         if server is None or server.is_closed:
-            self._down.send(0, "failed", f"dial tcp {self._address}: connect: connection refused")
+            self.to_client(0, "failed", f"dial tcp {self._address}: connect: connection refused")
             return
         self._server = server
         self._served = server.add(self)
@@ -361,11 +357,11 @@ class Exchange:
             server.tell(HALF_CLOSE, self._served)
 
     def answer(self, status: int, headers: Headers, body: bytes, end: bool) -> None:
-        self._down.send(len(body) + 200, "head", (status, _lowered(headers)))
+        self.to_client(len(body) + 200, "head", (status, _lowered(headers)))
         if body:
-            self._down.send(len(body), "part", body)
+            self.to_client(len(body), "part", body)
         if end:
-            self._down.send(0, "end", None)
+            self.to_client(0, "end")
             self._server_done()
 
     def _server_done(self) -> None:
@@ -374,7 +370,7 @@ class Exchange:
 
     # At the dialler
 
-    def _returned(self, what: str, data: Any) -> None:
+    def returned(self, what: str, data: Any) -> None:
         if self._is_over:
             return
         dialler, call = self._dialler, self.call
@@ -384,7 +380,7 @@ class Exchange:
         elif what == "head":
             self._head = data
             if self._stream:
-                dialler.tell(RESPONSE, call, payload=Response(*data, b""))
+                dialler.tell(RESPONSE, call, payload=Response(data[0], data[1], b""))
         elif what == "part":
             if self._stream:
                 dialler.tell(MESSAGE, call, payload=data)
@@ -396,7 +392,8 @@ class Exchange:
                 dialler.tell(HALF_CLOSE, call)
             else:
                 assert self._head is not None, "an answer has a head"
-                dialler.tell(RESPONSE, call, payload=Response(*self._head, b"".join(self._gathered)))
+                status, headers = self._head
+                dialler.tell(RESPONSE, call, payload=Response(status, headers, b"".join(self._gathered)))
 
     def _fail(self, reason: str) -> None:
         if not self._is_over:
@@ -406,16 +403,16 @@ class Exchange:
     def _end(self) -> None:
         """End the exchange on the dialler's side."""
         self._is_over = True
-        self._dialler.network.connections.pop(self, None)
-        self._down.close()
+        self.network.connections.pop(self, None)
+        self.down.close()
         self._dialler.over(self.call)
 
     # At either end
 
     def send(self, by: Server, data: bytes) -> int:
-        flow = self._up if by is self._dialler else self._down
-        self._moved_at = by.network.world.now
-        flow.send(len(data), "part", data)
+        flow = self.up if by is self._dialler else self.down
+        self._moved_at = self.network.world.now
+        flow.send(self, len(data), "part", data)
         return flow.unsent
 
     def end_body(self, by: Server, code: int) -> None:
@@ -424,14 +421,17 @@ class Exchange:
                 by.over(self.call)
                 self.broken(by)
             else:
-                self._up.send(0, "end", None)
+                self.to_server(0, "end")
         else:
-            self._down.send(0, *(("failed", "unexpected EOF") if code else ("end", None)))
+            if code:
+                self.to_client(0, "failed", "unexpected EOF")
+            else:
+                self.to_client(0, "end")
             self._server_done()
 
     def reset(self) -> None:
-        self._up.break_off()
-        self._down.break_off()
+        self.up.break_off()
+        self.down.break_off()
         if self._server is not None and self._served in self._server._calls:
             self._server.over(self._served)
             self._server.tell(CANCEL, self._served)
@@ -442,12 +442,13 @@ class Exchange:
     def broken(self, by: Server) -> None:
         if by is self._dialler:
             self._end()
-            self._up.send(0, "gone", None)
+            self.to_server(0, "gone")
         else:
-            self._down.send(0, "failed", "EOF")
+            self.to_client(0, "failed", "EOF")
 
 
-class GrpcCall:
+@mypyc_attr(allow_interpreted_subclasses=True)
+class GrpcCall(Connection):
     """A client's call. It calls `told("message", bytes)` for each response, then
     `told("end", (code, text))`."""
 
@@ -462,9 +463,7 @@ class GrpcCall:
         payload: bytes | None = None,
     ) -> None:
         """With a payload the call is unary."""
-        network = client.machine.network
-        self._client = client.machine.name
-        self._network = network
+        super().__init__(client.network, client.name, address.rpartition(":")[0])
         self._address = address
         self._method = method
         self._told = told
@@ -474,40 +473,36 @@ class GrpcCall:
         self._served = 0
         self.is_over = False
         self.was_answered = False  # the server has replied, even if the reply was lost
-        self.source, self.target = self._client, address.rpartition(":")[0]
-        self._up = Flow(network, self.source, self.target, self._arrived)
-        self._down = Flow(network, self.target, self.source, self._returned)
-        self._up.send(len(payload or b"") + 100, "open", payload)
-        network.connections[self] = None
+        self.to_server(len(payload or b"") + 100, "open", payload)
 
     # The client
 
     def message(self, payload: bytes) -> None:
-        self._up.send(len(payload), "message", payload)
+        self.to_server(len(payload), "message", payload)
 
     def half_close(self) -> None:
-        self._up.send(0, "half-close", None)
+        self.to_server(0, "half-close")
 
     def cancel(self) -> None:
         """Cancel the call. `told` is not called again."""
         if not self.is_over:
             self._end()
-            self._up.send(0, "cancel", None)
+            self.to_server(0, "cancel")
 
     def _end(self) -> None:
         self.is_over = True
-        self._network.connections.pop(self, None)
+        self.network.connections.pop(self, None)
 
     def reset(self) -> None:
-        self._up.break_off()
-        self._down.break_off()
+        self.up.break_off()
+        self.down.break_off()
         server = self._server
         if server is not None and self._served in server._calls:
             server.over(self._served)
             server.tell(CANCEL, self._served)
-        self._returned("end", (UNAVAILABLE, "error reading from server: connection reset by peer"))
+        self.returned("end", (UNAVAILABLE, "error reading from server: connection reset by peer"))
 
-    def _returned(self, what: str, data: Any) -> None:
+    def returned(self, what: str, data: Any) -> None:
         if self.is_over:
             return
         if what == "end":
@@ -516,7 +511,7 @@ class GrpcCall:
 
     # The server
 
-    def _arrived(self, what: str, payload: Any) -> None:
+    def arrived(self, what: str, payload: Any) -> None:
         if what == "open":
             self._opened(payload)
             return
@@ -530,23 +525,23 @@ class GrpcCall:
             server.tell(MESSAGE if what == "message" else HALF_CLOSE, self._served, payload=payload)
 
     def _opened(self, payload: bytes | None) -> None:
-        server = self._network.listeners.get(self._address)
+        server = self.network.listeners.get(self._address)
         if server is None or server.is_closed:
             refused = f"connection error: dial tcp {self._address}: connect: connection refused"
-            self._down.send(0, "end", (UNAVAILABLE, refused))
+            self.to_client(0, "end", (UNAVAILABLE, refused))
             return
         place, _ = server.methods[self._method]
         self._server = server
         self._served = server.add(self)
         meta = Meta(
-            peer=f"{self._client}:50000",
+            peer=f"{self.source}:50000",
             authority=self._address,
             headers=list(self._metadata),
             timeout_seconds=self._timeout_seconds,
         )
         server.tell(OPEN if payload is None else UNARY, self._served, place, payload, meta)
         if self._timeout_seconds is not None:
-            self._network.world.after(self._timeout_seconds, self._timed_out, server)
+            self.network.world.after(self._timeout_seconds, self._timed_out, server)
 
     def _timed_out(self, server: Server) -> None:
         """Cancel the call at its deadline, as the wire does even without a word from the client."""
@@ -556,18 +551,18 @@ class GrpcCall:
 
     def reply(self, body: bytes) -> None:
         self.was_answered = True
-        self._down.send(len(body), "message", body)
-        self._down.send(0, "end", (0, ""))
+        self.to_client(len(body), "message", body)
+        self.to_client(0, "end", (0, ""))
 
     def finish(self, code: int, message: str) -> None:
-        self._down.send(0, "end", (code, message))
+        self.to_client(0, "end", (code, message))
 
     def send(self, by: Server, data: bytes) -> int:
-        self._down.send(len(data), "message", data)
-        return self._down.unsent
+        self.to_client(len(data), "message", data)
+        return self.down.unsent
 
     def end_body(self, by: Server, code: int) -> None:
         raise NotImplementedError("a call is finished")
 
     def broken(self, by: Server) -> None:
-        self._down.send(0, "end", (UNAVAILABLE, CLOSED))
+        self.to_client(0, "end", (UNAVAILABLE, CLOSED))

@@ -16,13 +16,35 @@ import asyncio
 import random
 from collections import deque
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Executor
+from concurrent.futures import Future
 from contextvars import Context
-from functools import partial
 from heapq import heappop, heappush
-from typing import Any
+from typing import Any, Final, Protocol, cast
 
-TURN_SECONDS = 20e-6
+TURN_SECONDS: Final = 20e-6
+_set_running_loop: Final[Callable[[object], None]] = asyncio._set_running_loop  # type: ignore[assignment]
+
+
+class Executor(Protocol):
+    def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]: ...
+
+
+class DirectExecutor:
+    """An executor that completes the loop's futures itself. `asyncio.wrap_future` costs ten times as much."""
+
+    def start(self, future: asyncio.Future[Any], work: Callable[..., Any], args: tuple[Any, ...]) -> None:
+        raise NotImplementedError
+
+
+class Event:
+    """A call that is due at some time."""
+
+    def __init__(self, run: Callable[..., object], args: tuple[object, ...]) -> None:
+        self.run = run
+        self.args = args
+
+    def happen(self) -> None:
+        self.run(*self.args)
 
 
 class World:
@@ -32,41 +54,57 @@ class World:
         self.random = random.Random(seed)
         self.now = 0.0
         self.turns = 0
-        self._events: list[tuple[float, int, Callable[..., object], tuple[object, ...]]] = []
-        self._count = 0
+        self._due: deque[Event] = deque()
+        # A heap of plain numbers costs a third of one of tuples.
+        self._times: list[float] = []
+        self._later: dict[float, list[Event]] = {}
 
     def at(self, when: float, run: Callable[..., object], *args: object) -> None:
-        self._count += 1
-        heappush(self._events, (when if when > self.now else self.now, self._count, run, args))
+        self.schedule(when, Event(run, args))
 
     def after(self, seconds: float, run: Callable[..., object], *args: object) -> None:
-        self._count += 1
-        heappush(self._events, (self.now + seconds, self._count, run, args))
+        self.schedule(self.now + seconds, Event(run, args))
+
+    def schedule(self, when: float, event: Event) -> None:
+        if when <= self.now:
+            self._due.append(event)
+        elif (others := self._later.get(when)) is not None:
+            others.append(event)
+        else:
+            self._later[when] = [event]
+            heappush(self._times, when)
+
+    def is_idle(self) -> bool:
+        """Whether no event is due now."""
+        return not self._due
 
     def skip(self, seconds: float) -> None:
         """Move the clock forward without running anything. Overdue events then run late, in their order."""
-        self.now += seconds
-        events = sorted(self._events)
-        self._events.clear()
-        for when, _, run, args in events:
-            self.at(when, run, *args)
+        end = self.now + seconds
+        while self._times and self._times[0] <= end:
+            self._go_to_next()
+        self.now = end
+
+    def _go_to_next(self) -> None:
+        when = heappop(self._times)
+        self.now = when
+        for event in self._later.pop(when):
+            self._due.append(event)
 
     def advance(self, until: float, stop: Callable[[], bool] | None = None) -> None:
         """Run events up to the time `until`, or until `stop()` is true."""
-        events, pop = self._events, heappop
-        while events and events[0][0] <= until:
-            if stop is not None and stop():
-                return
-            self.now, _, run, args = pop(events)
-            run(*args)
-        if stop is None or not stop():
-            self.now = max(self.now, until)
+        due, times = self._due, self._times
+        while stop is None or not stop():
+            if not due:
+                if not times or times[0] > until:
+                    self.now = max(self.now, until)
+                    return
+                self._go_to_next()
+            due.popleft().happen()
 
 
 class Handle:
     """A callback or a timer. asyncio's own handles cost several times as much to make and to run."""
-
-    __slots__ = ("args", "callback", "context", "due")
 
     def __init__(
         self,
@@ -90,8 +128,28 @@ class Handle:
         return self.due
 
 
-class Loop(asyncio.AbstractEventLoop):
-    """One process's loop. `enter` and `leave` are called around its turns."""
+class _Alarm(Event):
+    """The moment at which a timer is due."""
+
+    def __init__(self, loop: Loop, timer: Handle) -> None:
+        self._loop = loop
+        self._timer = timer
+
+    def happen(self) -> None:
+        self._loop.due(self._timer)
+
+
+class _Turn(Event):
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+
+    def happen(self) -> None:
+        self._loop.turn()
+
+
+class Loop:
+    """One process's loop, with as much of asyncio's interface as is used. `enter` and `leave` are called
+    around its turns."""
 
     def __init__(
         self,
@@ -111,9 +169,10 @@ class Loop(asyncio.AbstractEventLoop):
         self._enter = enter
         self._leave = leave
         self._ready: deque[Handle] = deque()
+        self._turn = _Turn(self)
         self._turn_asked = False
         self._free_at = 0.0
-        self._readers: dict[int, Callable[[], object]] = {}
+        self._readers: dict[int, Handle] = {}
         self._executor: Executor | None = None
         self._exception_handler: Callable[[Loop, dict[str, Any]], object] | None = None
         self.suspended = False
@@ -127,53 +186,52 @@ class Loop(asyncio.AbstractEventLoop):
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        return self.call_at(self.time() + delay, callback, *args, context=context)
+        return self._set(Handle(callback, args, context, self.time() + delay))
 
     def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        timer = Handle(callback, args, context, when)
+        return self._set(Handle(callback, args, context, when))
+
+    def _set(self, timer: Handle) -> Handle:
         if not self.dead:
-            self._world.at(self._since + (when - self._began) / self._rate, self._due, timer)
+            self._world.schedule(self._since + (timer.due - self._began) / self._rate, _Alarm(self, timer))
         return timer
 
-    def _due(self, timer: Handle) -> None:
+    def due(self, timer: Handle) -> None:
         if timer.callback is None or self.dead:
             return
         self._ready.append(timer)
         world = self._world
-        if (
-            self._turn_asked
-            or self._free_at > world.now
-            or (world._events and world._events[0][0] <= world.now)
-        ):
+        if self._turn_asked or self._free_at > world.now or not world.is_idle():
             self._ask_turn()
         else:
-            self._turn()  # it would be the next event, so it need not go through the queue
+            self.turn()  # it would be the next event, so it need not go through the queue
 
     # Turns
 
     def call_soon(
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        handle = Handle(callback, args, context)
+        return self._queue(Handle(callback, args, context))
+
+    def call_soon_threadsafe(
+        self, callback: Callable[..., object], *args: Any, context: Context | None = None
+    ) -> Handle:
+        return self._queue(Handle(callback, args, context))
+
+    def _queue(self, handle: Handle) -> Handle:
         if not self.dead:
             self._ready.append(handle)
-            if not self._turn_asked:
-                self._ask_turn()
+            self._ask_turn()
         return handle
-
-    call_soon_threadsafe = call_soon
 
     def _ask_turn(self) -> None:
         if not self._turn_asked and not self.suspended:
             self._turn_asked = True
-            world = self._world  # `World.at`, inlined for the most frequent event
-            world._count += 1
-            when = self._free_at if self._free_at > world.now else world.now
-            heappush(world._events, (when, world._count, self._turn, ()))
+            self._world.schedule(self._free_at, self._turn)
 
-    def _turn(self) -> None:
+    def turn(self) -> None:
         self._turn_asked = False
         if self.dead or self.suspended:
             return
@@ -181,7 +239,7 @@ class Loop(asyncio.AbstractEventLoop):
         self._world.turns += 1
         self._free_at = self._world.now + self.turn_seconds
         self._enter()
-        asyncio._set_running_loop(self)
+        _set_running_loop(self)
         try:
             for _ in range(len(ready)):
                 handle = ready.popleft()
@@ -202,7 +260,7 @@ class Loop(asyncio.AbstractEventLoop):
                 if self.dead:
                     return
         finally:
-            asyncio._set_running_loop(None)
+            _set_running_loop(None)
             self._leave()
         if ready:
             self._ask_turn()
@@ -224,56 +282,54 @@ class Loop(asyncio.AbstractEventLoop):
         self.dead = True
         running = asyncio._get_running_loop()  # the caller's loop
         self._enter()
-        asyncio._set_running_loop(self)
+        _set_running_loop(self)
         try:
             self._ready.clear()
             self._readers.clear()
         finally:
-            asyncio._set_running_loop(running)
+            _set_running_loop(running)
             self._leave()
 
     # Descriptors: those of `wire.Wake`
 
     def add_reader(self, fd: int, callback: Callable[..., object], *args: Any) -> None:
-        self._readers[fd] = partial(callback, *args)
+        self._readers[fd] = Handle(callback, args, None)
 
     def remove_reader(self, fd: int) -> bool:
-        return self._readers.pop(fd, None) is not None
+        reader = self._readers.pop(fd, None)
+        if reader is not None:
+            reader.cancel()
+        return reader is not None
 
     def readable(self, fd: int) -> None:
         """Schedule the reader of `fd`."""
-        self.call_soon(self._read, fd)
-
-    def _read(self, fd: int) -> None:
         reader = self._readers.get(fd)
         if reader is not None:
-            reader()
-
-    def add_writer(self, fd: int, callback: Callable[..., object], *args: Any) -> None:
-        raise NotImplementedError("nobody here writes to descriptors")
-
-    def remove_writer(self, fd: int) -> bool:
-        return False
+            self._queue(reader)
 
     # The rest of the loop interface that asyncio and the member use
 
     def create_future(self) -> asyncio.Future[Any]:
-        return asyncio.Future(loop=self)
+        return asyncio.Future(loop=cast(Any, self))
 
     def create_task(
         self, coro: Coroutine[Any, Any, Any], *, name: str | None = None, context: Context | None = None
     ) -> asyncio.Task[Any]:
-        return asyncio.Task(coro, loop=self, name=name or "task", context=context)
+        return asyncio.Task(coro, loop=cast(Any, self), name=name or "task", context=context)
 
     def set_default_executor(self, executor: Executor) -> None:
         self._executor = executor
 
-    def run_in_executor(  # type: ignore[override]
+    def run_in_executor(
         self, executor: Executor | None, func: Callable[..., Any], *args: Any
     ) -> asyncio.Future[Any]:
         executor = executor or self._executor
         assert executor is not None, "a process has threads"
-        return asyncio.wrap_future(executor.submit(func, *args), loop=self)
+        if isinstance(executor, DirectExecutor):
+            future = self.create_future()
+            executor.start(future, func, args)
+            return future
+        return asyncio.wrap_future(executor.submit(func, *args), loop=cast(Any, self))
 
     def get_debug(self) -> bool:
         return False
@@ -284,7 +340,7 @@ class Loop(asyncio.AbstractEventLoop):
     def is_closed(self) -> bool:
         return self.dead
 
-    def set_exception_handler(self, handler: Callable[[Loop, dict[str, Any]], object] | None) -> None:  # type: ignore[override]
+    def set_exception_handler(self, handler: Callable[[Loop, dict[str, Any]], object] | None) -> None:
         self._exception_handler = handler
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
@@ -294,6 +350,3 @@ class Loop(asyncio.AbstractEventLoop):
             self._exception_handler(self, context)
             return
         raise RuntimeError(context.get("message")) from context.get("exception")
-
-    async def shutdown_asyncgens(self) -> None:
-        """None are left open here."""

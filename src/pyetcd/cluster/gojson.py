@@ -13,11 +13,12 @@ from collections.abc import Iterable
 _ESCAPED = str.maketrans(
     {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", "\u2029": "\\u2029"}
 )
+_encode = json.JSONEncoder(ensure_ascii=False).encode  # `json.dumps` would make an encoder for each call
 
 
 def string(text: str) -> str:
     """A JSON string."""
-    return json.dumps(text, ensure_ascii=False).translate(_ESCAPED)
+    return _encode(text).translate(_ESCAPED)
 
 
 def strings(texts: Iterable[str]) -> str:

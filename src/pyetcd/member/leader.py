@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
+from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.urls import Url, UrlError, parse_urls
 from pyetcd.peer.calls import CallFailed
@@ -31,6 +32,8 @@ class Leader:
         self._timeout_seconds = timeout_seconds
         self._changed = asyncio.Event()
         self._room = asyncio.Semaphore(ASKED_AT_ONCE)
+        self._known: Member | None = None  # the leader whose URLs were parsed last; members are immutable
+        self._known_urls: list[Url] = []
 
     def changed(self) -> None:
         """Wake the requests that wait for a leader."""
@@ -60,8 +63,10 @@ class Leader:
             await self._changed.wait()
         if leader.id == self._cluster.local_id:
             raise WeLead
-        try:
-            urls = list(parse_urls(leader.peer_urls or ()))
-        except UrlError:
-            raise errors.NO_LEADER from None
-        return urls
+        if leader is not self._known:
+            try:
+                self._known_urls = list(parse_urls(leader.peer_urls or ()))
+            except UrlError:
+                raise errors.NO_LEADER from None
+            self._known = leader
+        return self._known_urls

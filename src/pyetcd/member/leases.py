@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
 from google.protobuf.message import Message
 
@@ -31,7 +31,7 @@ from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest, LeaseRevokeRequest
 
 REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 CHECKPOINT = InternalRaftRequest.LEASE_CHECKPOINT_FIELD_NUMBER
-APPLY_TIMEOUT_SECONDS = 1.0  # as etcd's applyTimeout
+APPLY_TIMEOUT_SECONDS: Final = 1.0  # as etcd's applyTimeout
 
 Run = Callable[[], object]
 Fail = Callable[[Exception], object]

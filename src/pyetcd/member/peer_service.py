@@ -38,6 +38,10 @@ class PeerService:
         self._member.identity.require_admin_token(token)
         return await self._member.promote(member_id, token)
 
+    @property
+    def is_caught_up(self) -> bool:
+        return self._leases.is_applied
+
     async def catch_up(self) -> None:
         try:
             await wait_for(self._leases.when_applied)

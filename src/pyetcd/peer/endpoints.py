@@ -101,6 +101,10 @@ class Serving(Protocol):
         """Promote a learner with the client's token, here or at the leader. Return the resulting members, or
         raise EtcdError."""
 
+    @property
+    def is_caught_up(self) -> bool:
+        """Whether all committed entries are applied."""
+
     async def catch_up(self) -> None:
         """Wait until the current commit index is applied. May be cancelled or raise TimeoutError."""
 
@@ -247,6 +251,8 @@ class Endpoints:
 
     async def _has_caught_up(self) -> bool:
         """Wait until the current commit index is applied. Return False on timeout."""
+        if self._serving.is_caught_up:
+            return True
         try:
             async with asyncio.timeout(APPLY_TIMEOUT_SECONDS):
                 await self._serving.catch_up()

@@ -9,6 +9,7 @@ Malformed input always raises `InvalidMessage`.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -37,6 +38,8 @@ from pyetcd.raft.types import (
     SnapshotMetadata,
 )
 
+IDS_CACHED: Final = 64
+
 _P = TypeVar("_P", bound=ProtobufMessage)
 _NUMBERS: Final = frozenset((1, 2, 3, 4, 5, 6, 8, 10, 11, 13))  # fields of Message that are numbers
 _TYPES: Final = list(MessageType)  # by number
@@ -50,6 +53,17 @@ _TERM: Final = 0x10
 _INDEX: Final = 0x18
 _DATA: Final = 0x22
 _MESSAGE_ENTRIES: Final = b"\x3a"  # field 7 of Message, length-delimited
+
+
+# Member IDs have 64 bits, and arithmetic on such numbers allocates at each step: 0.7 us for one ID.
+@lru_cache(IDS_CACHED)
+def _encode_id(id: int) -> bytes:
+    return varint(id)
+
+
+@lru_cache(IDS_CACHED)
+def _decode_id(encoded: bytes) -> int:
+    return varint_of(encoded, 0, len(encoded))
 
 
 def entry_head(entry: Entry) -> bytes:
@@ -85,11 +99,15 @@ def encode_message(message: Message) -> bytes:
 
 def encode_message_parts(message: Message) -> list[bytes]:
     """Encode a message as a list of parts, without copying the entries' data."""
-    head = (
-        b"\x08" + varint(message.type) + b"\x10" + varint(message.to) + b"\x18" + varint(message.from_)
-        + b"\x20" + varint(message.term) + b"\x28" + varint(message.log_term)
-        + b"\x30" + varint(message.index) + b"\x40" + varint(message.commit)
-    )  # fmt: skip
+    head = b"\x08%b\x10%b\x18%b\x20%b\x28%b\x30%b\x40%b" % (
+        varint(message.type),
+        _encode_id(message.to),
+        _encode_id(message.from_),
+        varint(message.term),
+        varint(message.log_term),
+        varint(message.index),
+        varint(message.commit),
+    )
     if message.snapshot is not None:
         head += field_bytes(9, _snapshot_pb(message.snapshot).SerializeToString())
     head += (b"\x50\x01\x58" if message.reject else b"\x50\x00\x58") + varint(message.reject_hint)
@@ -145,7 +163,7 @@ def _short_message(data: bytes) -> Message | None:
             behind = at + 11
             if tag not in (_TO, _FROM) or behind > end or data[behind - 1] != 1:
                 return None
-        number = varint_of(data, at + 1, behind)
+        number = _decode_id(data[at + 1 : behind]) if tag in (_TO, _FROM) else varint_of(data, at + 1, behind)
         at = behind
         if tag in (_CONTEXT, _ENTRIES):
             at += number

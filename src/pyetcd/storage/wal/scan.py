@@ -12,7 +12,6 @@ from __future__ import annotations
 import re
 from array import array
 from collections.abc import Callable
-from dataclasses import field
 from itertools import pairwise
 from typing import Generic, TypeVar
 
@@ -64,7 +63,6 @@ class Stop:
     damage: str = ""
 
 
-@cold_dataclass()
 class Contents(Generic[E]):
     """The content of one segment.
 
@@ -72,17 +70,18 @@ class Contents(Generic[E]):
     `offsets` holds the file offset of each entry's frame.
     """
 
-    segment: Segment
-    entries: list[E] = field(default_factory=list)
-    runs: list[tuple[int, int]] = field(default_factory=list)
-    offsets: array[int] = field(default_factory=lambda: array("Q"))
-    markers: list[tuple[Marker, int]] = field(default_factory=list)  # with the offset of each
-    metadata: bytes | None = None
-    state: bytes | None = None  # the last hard state, encoded
-    secret: bytes = b""  # of the marks in it
-    first_crc: int = 0
-    last_crc: int = 0
-    stop: Stop = field(default_factory=lambda: Stop(0))
+    def __init__(self, segment: Segment) -> None:
+        self.segment = segment
+        self.entries: list[E] = []
+        self.runs: list[tuple[int, int]] = []
+        self.offsets: array[int] = array("Q")
+        self.markers: list[tuple[Marker, int]] = []  # with the offset of each
+        self.metadata: bytes | None = None
+        self.state: bytes | None = None  # the last hard state, encoded
+        self.secret = b""  # of the marks in it
+        self.first_crc = 0
+        self.last_crc = 0
+        self.stop = Stop(0)
 
     @property
     def last_index(self) -> int:

@@ -1,0 +1,145 @@
+"""Injects the simulated environment into the production code.
+
+`install` replaces the executable's operating system dependencies with factories, which use the surroundings
+of the process that is running at that moment.
+"""
+
+from __future__ import annotations
+
+import gc
+import random
+import sys
+import time as real_time
+import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import bcrypt
+
+from pyetcd import logs
+from pyetcd.api import metrics_port, server
+from pyetcd.cli.etcd import run
+from pyetcd.cluster.urls import Url
+from pyetcd.listen import Sockets
+from pyetcd.logs import lines
+from pyetcd.member import loop_lag
+from pyetcd.member.member import Member
+from pyetcd.member.opening import open_member
+from pyetcd.peer import wire as peer_wire
+from simulator import limits
+from simulator.surroundings import RUNNING, current
+from simulator.threads import Appender, Threads
+from simulator.wire import Server, Wake
+
+LAG_SECONDS = 2.0  # interval of the loop lag timer, which also gathers metrics
+SEGMENT_BYTES = 64 << 10  # small, because a start reads a whole log segment
+
+
+class _Sink:
+    """Routes log lines to the simulated process that wrote them."""
+
+    def write(self, level: int, line: bytes) -> bool:
+        if RUNNING:
+            around = RUNNING[-1]
+            if not around.loop.dead:
+                around.log(level, line)
+        return True
+
+    def takes(self, line: bytes) -> bool:
+        return True
+
+    def close(self) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class _Socket:
+    """A fake socket for `listen.Entrance`. Its descriptor is the address itself."""
+
+    address: str
+
+    def detach(self) -> str:
+        return self.address
+
+    def close(self) -> None: ...
+
+
+class _Sockets(Sockets):
+    def _bind(self, url: Url) -> tuple[Any, bool]:
+        return _Socket(url.host), True
+
+
+def install(level: str = "warn") -> None:
+    """Patch the production modules. Call once per Python process, before creating any member."""
+    limits.lower()
+    run.OsFiles = lambda: current().files  # type: ignore[attr-defined, assignment]
+    run.ThreadPoolExecutor = lambda *_: Threads(current())  # type: ignore[attr-defined, assignment]
+    run.Appender = lambda wake: Appender(current(), wake)  # type: ignore[attr-defined, assignment]
+    run.Sockets = _Sockets  # type: ignore[attr-defined, misc]
+    run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)  # type: ignore[attr-defined, assignment]
+    run.open_member = partial(open_member, segment_bytes=SEGMENT_BYTES)  # type: ignore[attr-defined]
+    loop_lag.INTERVAL_SECONDS = LAG_SECONDS  # type: ignore[misc]
+    run.Member = _member  # type: ignore[attr-defined, assignment, misc]
+    chance = SimpleNamespace(Random=_random, SystemRandom=_random)
+    times = SimpleNamespace(
+        time=lambda: current().unix_time(),
+        time_ns=lambda: int(current().unix_time() * 1e9) if RUNNING else 0,
+        monotonic=lambda: current().loop.time() if RUNNING else 0.0,
+        localtime=real_time.gmtime,
+        gmtime=real_time.gmtime,
+        strftime=real_time.strftime,
+    )
+    for module in (run, server):
+        module.random = chance  # type: ignore[attr-defined]
+    for module in (run, lines):
+        module.time = times  # type: ignore[attr-defined]
+    for module in (run, peer_wire, server, metrics_port):
+        module.Wake = lambda: Wake(current())  # type: ignore[attr-defined]
+        module.Server = lambda *args, **settings: Server(current(), *args, **settings)  # type: ignore[attr-defined]
+    bcrypt.gensalt = _salt
+    logs.aside = _aside
+    logs.setup(level, "json", [_Sink()])
+
+
+@contextmanager
+def _aside() -> Iterator[None]:
+    around = current()
+    around.logs_aside = True
+    yield
+    around.logs_aside = False
+
+
+def _member(*arguments: Any) -> Member:
+    """Create a member and expose it to the checks."""
+    member = Member(*arguments)
+    current().machine.member = member
+    return member
+
+
+def _random() -> random.Random:
+    return random.Random(current().chance.random())
+
+
+def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
+    """Return a bcrypt salt from the seed. A log record's length depends on its contents."""
+    chance = current().chance
+    letters = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+    salt = bytes([*chance.choices(letters, k=21), chance.choice(b".Oeu")])  # the last letter has two bits
+    return b"$%b$%02d$%b" % (prefix, rounds, salt)
+
+
+def prepare() -> None:
+    """Turn automatic garbage collection off. Call once, after all imports."""
+    sys.unraisablehook = lambda info: None
+    warnings.filterwarnings("ignore", "coroutine '.*' was never awaited")  # its process had died before
+    gc.collect()
+    gc.freeze()
+    gc.disable()
+
+
+def collect() -> None:
+    """Finalize what dead processes have left."""
+    gc.collect()
