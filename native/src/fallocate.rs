@@ -1,4 +1,4 @@
-//! Reserves disk space for a file.
+//! Reserves disk space for a file, and starts writing to it.
 
 use std::os::fd::RawFd;
 
@@ -18,4 +18,10 @@ pub fn fallocate(py: Python<'_>, fd: RawFd, length: i64) -> PyResult<()> {
         let words = text.split(" (os error").next().unwrap_or_default().to_owned();
         PyOSError::new_err((error.raw_os_error(), words))
     })
+}
+
+/// Advise the system to start writing a range to disk. A failed write is reported by the next fsync.
+#[pyfunction]
+pub fn write_back(py: Python<'_>, fd: RawFd, offset: i64, length: i64) {
+    py.detach(|| system::start_writing(fd, offset, length));
 }

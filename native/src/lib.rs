@@ -64,6 +64,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(encode::leaf_page, module)?)?;
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
+    module.add_function(wrap_pyfunction!(fallocate::write_back, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sorted_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(numbers::joined_numbers, module)?)?;

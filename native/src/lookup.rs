@@ -6,6 +6,8 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList};
 use rustc_hash::FxHashMap;
 
+use crate::numbers::word_of;
+
 /// `[parts[hash(key) % len(parts)][key] for key in keys]`, where all keys are plain bytes.
 #[pyfunction]
 pub fn sharded_values<'py>(parts: &Bound<'py, PyList>, keys: &Bound<'py, PyList>) -> PyResult<Vec<Bound<'py, PyAny>>> {
@@ -76,7 +78,7 @@ impl Cache {
     }
 
     fn put(&mut self, number: &Bound<'_, PyAny>, value: Bound<'_, PyBytes>) {
-        let Ok(number) = number.extract() else { return };
+        let Some(number) = word_of(number) else { return };
         self.young_bytes += value.as_bytes().len() + OVERHEAD_BYTES;
         self.young.insert(number, value.unbind());
         if self.young_bytes > self.generation_bytes {
@@ -87,11 +89,11 @@ impl Cache {
     }
 
     fn get(&self, number: &Bound<'_, PyAny>) -> Option<&Py<PyBytes>> {
-        self.find(number.extract().ok()?)
+        self.find(word_of(number)?)
     }
 
     fn get_many(&self, numbers: &Bound<'_, PyList>) -> Vec<Option<&Py<PyBytes>>> {
-        let numbers: Vec<Option<u64>> = numbers.iter().map(|number| number.extract().ok()).collect();
+        let numbers: Vec<Option<u64>> = numbers.iter().map(|number| word_of(&number)).collect();
         numbers.into_iter().map(|number| self.find(number?)).collect()
     }
 

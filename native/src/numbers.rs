@@ -9,12 +9,17 @@ use pyo3::types::{PyBytes, PyList};
 const WORD_BYTES: usize = 8;
 const KEY_BYTES: usize = 2 * WORD_BYTES + 1;
 
+/// A number that fits 64 bits. Python converts to a signed one much faster.
+pub fn word_of(number: &Bound<'_, PyAny>) -> Option<u64> {
+    number.extract::<i64>().map_or_else(|_| number.extract().ok(), |signed| signed.try_into().ok())
+}
+
 /// The key of each number, or None if one does not fit.
 #[pyfunction]
 pub fn split_numbers<'py>(numbers: &Bound<'py, PyList>, shift: u32, separator: u8) -> Option<Vec<Bound<'py, PyBytes>>> {
     let low_bits = 1u64.checked_shl(shift)? - 1;
     let split = |number: Bound<'py, PyAny>| {
-        let number: u64 = number.extract().ok()?;
+        let number = word_of(&number)?;
         let mut key = [separator; KEY_BYTES];
         key[..WORD_BYTES].copy_from_slice(&(number >> shift).to_be_bytes());
         key[WORD_BYTES + 1..].copy_from_slice(&((number & low_bits) >> 1).to_be_bytes());

@@ -143,6 +143,15 @@ struct Search<'a> {
     last: usize,
 }
 
+/// `ours.cmp(theirs)`. Most keys differ within their first word, where a call of memcmp costs more than it does.
+#[inline]
+fn compare(ours: &[u8], theirs: &[u8]) -> Ordering {
+    match (ours.first_chunk(), theirs.first_chunk()) {
+        (Some(one), Some(other)) if one != other => u64::from_be_bytes(*one).cmp(&u64::from_be_bytes(*other)),
+        _ => ours.cmp(theirs),
+    }
+}
+
 /// Start loading these bytes. Independent loads in a tight loop wait for memory together, not one after the other.
 fn touch<'a>(bytes: impl Iterator<Item = Option<&'a u8>>) {
     std::hint::black_box(bytes.flatten().fold(0, |all, byte| all | byte));
@@ -165,7 +174,7 @@ impl<'a> Tree<'a> {
             touch(searches.iter().zip(&probes).map(|(search, probe)| search.leaf.bytes.get(probe.key)));
             for (search, probe) in searches.iter_mut().zip(&probes) {
                 let middle = (search.first + search.last) / 2;
-                match search.leaf.bytes.get(probe.key..probe.value)?.cmp(keys[search.at]) {
+                match compare(search.leaf.bytes.get(probe.key..probe.value)?, keys[search.at]) {
                     Ordering::Less => search.first = middle + 1,
                     Ordering::Greater => search.last = middle,
                     Ordering::Equal => {
@@ -184,7 +193,7 @@ impl<'a> Tree<'a> {
     /// Descend one level at a time, and start a search for each key on the leaf that would hold it.
     fn leaves(&self, root: u64, keys: &[&[u8]]) -> Option<Vec<Search<'a>>> {
         let mut order: Vec<usize> = (0..keys.len()).collect();
-        order.sort_unstable_by_key(|&at| keys[at]);
+        order.sort_unstable_by(|&ours, &theirs| compare(keys[ours], keys[theirs]));
         let mut searches = Vec::with_capacity(keys.len());
         let (mut level, mut below) = (vec![(root, &order[..])], Vec::new());
         for _ in 0..=DEPTH_MAX {
@@ -201,7 +210,10 @@ impl<'a> Tree<'a> {
                 while let [first, others @ ..] = rest {
                     let child = page.place_of(keys[*first])?;
                     let high = if child + 1 < page.count { Some(page.separator(child + 1)?) } else { None };
-                    let more = others.iter().take_while(|&&at| high.is_none_or(|high| keys[at] < high)).count();
+                    let more = others
+                        .iter()
+                        .take_while(|&&at| high.is_none_or(|high| compare(keys[at], high).is_lt()))
+                        .count();
                     below.push((page.child(child)?, &rest[..=more]));
                     rest = &others[more..];
                 }
@@ -262,7 +274,7 @@ impl<'a> Page<'a> {
         let (mut first, mut last) = (1, self.count);
         while first < last {
             let middle = (first + last) / 2;
-            if self.separator(middle)? <= key {
+            if compare(self.separator(middle)?, key).is_le() {
                 first = middle + 1;
             } else {
                 last = middle;

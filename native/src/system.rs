@@ -10,7 +10,7 @@ use std::ptr::null_mut;
 
 use libc::{c_int, c_void};
 
-pub use calls::{read_ahead, remap, reserve, sync_data};
+pub use calls::{read_ahead, remap, reserve, start_writing, sync_data};
 
 /// Map the first `length` bytes of a file for reading, and return their address.
 ///
@@ -51,6 +51,12 @@ mod calls {
         uninterrupted(|| unsafe { libc::fdatasync(fd) })
     }
 
+    /// `POSIX_FADV_DONTNEED` would start the writes too, but it evicts the pages that are clean.
+    pub fn start_writing(fd: RawFd, offset: i64, length: i64) {
+        // SAFETY: the call takes numbers alone.
+        unsafe { libc::sync_file_range(fd, offset, length, libc::SYNC_FILE_RANGE_WRITE) };
+    }
+
     pub fn reserve(fd: RawFd, length: i64) -> io::Result<()> {
         // SAFETY: the call takes numbers alone.
         uninterrupted(|| unsafe { libc::fallocate(fd, 0, 0, length) })
@@ -80,6 +86,8 @@ mod calls {
         // SAFETY: the call takes numbers alone.
         uninterrupted(|| unsafe { libc::fcntl(fd, libc::F_FULLFSYNC) })
     }
+
+    pub fn start_writing(_: RawFd, _: i64, _: i64) {}
 
     /// The caller sets the file's length instead.
     pub fn reserve(_: RawFd, _: i64) -> io::Result<()> {

@@ -335,6 +335,9 @@ def plain_pem(file: bytes) -> bytes:
     """Normalize a PEM file for other libraries: UTF-8, no byte order mark, trimmed lines. The classes of this
     module do that themselves."""
 
+def write_back(fd: int, offset: int, length: int) -> None:
+    """Advise the system to start writing a range to disk. Its pages stay in memory."""
+
 def fallocate(fd: int, length: int) -> None:
     """Reserve the first `length` bytes of a file, extending it if necessary. Raise OSError if that fails or
     is unsupported; there is no fallback to writing zeros."""

@@ -1,4 +1,4 @@
-"""Tests the fallbacks of `OsFiles` on systems that lack a feature."""
+"""Tests `OsFiles`, mostly its fallbacks on systems that lack a feature."""
 
 from __future__ import annotations
 
@@ -59,3 +59,11 @@ def test_a_file_system_that_reserves_nothing_gets_the_length_and_no_writes(
     OsFiles().preallocate(opened[0], 1 << 20)
     assert os.fstat(opened[0]).st_size == 1 << 20
     assert os.fstat(opened[0]).st_blocks == 0
+
+
+def test_writing_back_leaves_the_pages_in_memory(opened: tuple[int, int]) -> None:
+    fd, size, pages = opened[0], os.sysconf("SC_PAGESIZE"), range(64)
+    OsFiles().pwrite(fd, bytes(len(pages) * size), 0)
+    OsFiles().fsync(fd)
+    OsFiles().write_back(fd, 0, len(pages) * size)
+    assert len(OsFiles().mmap(fd, len(pages) * size).absent(pages, size)) < len(pages)

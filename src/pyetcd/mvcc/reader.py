@@ -100,8 +100,11 @@ class Reader:
         missing = [at for at, record in enumerate(found) if record is None]
         if not missing:
             return found  # type: ignore[return-value]
-        keys = bucket_keys([revisions[at] for at in missing])
+        none_cached = len(missing) == len(revisions)
+        keys = bucket_keys(revisions if none_cached else [revisions[at] for at in missing])
         read = self.backend.get_many(schema.KEY, keys, verified if self.backend.paging is None else None)
+        if none_cached and all(record is not None for record in read):
+            return read  # type: ignore[return-value]
         for at, record in zip(missing, read, strict=True):
             if record is None:
                 raise MissingRecord(f"no record of revision {main_of(revisions[at])}")

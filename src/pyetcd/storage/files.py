@@ -23,7 +23,7 @@ import sys
 from collections.abc import Sequence
 from typing import Protocol
 
-from pyetcd._native import Map, fallocate
+from pyetcd._native import Map, fallocate, write_back
 
 FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
@@ -215,8 +215,7 @@ class OsFiles:
         _fsync(fd)
 
     def write_back(self, fd: int, offset: int, length: int) -> None:
-        if sys.platform == "linux":  # there, DONTNEED starts the write-back of dirty pages
-            os.posix_fadvise(fd, offset, length, os.POSIX_FADV_DONTNEED)
+        write_back(fd, offset, length)
 
     def mmap(self, fd: int, length: int) -> Map:
         return Map(fd, length)
