@@ -86,6 +86,7 @@ def _note_memory(server: Server, comparison: Comparison) -> None:
 def _read_all(settings: Settings, servers: Pair, comparison: Comparison) -> None:
     for number in range(1, settings.rounds + 1):
         for kind, server in servers.items():
+            server.warm()
             sample = run(settings.programs, server, comparison.name, clients=1, keys=settings.keys)
             comparison.note_sample(kind, sample)
             tell(settings, comparison.name, number, kind, sample)
@@ -120,6 +121,7 @@ def _defragment(settings: Settings, servers: Pair, comparison: Comparison) -> No
     options = {"clients": WRITERS, "keys": settings.keys, "seconds": settings.seconds}
     for number in range(1, settings.rounds + 1):
         for kind, server in servers.items():
+            server.warm()
             put_seconds = run(settings.programs, server, "put-paced", **options).cpu_us_per_op / 1e6
             sample = run(settings.programs, server, "defragment", **options)
             cpu, slowest = max(sample.cpu_seconds - sample.ops * put_seconds, 0.0), sample.max_us / 1000

@@ -25,6 +25,7 @@ SNAPSHOT_COUNT = 10_000
 READY_TIMEOUT_SECONDS = 300.0
 STOP_TIMEOUT_SECONDS = 60.0
 POLL_SECONDS = 0.01
+NOTICE_SECONDS = 2.0  # pyetcd sees within two of its rounds that all pages are back
 
 GO, PYETCD = "go", "pyetcd"
 KINDS = (GO, PYETCD)
@@ -59,6 +60,13 @@ class Server:
 
     def thread_seconds(self) -> Threads:
         return thread_seconds(self.pid)
+
+    def warm(self) -> None:
+        """Read the database, which a host may have evicted from its page cache since the last round."""
+        with (self._directory / "data" / "member" / "snap" / "db").open("rb") as database:
+            while database.read(1 << 20):
+                pass
+        time.sleep(NOTICE_SECONDS)
 
     def start(self, cores: float | None = None) -> float:
         """Start it and return how many seconds it took until it answered. Raises ServerFailed."""

@@ -16,7 +16,11 @@ use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PySlice};
 
+use crate::pages::overflow_of;
 use crate::system;
+
+/// One system call covers pages that are this close. It costs as much as asking about this many more pages.
+const ASKED_GAP_PAGES: usize = 32;
 
 /// The first `length` bytes of a file. `grow` may move the map, but never while a buffer is exported.
 #[pyclass(subclass, module = "pyetcd._native")]
@@ -73,10 +77,30 @@ impl Map {
 
     /// The `pages` that are not resident. If the system cannot tell, they count as resident.
     fn absent(&self, pages: Vec<usize>, page_bytes: usize) -> Vec<usize> {
-        pages
-            .into_iter()
-            .filter(|page| self.residents(page.saturating_mul(page_bytes), page_bytes).contains(&0))
-            .collect()
+        let mut sorted = pages.clone();
+        sorted.sort_unstable();
+        let unit = system_page_bytes();
+        let mut missing: Vec<usize> = Vec::new();
+        for run in sorted.chunk_by(|one, next| next - one <= ASKED_GAP_PAGES) {
+            let offset = |page: usize| page.saturating_mul(page_bytes);
+            let (start, end) = (offset(run[0]), offset(run[run.len() - 1]).saturating_add(page_bytes));
+            let found = self.residents(start, end - start);
+            missing.extend(run.iter().filter(|&&page| {
+                let units = offset(page) / unit..offset(page).saturating_add(page_bytes).div_ceil(unit);
+                units.into_iter().any(|at| found.get(at - start / unit) == Some(&0))
+            }));
+        }
+        pages.into_iter().filter(|page| missing.binary_search(page).is_ok()).collect()
+    }
+
+    /// The overflow pages that the headers of `pages` claim, as far as the map reaches. `pages` should be resident.
+    fn tails(&self, pages: Vec<usize>, page_bytes: usize) -> Vec<usize> {
+        let end = self.length.checked_div(page_bytes).unwrap_or(0);
+        let tail = |page: usize| {
+            let overflow = overflow_of(&self.bytes()[page * page_bytes..]).unwrap_or(0);
+            page + 1..end.min(page + 1 + overflow)
+        };
+        pages.into_iter().filter(|page| *page < end).flat_map(tail).collect()
     }
 
     /// Whether `count` pages from `first` on are resident. Pages marked in `free` (one byte each) are ignored.

@@ -230,7 +230,7 @@ impl<'a> Tree<'a> {
         let number = usize::try_from(id).ok()?;
         let start = number.checked_mul(self.page_bytes)?;
         let head = self.proved(number)?;
-        let overflow = word(head, 12)? as usize;
+        let overflow = overflow_of(head)?;
         let kind = half(head, 8)?;
         let count = usize::from(half(head, 10)?);
         if u64::from_le_bytes(head.get(..8)?.try_into().ok()?) != id
@@ -305,6 +305,11 @@ impl<'a> Page<'a> {
         let element = HEADER_BYTES + ELEMENT_BYTES * at;
         Some(u64::from_le_bytes(self.bytes.get(element + 8..element + 16)?.try_into().ok()?))
     }
+}
+
+/// The number of pages that follow a page and belong to it.
+pub fn overflow_of(page: &[u8]) -> Option<usize> {
+    Some(word(page, 12)? as usize)
 }
 
 fn word(bytes: &[u8], at: usize) -> Option<u32> {

@@ -414,6 +414,8 @@ class Map:
         """Extend the map without waiting for the disk. The file must already be that long."""
     def absent(self, pages: Sequence[int], page_bytes: int) -> list[int]:
         """Return the `pages` that are not resident."""
+    def tails(self, pages: Sequence[int], page_bytes: int) -> list[int]:
+        """Return the overflow pages that the headers of resident `pages` claim, within the map."""
     def has(self, first: int, count: int, page_bytes: int, free: bytearray) -> bool:
         """Return whether `count` pages from `first` on are resident (6 ns each). Pages marked in `free`,
         which has one byte for each page, are ignored."""

@@ -100,3 +100,20 @@ def test_it_tells_which_pages_are_absent_and_fetches_them(tmp_path: Path) -> Non
 def test_pages_far_beyond_the_map_are_nobodys_business(file: int) -> None:
     """A damaged page may name any; who reads it finds that out."""
     assert Map(file, 2 * PAGE).absent([2, 1 << 62, (1 << 64) - 1], PAGE) == []
+
+
+def test_absent_pages_are_the_same_whether_asked_for_together_or_alone(tmp_path: Path) -> None:
+    fd = os.open(tmp_path / "file", os.O_RDWR | os.O_CREAT)
+    os.ftruncate(fd, 512 * PAGE)
+    map = Map(fd, 512 * PAGE)
+    for page in (5, 7, 300):
+        os.pwrite(fd, b"x" * PAGE, page * PAGE)  # dirty pages stay in memory
+    asked = [400, 300, 7, 6, 5, 6, 511, 512, 301]
+    assert map.absent(asked, PAGE) == [page for page in asked if map.absent([page], PAGE)]
+    assert {5, 7, 300, 512}.isdisjoint(map.absent(asked, PAGE))
+    os.close(fd)
+
+
+def test_the_tails_of_pages_end_with_the_map(file: int) -> None:
+    os.pwrite(file, (2).to_bytes(4, "little"), 12)
+    assert Map(file, 8 * PAGE).tails([0, 5, 8, 1 << 62], PAGE) == [1, 2, 6, 7]

@@ -80,8 +80,9 @@ class Reader:
         paging = self.backend.paging
         if paging is None:
             return True
-        cache = self.cache
-        return paging.has(schema.KEY, bucket_keys([r for r in revisions if cache.get(r) is None]))
+        cached = self.cache.get_many(list(revisions))
+        wanted = [revision for at, revision in enumerate(revisions) if cached[at] is None]
+        return paging.has(schema.KEY, bucket_keys(wanted))
 
     def has_after(self, start: bytes, rows: int) -> bool:
         """As `has`, for a scan of the bucket `key`."""

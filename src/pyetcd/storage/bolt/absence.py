@@ -9,28 +9,47 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 
-from pyetcd.storage.bolt.page import HEADER_SIZE, header
-from pyetcd.storage.bolt.tree import Bucket, Pages
+from pyetcd._native import sorted_bytes
+from pyetcd.storage.bolt.tree import MAX_DEPTH, Bucket, Pages
 
 
 def absent(pages: Pages, bucket: Bucket, keys: Iterable[bytes]) -> list[int]:
     """Return the next absent pages that a lookup of `keys` needs."""
-    level = {bucket.root: list(keys)}
-    if bucket.inline is not None or not level[bucket.root]:
+    sought = sorted_bytes(list(keys))
+    if bucket.inline is not None or not sought:
         return []
-    while level:
-        missing = pages.map.absent(list(level), pages.page_size) or _absent_tails(pages, level)
+    level, ends = [bucket.root], [len(sought)]  # the pages of one depth, and where the keys of each end
+    for _ in range(MAX_DEPTH):
+        missing = pages.map.absent(level, pages.page_size) or _absent_tails(pages, level)
         if missing:
             return missing
-        below: dict[int, list[bytes]] = {}
-        for page_id, sought in level.items():
-            branch = pages.branch(page_id)
-            if branch is not None:
-                separators, children = branch
-                for key in sought:
-                    below.setdefault(children[bisect_right(separators, key)], []).append(key)
-        level = below
+        level, ends = _below(pages, level, ends, sought)
+        if not level:
+            break
     return []
+
+
+def _below(
+    pages: Pages, level: list[int], ends: list[int], keys: list[bytes]
+) -> tuple[list[int], list[int]]:
+    """Divide the sorted `keys` among the children of `level`. Leaves have none, and all lie at one depth."""
+    below: list[int] = []
+    below_ends: list[int] = []
+    at = 0
+    for page_id, end in zip(level, ends, strict=True):
+        branch = pages.branch(page_id)
+        if branch is None:
+            break
+        separators, children = branch
+        place = 0
+        while at < end:
+            place = bisect_right(separators, keys[at], place)
+            at += 1
+            while at < end and (place == len(separators) or keys[at] < separators[place]):
+                at += 1
+            below.append(children[place])
+            below_ends.append(at)
+    return below, below_ends
 
 
 def absent_after(pages: Pages, bucket: Bucket, start: bytes, leaves: int) -> list[int]:
@@ -63,13 +82,7 @@ def _siblings(pages: Pages, root: int, key: bytes) -> tuple[Sequence[int], bytes
     return found, behind
 
 
-def _absent_tails(pages: Pages, heads: Iterable[int]) -> list[int]:
+def _absent_tails(pages: Pages, heads: Sequence[int]) -> list[int]:
     """Return the absent overflow pages of nodes whose first page is in memory."""
-    tails: list[int] = []
-    size = pages.page_size
-    end = len(pages.map) // size  # a damaged header may claim any overflow; the reader reports that
-    for page_id in heads:
-        if page_id < end:
-            overflow = header.unpack(pages.map[page_id * size : page_id * size + HEADER_SIZE])[3]
-            tails += range(page_id + 1, min(page_id + 1 + overflow, end))
-    return pages.map.absent(tails, size) if tails else []
+    tails = pages.map.tails(heads, pages.page_size)
+    return pages.map.absent(tails, pages.page_size) if tails else []

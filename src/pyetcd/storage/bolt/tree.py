@@ -6,7 +6,7 @@ occupy only the operating system's page cache.
 Each copy is verified against its checksum before use. Bytes that changed on disk are therefore never served,
 and never rewritten under a fresh checksum. The tree's structure was either verified by `walk` at opening or
 written by this process. Without checksums, two checks limit the harm of a damaged page: the depth is bounded,
-and a page must be a branch or a leaf.
+and a page must be a branch or a leaf. A long read of resident pages verifies each once (`Verified`).
 
 Lookups are native (`find_many`), because they dominate large ranges. Python repeats a failed lookup only to
 report the damaged page. With 256-byte records, a random lookup in `get_many` takes 1.4 us (6.5 us in Python
