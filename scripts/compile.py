@@ -41,7 +41,7 @@ HOT = (
     "archive/{backlog,batches}.py",
     "client/codec.py",
 )
-SIMULATED = ("{client,disk,network,surroundings,threads,wire,world}.py",)
+SIMULATED = ("{client,disk,loop,network,surroundings,threads,wire,world}.py",)
 # Calls between files, and into the interpreter, need no detour through a table. Debian's Python would add
 # debugging information, which doubles the time to compile.
 C_FLAGS = ("-fvisibility=hidden", "-fno-plt", "-g0")

@@ -8,7 +8,8 @@ from math import inf
 from typing import Any, TypeVar, cast
 
 from member_seams import InPlace
-from simulator.world import Loop, World
+from simulator.loop import Loop
+from simulator.world import World
 
 Result = TypeVar("Result")
 

@@ -31,7 +31,7 @@ from member_seams import (
     UnsyncedFiles,
     silent_wire,
 )
-from simulator.world import Loop
+from simulator.loop import Loop
 
 from pyetcd._native import Appender
 from pyetcd.cluster.bootstrap import Beginning, NewCluster

@@ -13,9 +13,10 @@ from pyetcd.cluster.urls import parse_urls
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from simulator.disk import Disk
+from simulator.loop import TURN_SECONDS
 from simulator.network import Network
 from simulator.surroundings import Surroundings
-from simulator.world import TURN_SECONDS, World
+from simulator.world import World
 
 PEER_PORT = 2380
 CLIENT_PORT = 2379

@@ -11,10 +11,11 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from simulator.disk import Disk, SimulatedFiles
+from simulator.loop import Loop
 from simulator.network import Network
 from simulator.threads import Threads
 from simulator.wire import Server
-from simulator.world import Event, Loop, World
+from simulator.world import Event, World
 
 if TYPE_CHECKING:
     from simulator.machine import Machine

@@ -19,6 +19,7 @@ from simulator.defects import DEFECTS, Defect
 from simulator.disk import SECTOR, Disk, SimulatedFiles
 from simulator.surroundings import idle_process
 from simulator.wire import Server, Wake
+from simulator.world import World
 
 HERE = Path(__file__).parent
 SOURCE = HERE.parents[1] / "src" / "pyetcd"
@@ -92,3 +93,15 @@ def test_what_is_synced_survives_a_loss_of_power_and_the_rest_does_or_does_not(t
         assert data[:SECTOR] + data[2 * SECTOR :] == b"a" * 2 * SECTOR
         outcomes.add((name.name, data[SECTOR : SECTOR + 1]))
     assert outcomes == {("file", b"a"), ("file", b"b"), ("file.new", b"a"), ("file.new", b"b")}
+
+
+def test_events_happen_by_time_and_then_in_the_order_they_were_scheduled() -> None:
+    world, chance = World(1), random.Random(1)
+    times = [chance.randrange(50) / 10 for _ in range(1000)]
+    happened: list[tuple[float, int]] = []
+    for number, when in enumerate(times):
+        world.at(when, lambda number=number: happened.append((world.now, number)))
+    world.advance(2.0)
+    assert happened[-1][0] == world.now == 2.0
+    world.advance(10.0)
+    assert happened == sorted((when, number) for number, when in enumerate(times))

@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from simulator.disk import PowerCut
-from simulator.world import DirectExecutor
+from simulator.loop import DirectExecutor
 
 if TYPE_CHECKING:
     from simulator.surroundings import Surroundings

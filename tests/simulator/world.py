@@ -1,39 +1,13 @@
-"""Virtual time, and asyncio loops that run in it.
+"""Virtual time: a `World` is a queue of events, and its clock jumps from one to the next.
 
-A `World` is a queue of events in the order of their time; time jumps from one to the next. Each process has a
-`Loop` of its own, an asyncio loop whose turns are events. So a process can be stopped, held up or killed
-between any two callbacks while the others go on. Rules that hold here:
-
-* The same seed gives the same run. Simultaneous events run in the order they were scheduled.
-* A turn takes `turn_seconds`, more on a slow machine, so that polling cannot freeze time.
-* Each loop's clock has its own rate and origin, like that of a real machine.
-* A dead loop accepts callbacks and drops them, because a dead process's objects may still be finalized.
+The same seed gives the same run, because simultaneous events run in the order they were scheduled.
 """
 
 from __future__ import annotations
 
-import asyncio
 import random
 from collections import deque
-from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
-from contextvars import Context
-from heapq import heappop, heappush
-from typing import Any, Final, Protocol, cast
-
-TURN_SECONDS: Final = 20e-6
-_set_running_loop: Final[Callable[[object], None]] = asyncio._set_running_loop  # type: ignore[assignment]
-
-
-class Executor(Protocol):
-    def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]: ...
-
-
-class DirectExecutor:
-    """An executor that completes the loop's futures itself. `asyncio.wrap_future` costs ten times as much."""
-
-    def start(self, future: asyncio.Future[Any], work: Callable[..., Any], args: tuple[Any, ...]) -> None:
-        raise NotImplementedError
+from collections.abc import Callable
 
 
 class Event:
@@ -47,6 +21,56 @@ class Event:
         self.run(*self.args)
 
 
+class _Entry:
+    def __init__(self, when: float, number: int, event: Event) -> None:
+        self.when = when
+        self.number = number
+        self.event = event
+
+    def precedes(self, other: _Entry) -> bool:
+        return self.when < other.when or (self.when == other.when and self.number < other.number)
+
+
+class _Agenda:
+    """A binary heap of future events. Compiled, it costs a quarter of `heapq`, which compares objects."""
+
+    def __init__(self) -> None:
+        self._heap: list[_Entry] = []
+        self._count = 0
+
+    def first(self) -> float:
+        return self._heap[0].when
+
+    def has_by(self, when: float) -> bool:
+        return bool(self._heap) and self._heap[0].when <= when
+
+    def add(self, when: float, event: Event) -> None:
+        self._count += 1
+        heap, entry = self._heap, _Entry(when, self._count, event)
+        at = len(heap)
+        heap.append(entry)
+        while at and entry.precedes(parent := heap[(at - 1) >> 1]):
+            heap[at] = parent
+            at = (at - 1) >> 1
+        heap[at] = entry
+
+    def take(self) -> Event:
+        """Remove and return the first event."""
+        heap = self._heap
+        first, last = heap[0], heap.pop()
+        at, size = 0, len(heap)
+        while (child := 2 * at + 1) < size:
+            if child + 1 < size and heap[child + 1].precedes(heap[child]):
+                child += 1
+            if last.precedes(heap[child]):
+                break
+            heap[at] = heap[child]
+            at = child
+        if size:
+            heap[at] = last
+        return first.event
+
+
 class World:
     """The queue of all events, ordered by time."""
 
@@ -55,9 +79,7 @@ class World:
         self.now = 0.0
         self.turns = 0
         self._due: deque[Event] = deque()
-        # A heap of plain numbers costs a third of one of tuples.
-        self._times: list[float] = []
-        self._later: dict[float, list[Event]] = {}
+        self._later = _Agenda()
 
     def at(self, when: float, run: Callable[..., object], *args: object) -> None:
         self.schedule(when, Event(run, args))
@@ -68,11 +90,8 @@ class World:
     def schedule(self, when: float, event: Event) -> None:
         if when <= self.now:
             self._due.append(event)
-        elif (others := self._later.get(when)) is not None:
-            others.append(event)
         else:
-            self._later[when] = [event]
-            heappush(self._times, when)
+            self._later.add(when, event)
 
     def is_idle(self) -> bool:
         """Whether no event is due now."""
@@ -81,272 +100,23 @@ class World:
     def skip(self, seconds: float) -> None:
         """Move the clock forward without running anything. Overdue events then run late, in their order."""
         end = self.now + seconds
-        while self._times and self._times[0] <= end:
+        while self._later.has_by(end):
             self._go_to_next()
         self.now = end
 
     def _go_to_next(self) -> None:
-        when = heappop(self._times)
-        self.now = when
-        for event in self._later.pop(when):
-            self._due.append(event)
+        later = self._later
+        self.now = later.first()
+        while later.has_by(self.now):
+            self._due.append(later.take())
 
     def advance(self, until: float, stop: Callable[[], bool] | None = None) -> None:
         """Run events up to the time `until`, or until `stop()` is true."""
-        due, times = self._due, self._times
+        due = self._due
         while stop is None or not stop():
             if not due:
-                if not times or times[0] > until:
+                if not self._later.has_by(until):
                     self.now = max(self.now, until)
                     return
                 self._go_to_next()
             due.popleft().happen()
-
-
-class Handle:
-    """A callback or a timer. asyncio's own handles cost several times as much to make and to run."""
-
-    def __init__(
-        self,
-        callback: Callable[..., object],
-        args: tuple[Any, ...],
-        context: Context | None,
-        due: float = 0.0,
-    ) -> None:
-        self.callback: Callable[..., object] | None = callback
-        self.args = args
-        self.context = context
-        self.due = due
-
-    def cancel(self) -> None:
-        self.callback, self.args = None, ()
-
-    def cancelled(self) -> bool:
-        return self.callback is None
-
-    def when(self) -> float:
-        return self.due
-
-
-class _Alarm(Event):
-    """The moment at which a timer is due."""
-
-    def __init__(self, loop: Loop, timer: Handle) -> None:
-        self._loop = loop
-        self._timer = timer
-
-    def happen(self) -> None:
-        self._loop.due(self._timer)
-
-
-class _Turn(Event):
-    def __init__(self, loop: Loop) -> None:
-        self._loop = loop
-
-    def happen(self) -> None:
-        self._loop.turn()
-
-
-class Loop:
-    """One process's loop, with as much of asyncio's interface as is used. `enter` and `leave` are called
-    around its turns."""
-
-    def __init__(
-        self,
-        world: World,
-        *,
-        rate: float = 1.0,
-        began: float = 0.0,
-        turn_seconds: float = TURN_SECONDS,
-        enter: Callable[[], object] = lambda: None,
-        leave: Callable[[], object] = lambda: None,
-    ) -> None:
-        self._world = world
-        self._rate = rate
-        self._since = world.now
-        self._began = began
-        self.turn_seconds = turn_seconds
-        self._enter = enter
-        self._leave = leave
-        self._ready: deque[Handle] = deque()
-        self._turn = _Turn(self)
-        self._turn_asked = False
-        self._free_at = 0.0
-        self._readers: dict[int, Handle] = {}
-        self._executor: Executor | None = None
-        self._exception_handler: Callable[[Loop, dict[str, Any]], object] | None = None
-        self.suspended = False
-        self.dead = False
-
-    # Time
-
-    def time(self) -> float:
-        return self._began + (self._world.now - self._since) * self._rate
-
-    def call_later(
-        self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> Handle:
-        return self._set(Handle(callback, args, context, self.time() + delay))
-
-    def call_at(
-        self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> Handle:
-        return self._set(Handle(callback, args, context, when))
-
-    def _set(self, timer: Handle) -> Handle:
-        if not self.dead:
-            self._world.schedule(self._since + (timer.due - self._began) / self._rate, _Alarm(self, timer))
-        return timer
-
-    def due(self, timer: Handle) -> None:
-        if timer.callback is None or self.dead:
-            return
-        self._ready.append(timer)
-        world = self._world
-        if self._turn_asked or self._free_at > world.now or not world.is_idle():
-            self._ask_turn()
-        else:
-            self.turn()  # it would be the next event, so it need not go through the queue
-
-    # Turns
-
-    def call_soon(
-        self, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> Handle:
-        return self._queue(Handle(callback, args, context))
-
-    def call_soon_threadsafe(
-        self, callback: Callable[..., object], *args: Any, context: Context | None = None
-    ) -> Handle:
-        return self._queue(Handle(callback, args, context))
-
-    def _queue(self, handle: Handle) -> Handle:
-        if not self.dead:
-            self._ready.append(handle)
-            self._ask_turn()
-        return handle
-
-    def _ask_turn(self) -> None:
-        if not self._turn_asked and not self.suspended:
-            self._turn_asked = True
-            self._world.schedule(self._free_at, self._turn)
-
-    def turn(self) -> None:
-        self._turn_asked = False
-        if self.dead or self.suspended:
-            return
-        ready = self._ready
-        self._world.turns += 1
-        self._free_at = self._world.now + self.turn_seconds
-        self._enter()
-        _set_running_loop(self)
-        try:
-            for _ in range(len(ready)):
-                handle = ready.popleft()
-                callback = handle.callback
-                if callback is None:
-                    continue
-                try:
-                    if handle.context is None:
-                        callback(*handle.args)
-                    else:
-                        handle.context.run(callback, *handle.args)
-                except (SystemExit, KeyboardInterrupt):
-                    raise
-                except BaseException as error:
-                    self.call_exception_handler(
-                        {"message": f"Exception in callback {callback!r}", "exception": error}
-                    )
-                if self.dead:
-                    return
-        finally:
-            _set_running_loop(None)
-            self._leave()
-        if ready:
-            self._ask_turn()
-
-    def hold_up(self, seconds: float) -> None:
-        """Block the loop for `seconds`."""
-        self._free_at = max(self._free_at, self._world.now) + seconds
-
-    def suspend(self) -> None:
-        self.suspended = True
-
-    def resume(self) -> None:
-        self.suspended = False
-        if self._ready:
-            self._ask_turn()
-
-    def kill(self) -> None:
-        """Stop the loop for good, even in the middle of a turn."""
-        self.dead = True
-        running = asyncio._get_running_loop()  # the caller's loop
-        self._enter()
-        _set_running_loop(self)
-        try:
-            self._ready.clear()
-            self._readers.clear()
-        finally:
-            _set_running_loop(running)
-            self._leave()
-
-    # Descriptors: those of `wire.Wake`
-
-    def add_reader(self, fd: int, callback: Callable[..., object], *args: Any) -> None:
-        self._readers[fd] = Handle(callback, args, None)
-
-    def remove_reader(self, fd: int) -> bool:
-        reader = self._readers.pop(fd, None)
-        if reader is not None:
-            reader.cancel()
-        return reader is not None
-
-    def readable(self, fd: int) -> None:
-        """Schedule the reader of `fd`."""
-        reader = self._readers.get(fd)
-        if reader is not None:
-            self._queue(reader)
-
-    # The rest of the loop interface that asyncio and the member use
-
-    def create_future(self) -> asyncio.Future[Any]:
-        return asyncio.Future(loop=cast(Any, self))
-
-    def create_task(
-        self, coro: Coroutine[Any, Any, Any], *, name: str | None = None, context: Context | None = None
-    ) -> asyncio.Task[Any]:
-        return asyncio.Task(coro, loop=cast(Any, self), name=name or "task", context=context)
-
-    def set_default_executor(self, executor: Executor) -> None:
-        self._executor = executor
-
-    def run_in_executor(
-        self, executor: Executor | None, func: Callable[..., Any], *args: Any
-    ) -> asyncio.Future[Any]:
-        executor = executor or self._executor
-        assert executor is not None, "a process has threads"
-        if isinstance(executor, DirectExecutor):
-            future = self.create_future()
-            executor.start(future, func, args)
-            return future
-        return asyncio.wrap_future(executor.submit(func, *args), loop=cast(Any, self))
-
-    def get_debug(self) -> bool:
-        return False
-
-    def is_running(self) -> bool:
-        return not self.dead
-
-    def is_closed(self) -> bool:
-        return self.dead
-
-    def set_exception_handler(self, handler: Callable[[Loop, dict[str, Any]], object] | None) -> None:
-        self._exception_handler = handler
-
-    def call_exception_handler(self, context: dict[str, Any]) -> None:
-        if self.dead:
-            return
-        if self._exception_handler is not None:
-            self._exception_handler(self, context)
-            return
-        raise RuntimeError(context.get("message")) from context.get("exception")

@@ -24,7 +24,7 @@ from pyetcd.auth.caller import Caller
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
 from pyetcd.proto.plain_put import Request
-from pyetcd.proto.splice import AscendingVarint, varint, varint_end, varint_of
+from pyetcd.proto.splice import MORE, SMALL, varint, varint_end, varint_of
 
 Token = TypeVar("Token")
 Done = Callable[[Token, Answer | None, Exception | None], None]
@@ -44,15 +44,20 @@ class RequestIds:
     def __init__(self, member_id: int, unix_ms: int) -> None:
         self._prefix = (member_id & 0xFFFF) << 48
         self._suffix = (unix_ms & 0xFFFFFFFFFF) << 8
-        self._varint = AscendingVarint()
+        self._high = -1  # the suffix without its low 14 bits, for which `_tail` was encoded
+        self._tail = b""
 
     def next(self) -> int:
         self._suffix = (self._suffix + 1) & 0xFFFFFFFFFFFF
         return self._prefix | self._suffix
 
     def next_varint(self) -> bytes:
-        """`next`, encoded."""
-        return self._varint(self.next())
+        """`next`, encoded. Most calls avoid arithmetic on the whole ID, which allocates."""
+        suffix = self._suffix = (self._suffix + 1) & 0xFFFFFFFFFFFF
+        if suffix >> 14 != self._high:
+            self._high = suffix >> 14
+            self._tail = varint((self._prefix | suffix) >> 14)
+        return MORE[suffix & 0x3FFF] + self._tail if self._tail != b"\0" else SMALL[suffix]
 
 
 class Command:

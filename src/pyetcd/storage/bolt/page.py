@@ -56,12 +56,11 @@ def decode_leaf(page: bytes, count: int) -> tuple[list[bytes], list[bytes], Sequ
 
 def decode_branch(page: bytes, count: int) -> tuple[list[bytes], Sequence[int]]:
     """Separator keys and child pages of a branch page."""
-    ints = branch_elements(count).unpack_from(page, HEADER_SIZE)
-    elements = range(HEADER_SIZE, HEADER_SIZE + ELEMENT_SIZE * count, ELEMENT_SIZE)
-    keys = [
-        page[element + pos : element + pos + size]
-        for element, pos, size in zip(elements, ints[0::3], ints[1::3], strict=True)
-    ]
+    ints: tuple[int, ...] = branch_elements(count).unpack_from(page, HEADER_SIZE)
+    keys: list[bytes] = []
+    for at in range(count):
+        start = HEADER_SIZE + ELEMENT_SIZE * at + ints[3 * at]
+        keys.append(page[start : start + ints[3 * at + 1]])
     return keys, ints[2::3]
 
 
