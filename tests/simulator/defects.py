@@ -327,7 +327,7 @@ IMAGINED = (
     _defect(
         "a defragmentation leaves out what is written meanwhile",
         ("storage/defrag.py", "self._changed.note(buffer)", "pass"),
-        seed=2199623763,
+        seed=1662658305,
     ),
     _defect(
         "a compaction removes what is read at its own revision",

@@ -255,12 +255,16 @@ class Writes:
         urls = [url.text for url in self._config.advertise_client_urls]
         request = publish(self._id, self._config.name, urls)
         payload = request.SerializeToString()
+        told = ""
         while True:
             try:
                 await self.request(_RAFT.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER, payload, request)
                 return
             except errors.EtcdError as error:
-                _log.warn("failed to publish local member to cluster through raft", {"error": error.message})
+                # A member that catches up refuses at once, ten times a second.
+                if error.message != told or not isinstance(error, errors.TOO_MANY_REQUESTS):
+                    told = error.message
+                    _log.warn("failed to publish local member to cluster through raft", {"error": told})
                 # A refusal may be immediate, and only other turns of the loop can remove its cause.
                 await asyncio.sleep(PUBLISH_RETRY_SECONDS)
 
