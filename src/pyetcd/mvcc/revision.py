@@ -81,9 +81,10 @@ def parse_bucket_key(key: bytes) -> int:
         mark = 0
     else:
         raise MalformedRevision(f"a revision key of {length} bytes: {key.hex()}")
-    main, separator, sub = _unpack_from(key)
+    fields: tuple[int, int, int] = _unpack_from(key)  # typed, so that the arithmetic is compiled
+    main, separator, sub = fields
     if separator != _UNDERSCORE:
         raise MalformedRevision(f"no separator in revision key {key.hex()}")
     if main >> 63 or sub > MAX_SUB:
         raise MalformedRevision(f"revision out of range: main={main} sub={sub}")
-    return int(main << SHIFT | sub << 1 | mark)
+    return main << SHIFT | sub << 1 | mark

@@ -24,30 +24,29 @@ from pyetcd.raft.types import (
     Role,
 )
 
-_M: Final = MessageType
 _LOCAL: Final = frozenset(
     (
-        _M.MsgHup,
-        _M.MsgBeat,
-        _M.MsgUnreachable,
-        _M.MsgSnapStatus,
-        _M.MsgCheckQuorum,
-        _M.MsgStorageAppend,
-        _M.MsgStorageAppendResp,
-        _M.MsgStorageApply,
-        _M.MsgStorageApplyResp,
+        MessageType.MsgHup,
+        MessageType.MsgBeat,
+        MessageType.MsgUnreachable,
+        MessageType.MsgSnapStatus,
+        MessageType.MsgCheckQuorum,
+        MessageType.MsgStorageAppend,
+        MessageType.MsgStorageAppendResp,
+        MessageType.MsgStorageApply,
+        MessageType.MsgStorageApplyResp,
     )
 )
 _RESPONSES: Final = frozenset(
     (
-        _M.MsgAppResp,
-        _M.MsgVoteResp,
-        _M.MsgHeartbeatResp,
-        _M.MsgUnreachable,
-        _M.MsgReadIndexResp,
-        _M.MsgPreVoteResp,
-        _M.MsgStorageAppendResp,
-        _M.MsgStorageApplyResp,
+        MessageType.MsgAppResp,
+        MessageType.MsgVoteResp,
+        MessageType.MsgHeartbeatResp,
+        MessageType.MsgUnreachable,
+        MessageType.MsgReadIndexResp,
+        MessageType.MsgPreVoteResp,
+        MessageType.MsgStorageAppendResp,
+        MessageType.MsgStorageApplyResp,
     )
 )
 
@@ -64,7 +63,14 @@ class BeyondLog(InvalidMessage):
 
 
 TERM_LEAP_MAX: Final = 1 << 48  # one election per millisecond would take 8,900 years to reach this
-_WITHOUT_TERM: Final = frozenset((_M.MsgProp, _M.MsgReadIndex, _M.MsgTransferLeader, _M.MsgForgetLeader))
+_WITHOUT_TERM: Final = frozenset(
+    (
+        MessageType.MsgProp,
+        MessageType.MsgReadIndex,
+        MessageType.MsgTransferLeader,
+        MessageType.MsgForgetLeader,
+    )
+)
 
 
 def check(raft: Raft, message: Message) -> None:
@@ -86,20 +92,20 @@ def check(raft: Raft, message: Message) -> None:
             raft.id,
         ):  # messages to ourselves never leave `Node.stable`
             raise InvalidMessage(f"{type.name} from {message.from_:x}, which sends none")
-    if type is _M.MsgApp:
+    if type is MessageType.MsgApp:
         _check_append(message)
-    elif type is _M.MsgHeartbeat:
+    elif type is MessageType.MsgHeartbeat:
         _check_heartbeat(raft, message)
-    elif type is _M.MsgSnap:
+    elif type is MessageType.MsgSnap:
         _check_snapshot(raft, message)
-    elif type is _M.MsgProp:
+    elif type is MessageType.MsgProp:
         _check_proposal(message.entries)
-    elif type is _M.MsgReadIndex:
+    elif type is MessageType.MsgReadIndex:
         if len(message.entries) != 1:
             raise InvalidMessage(f"MsgReadIndex with {len(message.entries)} contexts")
-    elif type is _M.MsgAppResp:
+    elif type is MessageType.MsgAppResp:
         _check_append_response(raft, message)
-    elif type is _M.MsgHeartbeatResp and message.context and len(message.context) != 8:
+    elif type is MessageType.MsgHeartbeatResp and message.context and len(message.context) != 8:
         raise InvalidMessage("MsgHeartbeatResp with a context that is not ours")
 
 

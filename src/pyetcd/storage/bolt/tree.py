@@ -178,10 +178,9 @@ class Pages:
             if done:
                 assert end is not None
                 last = bisect_left(keys, end)
+            if limit and len(found) + last - first >= limit:
+                last, done = first + limit - len(found), True
             found += zip(keys[first:last], values[first:last], strict=True)
-            if limit and len(found) >= limit:
-                del found[limit:]
-                break
             if done:
                 break
         return found
