@@ -44,7 +44,6 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<appender::Appender>()?;
     module.add_class::<lookup::Cache>()?;
     module.add_class::<map::Map>()?;
-    module.add_class::<pages::Verified>()?;
     module.add_class::<server::Limits>()?;
     module.add_class::<server::Tls>()?;
     module.add_class::<server::Meta>()?;

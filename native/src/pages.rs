@@ -6,16 +6,13 @@
 //!   lookup in Python to identify the page.
 //! * Keys are looked up in sorted order, so neighbours share their path and each page is verified once.
 //! * All keys take each step together, because the time goes to cache misses and these can overlap.
-//! * A read that takes many calls may pass `Verified`. It then verifies each content of a page once.
 
-use std::cell::RefCell;
 use std::cmp::Ordering;
 
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::{PyBufferError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
-use rustc_hash::FxHashMap;
 
 pub const HEADER_BYTES: usize = 16;
 pub const ELEMENT_BYTES: usize = 16;
@@ -26,23 +23,8 @@ const LINE_BYTES: usize = 64;
 /// How much of a page and of a value is loaded ahead. The processor follows longer runs by itself.
 const ELEMENTS_TOUCHED_BYTES: usize = 4 * LINE_BYTES;
 const TOUCHED_BYTES: usize = 6 * LINE_BYTES;
-/// Growing the table to this size takes about 3 ms, and it then holds 4 MiB.
-const VERIFIED_PAGES_MAX: usize = 400_000;
 
 type Items<'py> = Vec<Bound<'py, PyBytes>>;
-
-/// The pages that one read has verified, each with its checksum at that time.
-#[pyclass(module = "pyetcd._native")]
-#[derive(Default)]
-pub struct Verified(FxHashMap<u32, u32>);
-
-#[pymethods]
-impl Verified {
-    #[new]
-    fn new() -> Self {
-        Self::default()
-    }
-}
 
 /// Keys, values and flags of a leaf page. Keys and values that reach beyond the page are cut off.
 #[pyfunction]
@@ -81,7 +63,6 @@ pub fn is_plain_leaf(bytes: &[u8], count: usize, low: &[u8], high: Option<&[u8]>
 /// The values of `keys` in the tree of `root`, with None for missing keys. Returns None if a page is corrupt. `sums`
 /// holds the CRC-32C of every page; None skips verification.
 #[pyfunction]
-#[pyo3(signature = (map, page_bytes, root, keys, sums, verified=None))]
 pub fn find_many<'py>(
     py: Python<'py>,
     map: &Bound<'py, PyAny>,
@@ -89,16 +70,11 @@ pub fn find_many<'py>(
     root: u64,
     keys: Vec<Bound<'py, PyBytes>>,
     sums: Option<&Bound<'py, PyAny>>,
-    mut verified: Option<PyRefMut<'py, Verified>>,
 ) -> PyResult<Option<Bound<'py, PyList>>> {
     let map = PyBuffer::<u8>::get(map)?;
     let sums = sums.map(PyBuffer::<u32>::get).transpose()?;
-    let tree = Tree {
-        map: bytes_of(py, &map)?,
-        page_bytes,
-        sums: sums.as_ref().map(|sums| bytes_of(py, sums)).transpose()?,
-        verified: verified.as_deref_mut().map(RefCell::new),
-    };
+    let tree =
+        Tree { map: bytes_of(py, &map)?, page_bytes, sums: sums.as_ref().map(|sums| bytes_of(py, sums)).transpose()? };
     let sought: Vec<&[u8]> = keys.iter().map(|key| key.as_bytes()).collect();
     let Some(values) = tree.find_many(root, &sought) else { return Ok(None) };
     PyList::new(py, values.into_iter().map(|value| value.map(|bytes| PyBytes::new(py, bytes)))).map(Some)
@@ -116,7 +92,6 @@ struct Tree<'a> {
     map: &'a [u8],
     page_bytes: usize,
     sums: Option<&'a [u32]>,
-    verified: Option<RefCell<&'a mut Verified>>,
 }
 
 /// An item of a leaf: its flags, and the offsets at which its key starts, its value starts and its value ends.
@@ -249,21 +224,10 @@ impl<'a> Tree<'a> {
     fn proved(&self, number: usize) -> Option<&'a [u8]> {
         let start = number.checked_mul(self.page_bytes)?;
         let bytes = self.map.get(start..start.checked_add(self.page_bytes)?)?;
-        let Some(sums) = self.sums else { return Some(bytes) };
-        let sum = *sums.get(number)?;
-        let (Some(verified), Ok(number)) = (&self.verified, u32::try_from(number)) else {
-            return (sum == crc32c::crc32c(bytes)).then_some(bytes);
-        };
-        let verified = &mut verified.borrow_mut().0;
-        if verified.get(&number) != Some(&sum) {
-            if sum != crc32c::crc32c(bytes) {
-                return None;
-            }
-            if verified.len() < VERIFIED_PAGES_MAX {
-                verified.insert(number, sum);
-            }
+        match self.sums {
+            Some(sums) if *sums.get(number)? != crc32c::crc32c(bytes) => None,
+            _ => Some(bytes),
         }
-        Some(bytes)
     }
 }
 

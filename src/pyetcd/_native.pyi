@@ -424,21 +424,12 @@ class Map:
     def read(self, offset: int, length: int) -> bytes:
         """Read up to `length` bytes without the GIL. Call this from a worker thread."""
 
-class Verified:
-    """The pages that one read has verified, each with its checksum at that time."""
-
 def find_many(
-    map: Map,
-    page_bytes: int,
-    root: int,
-    keys: Sequence[bytes],
-    sums: array[int] | None,
-    verified: Verified | None = None,
+    map: Map, page_bytes: int, root: int, keys: Sequence[bytes], sums: array[int] | None
 ) -> list[bytes | None] | None:
     """Look up `keys` in a bbolt B+tree and return their values, with None for missing keys.
 
-    If `sums` is given, every page is first checked against its CRC-32C, unless `verified` has it with that
-    checksum. Return None if a page is corrupt.
+    If `sums` is given, every page is first checked against its CRC-32C. Return None if a page is corrupt.
     """
 
 class RpcError(Exception):

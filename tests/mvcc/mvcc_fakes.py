@@ -5,7 +5,6 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Generator, Sequence
 
-from pyetcd._native import Verified
 from pyetcd.storage.write_buffer import Rows
 
 
@@ -33,9 +32,7 @@ class MemoryBackend:
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
         return self._bucket(bucket)[0].get(key)
 
-    def get_many(
-        self, bucket: bytes, keys: Sequence[bytes], verified: Verified | None = None
-    ) -> list[bytes | None]:
+    def get_many(self, bucket: bytes, keys: Sequence[bytes]) -> list[bytes | None]:
         return [self._bucket(bucket)[0].get(key) for key in keys]
 
     def scan(

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyetcd._native import Verified, crc32c, find_many, is_plain_leaf, leaf_items
+from pyetcd._native import crc32c, find_many, is_plain_leaf, leaf_items
 from pyetcd.storage.bolt import page
 
 PAGE = 128
@@ -95,23 +95,6 @@ def test_an_empty_leaf_has_no_keys() -> None:
     tree = Tree({b"a": b"1"})
     tree.pages[2 * PAGE :] = page.encode_leaf(2, [], [], None, 0).ljust(PAGE, b"\0")
     assert tree.find([b"a"], sums=False) == [None]
-
-
-def test_a_read_verifies_each_content_of_a_page_once() -> None:
-    tree, verified = Tree({b"a": b"1"}), Verified()
-
-    def find(verified: Verified) -> list[bytes | None] | None:
-        return find_many(tree.pages, PAGE, tree.root, [b"a"], tree.sums, verified)
-
-    tree.pages[-1] ^= 1  # padding
-    assert find(verified) is find(verified) is None
-    tree.pages[-1] ^= 1
-    assert find(verified) == [b"1"]
-    tree.pages[-1] ^= 1
-    assert find(verified) == [b"1"]
-    assert find(Verified()) is None
-    tree.sums[tree.root] ^= 1  # as if a commit had reused the page
-    assert find(verified) is None
 
 
 @settings(max_examples=500, deadline=None)

@@ -53,9 +53,9 @@ class ColdMap(Map):
 def watched_lookups() -> Iterator[None]:
     """Also record the pages that native look-ups touch, which bypass `ColdMap.__getitem__`."""
 
-    def watched(map: ColdMap, page_bytes: int, root: int, keys: Sequence[bytes], *checks: object) -> object:
+    def watched(map: ColdMap, page_bytes: int, root: int, keys: Sequence[bytes], sums: object) -> object:
         map.touched += absent(Pages("", page_bytes, map), Bucket(root, 0), keys)
-        return find_many(map, page_bytes, root, keys, *checks)  # type: ignore[arg-type]
+        return find_many(map, page_bytes, root, keys, sums)  # type: ignore[arg-type]
 
     tree.find_many = watched
     try:

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from pyetcd._native import Verified
 from pyetcd.mvcc.answer import Answer, Job, Work
 from pyetcd.mvcc.reader import MAX_ROWS, SLICE_KEYS, Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
@@ -138,10 +137,9 @@ class Ranges:
         parts: Parts = []
         last = start
         found = 0
-        verified = Verified() if wanted > SLICE_KEYS else None
         for keys, revisions in reader.rows(start, end, bound, wanted):
             if keys:
-                parts += kvs(request, reader.records(revisions, verified))
+                parts += kvs(request, reader.records(revisions))
                 found += len(keys)
                 last = keys[-1]
             if found < wanted:

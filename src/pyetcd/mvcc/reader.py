@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pyetcd._native import Verified
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.deletion import Deletions
 from pyetcd.mvcc.index import KeyIndex
@@ -91,19 +90,15 @@ class Reader:
 
     # Many keys
 
-    def records(self, revisions: list[int], verified: Verified | None = None) -> list[bytes]:
-        """Return the records of many puts, in the same order, without adding them to the cache.
-
-        A read in key order returns to a page for each of its records. With one `verified` for all its slices,
-        it checks each page once. That is ignored while pages are being evicted and read from the disk again.
-        """
+    def records(self, revisions: list[int]) -> list[bytes]:
+        """Return the records of many puts, in the same order, without adding them to the cache."""
         found = self.cache.get_many(revisions)
         missing = [at for at, record in enumerate(found) if record is None]
         if not missing:
             return found  # type: ignore[return-value]
         none_cached = len(missing) == len(revisions)
         keys = bucket_keys(revisions if none_cached else [revisions[at] for at in missing])
-        read = self.backend.get_many(schema.KEY, keys, verified if self.backend.paging is None else None)
+        read = self.backend.get_many(schema.KEY, keys)
         if none_cached and all(record is not None for record in read):
             return read  # type: ignore[return-value]
         for at, record in zip(missing, read, strict=True):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Sequence
 from typing import Protocol, TypeAlias
 
-from pyetcd._native import Verified
 from pyetcd.storage.write_buffer import Rows
 
 
@@ -31,9 +30,7 @@ class Backend(Protocol):
     @property
     def size_in_use_bytes(self) -> int: ...
     def get(self, bucket: bytes, key: bytes) -> bytes | None: ...
-    def get_many(
-        self, bucket: bytes, keys: Sequence[bytes], verified: Verified | None = None
-    ) -> list[bytes | None]: ...
+    def get_many(self, bucket: bytes, keys: Sequence[bytes]) -> list[bytes | None]: ...
     def scan(
         self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0
     ) -> list[tuple[bytes, bytes]]: ...

@@ -33,7 +33,6 @@ from concurrent.futures import Executor
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
-from pyetcd._native import Verified
 from pyetcd.storage.bolt import Commit, Database, Pin
 from pyetcd.storage.bolt.page import MAX_KEY_SIZE, MAX_VALUE_SIZE
 from pyetcd.storage.bolt.rewrite import APPEND_FILL, SPLIT_FILL
@@ -247,12 +246,10 @@ class Backend:
         layers = layers_of(self._active, self._frozen, bucket)
         return read_one(self._database, layers, self._rows, bucket, key)
 
-    def get_many(
-        self, bucket: bytes, keys: Sequence[bytes], verified: Verified | None = None
-    ) -> list[bytes | None]:
-        """The values of `keys`, None where there is none. Pages in `verified` are not verified again."""
+    def get_many(self, bucket: bytes, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The values of `keys`, None where there is none."""
         layers = layers_of(self._active, self._frozen, bucket)
-        return read_many(self._database, layers, self._rows, bucket, keys, verified)
+        return read_many(self._database, layers, self._rows, bucket, keys)
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0) -> list[Row]:
         """Return the rows in [start, end), in order. An `end` of None or a `limit` of 0 is unbounded."""

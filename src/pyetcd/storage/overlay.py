@@ -10,7 +10,6 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import TypeAlias
 
-from pyetcd._native import Verified
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.write_buffer import KEY_BUCKET, Row, Rows, WriteBuffer
 
@@ -45,19 +44,14 @@ def read_one(
 
 
 def read_many(
-    database: Database,
-    layers: list[Layer],
-    rows: list[Rows],
-    bucket: bytes,
-    keys: Sequence[bytes],
-    verified: Verified | None = None,
+    database: Database, layers: list[Layer], rows: list[Rows], bucket: bytes, keys: Sequence[bytes]
 ) -> list[bytes | None]:
     """Like `read_one` for each key, with a single call to the database."""
     found = database.state.buckets.get(bucket)
     if bucket != KEY_BUCKET:
         rows = []
     if not layers and not rows:
-        return [None] * len(keys) if found is None else database.pages.get_many(found, keys, verified)
+        return [None] * len(keys) if found is None else database.pages.get_many(found, keys)
     values: list[bytes | None] = [None] * len(keys)
     missing: list[int] = []
     for at, key in enumerate(keys):
@@ -70,7 +64,7 @@ def read_many(
             if values[at] is None:
                 missing.append(at)
     if missing and found is not None:
-        stored = database.pages.get_many(found, [keys[at] for at in missing], verified)
+        stored = database.pages.get_many(found, [keys[at] for at in missing])
         for at, value in zip(missing, stored, strict=True):
             values[at] = value
     return values

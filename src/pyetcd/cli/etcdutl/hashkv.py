@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Generator, Sequence
 
-from pyetcd._native import Verified
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.output import Column, chosen_format, show
@@ -89,9 +88,7 @@ class _ReadOnly:
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
         return self._pin.get(bucket, key)
 
-    def get_many(
-        self, bucket: bytes, keys: Sequence[bytes], verified: Verified | None = None
-    ) -> list[bytes | None]:
+    def get_many(self, bucket: bytes, keys: Sequence[bytes]) -> list[bytes | None]:
         return [self._pin.get(bucket, key) for key in keys]
 
     def scan(

@@ -6,7 +6,8 @@ occupy only the operating system's page cache.
 Each copy is verified against its checksum before use. Bytes that changed on disk are therefore never served,
 and never rewritten under a fresh checksum. The tree's structure was either verified by `walk` at opening or
 written by this process. Without checksums, two checks limit the harm of a damaged page: the depth is bounded,
-and a page must be a branch or a leaf. A long read of resident pages verifies each once (`Verified`).
+and a page must be a branch or a leaf. Every lookup verifies anew, because the kernel may have evicted a page
+and read it again since the last one.
 
 Lookups are native (`find_many`), because they dominate large ranges. Python repeats a failed lookup only to
 report the damaged page. With 256-byte records, a random lookup in `get_many` takes 1.4 us (6.5 us in Python
@@ -21,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyetcd._native import Map, Verified, crc32c, find_many
+from pyetcd._native import Map, crc32c, find_many
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 
@@ -140,18 +141,16 @@ class Pages:
         """The value of a key, or None."""
         if bucket.inline is not None:
             return _inline_get(bucket.inline, key)
-        return self._find(bucket.root, (key,), None)[0]
+        return self._find(bucket.root, (key,))[0]
 
-    def get_many(
-        self, bucket: Bucket, keys: Sequence[bytes], verified: Verified | None = None
-    ) -> list[bytes | None]:
-        """The values of `keys`, None where there is none. Pages in `verified` are not verified again."""
+    def get_many(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        """The values of `keys`, None where there is none."""
         if bucket.inline is not None:
             return [_inline_get(bucket.inline, key) for key in keys]
-        return self._find(bucket.root, keys, verified)
+        return self._find(bucket.root, keys)
 
-    def _find(self, root: int, keys: Sequence[bytes], verified: Verified | None) -> list[bytes | None]:
-        found = find_many(self.map, self.page_size, root, keys, self.sums, verified)
+    def _find(self, root: int, keys: Sequence[bytes]) -> list[bytes | None]:
+        found = find_many(self.map, self.page_size, root, keys, self.sums)
         # None means that a page is damaged. The slow lookup reports which one.
         return found if found is not None else [self._look_up(root, key) for key in keys]
 
