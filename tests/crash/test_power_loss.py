@@ -15,8 +15,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import SimpleNamespace
-from typing import cast
 
 import pytest
 from crash_member import ROUNDS, SEED
@@ -62,7 +60,6 @@ KINDS: dict[type[Message], int] = {
     LeaseRevokeRequest: RAFT.LEASE_REVOKE_FIELD_NUMBER,
 }
 State = dict[bytes, tuple[bytes, int, int]]  # value, mod revision and lease by key
-NOWHERE = cast(PeerWire, SimpleNamespace(server=None))  # a member without others dials nobody
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +121,8 @@ async def running(files: PowerFiles, config: ServerConfig, chance: random.Random
     appender = PowerAppender(files, loop, chance)
     executor = ThreadPoolExecutor(2)
     opened = open_member(config, files, executor, appender, chance, segment_bytes=SEGMENT_BYTES)
-    member = Member(config, opened, loop, int(loop.time() * 1000), NOWHERE, failures.append, lambda: None)
+    wire = PeerWire(loop, tls=None, dial_timeout_seconds=1.0)  # a member without others dials nobody
+    member = Member(config, opened, loop, int(loop.time() * 1000), wire, failures.append, lambda: None)
     appender.on_news = member.turn.run
     member.start()
     try:
@@ -133,6 +131,7 @@ async def running(files: PowerFiles, config: ServerConfig, chance: random.Random
     finally:
         appender.close()
         await member.stop()
+        await wire.close()
         executor.shutdown()
     assert not failures
 
