@@ -30,12 +30,17 @@ _log = logs.get("tcpproxy")
 
 
 class Side(asyncio.Protocol):
-    """One of the two sockets of a relayed connection. It forwards its bytes to `other`."""
+    """One of the two sockets of a relayed connection. It forwards its bytes to `other`.
+
+    Until both are paired, it keeps the first bytes and stops reading. It cannot pause earlier, because
+    Debian 12's Python ignores `pause_reading` in `connection_made`.
+    """
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self.other: Side | None = None
         self._is_closed = False
+        self._early = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -45,9 +50,21 @@ class Side(asyncio.Protocol):
             transport.get_extra_info("socket").setsockopt(level, name, value)
 
     def data_received(self, data: bytes) -> None:
-        assert self.other is not None, "nothing is read before both sides are there"
-        assert self.other.transport is not None
-        self.other.transport.write(data)
+        if self.other is None:
+            assert self.transport is not None
+            self._early += data
+            self.transport.pause_reading()
+        else:
+            assert self.other.transport is not None
+            self.other.transport.write(data)
+
+    def relay(self) -> None:
+        """Start forwarding, now that there is an `other`."""
+        assert self.transport is not None
+        early, self._early = self._early, b""
+        if early:
+            self.transport.resume_reading()  # first, because the write may pause it again
+            self.data_received(early)
 
     def pause_writing(self) -> None:
         if self.other is not None and self.other.transport is not None and not self.other._is_closed:
@@ -70,7 +87,7 @@ class Side(asyncio.Protocol):
 
 
 class ClientSide(Side):
-    """The socket to the client. It is not read until an endpoint is connected."""
+    """The socket to the client."""
 
     def __init__(self, proxy: TcpProxy) -> None:
         super().__init__()
@@ -78,29 +95,21 @@ class ClientSide(Side):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        assert self.transport is not None
-        self.transport.pause_reading()
         self._proxy.start(self)
 
     def found(self, endpoint: Side) -> None:
         """Pair this socket with the endpoint's, and start relaying."""
         self.other, endpoint.other = endpoint, self
-        if self._is_closed:
+        if self._is_closed or endpoint._is_closed:
+            self.close()
             endpoint.close()
-            return
-        assert self.transport is not None
-        assert endpoint.transport is not None
-        endpoint.transport.resume_reading()
-        self.transport.resume_reading()
+        else:
+            self.relay()
+            endpoint.relay()
 
 
 class EndpointSide(Side):
     """The socket to the endpoint."""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
-        assert self.transport is not None
-        self.transport.pause_reading()  # the endpoint may send data before it is paired with a client
 
 
 class TcpProxy:
