@@ -16,6 +16,7 @@ from conftest import Start
 from members import Member
 from programs import GO, OURS
 
+from pyetcd.member.automatic import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
     AlarmMember,
     AlarmRequest,
@@ -112,18 +113,20 @@ def test_a_full_database_is_cleared_by_people(start: Start, kinds: list[str]) ->
     cluster.same_hashes()
 
 
+def stays_full(cluster: Cluster) -> bool:
+    """Whether the alarm is raised for data in use. Free pages alone raise one that the members clear."""
+    fill(cluster.members[1])
+    sizes = [member.client.status().dbSizeInUse for member in cluster.members]
+    return min(sizes) > QUOTA * ROOM_SHARE and bool(alarms(cluster.members[0]))
+
+
 def test_a_full_database_is_cleared_unasked(start: Start) -> None:
     cluster = start([OURS], 3, quota_backend_bytes=QUOTA, auto_disarm="true")
     for _ in range(2):
-        fill(cluster.members[1])
-        until(lambda: bool(alarms(cluster.members[0])), "the alarm is raised")
+        until(lambda: stays_full(cluster), "the alarm is raised")
         refused(cluster.members)
         make_room(cluster)
         until(lambda: writes_again(cluster), "all alarms are cleared", UNASKED_SECONDS)
-        for member in cluster.members:
-            member.stop()
-            cluster.restart(member)  # it may defragment again
-            cluster.leader()
     cluster.same_hashes()
 
 

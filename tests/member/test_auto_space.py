@@ -1,4 +1,4 @@
-"""`--auto-defrag` and `--auto-compaction-mode=size` on virtual time."""
+"""`--auto-defrag`, `--auto-disarm` and `--auto-compaction-mode=size` on virtual time."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ import pytest
 from virtual_time import run
 
 from pyetcd.member.auto_defrag import AutoDefrag
+from pyetcd.member.automatic import Disarming
 from pyetcd.member.compactor import Size
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import ConfigError, compaction_retention_bytes
 from pyetcd.peer.defrag import DefragState
+from pyetcd.proto.rpc_pb2 import AlarmMember, AlarmRequest
 
 MB = 10**6
 
@@ -84,6 +86,52 @@ def test_nothing_is_defragmented_for_little_gain_or_without_a_leader(
     database = Database(size, in_use)
     defragment([database], leader)
     assert not database.starts
+
+
+class FullDatabase(Database):
+    """Has raised NOSPACE at a quota of 100 MB. Writes overlap the first `in_vain` defragmentations."""
+
+    def __init__(self, in_vain: int = 0, fails: bool = False) -> None:
+        super().__init__(fails=fails)
+        self.in_vain = in_vain
+        self.cleared: list[float] = []
+
+    async def defragment(self) -> None:
+        await super().defragment()
+        if len(self.starts) <= self.in_vain:
+            self.size_bytes = 100 * MB
+
+    def active(self, kind: int) -> list[AlarmMember]:
+        return [AlarmMember(memberID=1)]
+
+    async def clear_and_fill_again(self, request: AlarmRequest) -> None:
+        self.cleared.append(now())
+        self.size_bytes = 100 * MB
+
+    async def disarm_for(self, seconds: float) -> None:
+        disarming = Disarming(1, 100 * MB, self, self, self.defragment, self.clear_and_fill_again, now)
+        await for_seconds(seconds, disarming.for_ever())
+
+
+def test_a_defragmentation_that_made_no_room_does_not_keep_the_alarm_for_long() -> None:
+    database = FullDatabase(in_vain=2)
+    run(database.disarm_for(40))
+    assert len(database.cleared) == 1
+
+
+def test_each_new_alarm_is_cleared_as_soon_as_the_first() -> None:
+    database = FullDatabase()
+    run(database.disarm_for(600))
+    assert len(database.cleared) > 40
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_useless_defragmentations_become_rare(fails: bool) -> None:
+    database = FullDatabase(in_vain=1000, fails=fails)
+    run(database.disarm_for(2000))
+    pauses = [round(later - earlier) - 10 for earlier, later in pairwise(database.starts)]
+    assert pauses[:11] == [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]
+    assert not database.cleared
 
 
 def compactions(live_bytes: int, leads: bool = True) -> list[tuple[int, int]]:

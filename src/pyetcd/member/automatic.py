@@ -2,7 +2,9 @@
 
 A NOSPACE alarm normally stays until an operator compacts, defragments and disarms. With `--auto-disarm`,
 every member defragments during the alarm once compactions have freed enough pages, so that it does not raise
-the next alarm. Each member then clears its own alarm, and never that of another.
+the next alarm. Each member then clears its own alarm, and never that of another. A defragmentation makes no
+room if it fails, or if it overlaps the last writes or their deletion. The next one follows after a pause that
+doubles each time.
 
 With `--auto-promote-learners`, the leader promotes a learner as soon as a client's request to do so would
 pass the usual checks.
@@ -23,7 +25,8 @@ from pyetcd.storage.bolt import DatabaseError
 
 DISARM_CHECK_SECONDS = 1.0
 ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
-DEFRAGMENT_SECONDS = 300.0  # minimum time between defragmentations
+FIRST_PAUSE_SECONDS = 1.0  # after a defragmentation that made no room
+DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-defrag`
 PROMOTE_CHECK_SECONDS = 1.0
 
 _log = logs.get("member")
@@ -59,11 +62,14 @@ class Disarming:
         self._defragment = defragment
         self._send = send
         self._clock = clock
-        self._defragmented_at = -DEFRAGMENT_SECONDS
+        self._pause_seconds = FIRST_PAUSE_SECONDS
+        self._paused_until = clock()
 
     async def for_ever(self) -> None:
         while True:
             await asyncio.sleep(DISARM_CHECK_SECONDS)
+            if self._backend.size_bytes <= self._room_bytes:
+                self._pause_seconds = FIRST_PAUSE_SECONDS
             alarms = self._alarms.active(NOSPACE)
             if not alarms or self._backend.size_in_use_bytes > self._room_bytes:
                 continue
@@ -77,9 +83,13 @@ class Disarming:
                 _log.warn("failed to clear the alarm NOSPACE", {"error": text})
 
     async def _give_back(self) -> None:
-        if self._clock() - self._defragmented_at >= DEFRAGMENT_SECONDS:
-            self._defragmented_at = self._clock()
+        if self._clock() < self._paused_until:
+            return
+        try:
             await self._defragment()
+        finally:
+            self._paused_until = self._clock() + self._pause_seconds
+            self._pause_seconds = min(2 * self._pause_seconds, DEFRAGMENT_SECONDS)
 
     async def _disarm(self) -> None:
         request = AlarmRequest(memberID=self._member_id, action=AlarmRequest.DEACTIVATE, alarm=NOSPACE)
