@@ -88,6 +88,7 @@ man: setup  ## write the man pages into dist/man
 
 bench: setup  ## measure beside real etcd (needs Go); results in bench/results
 	$(PY) -m bench $(ARGS)
+	$(if $(ARGS),,$(PY) -m bench.clients)
 	$(if $(ARGS),,$(MAKE) bench-tarball)
 
 bench-tarball: setup tarball  ## only the last part: start, etcdctl and load of etcd, checkout and tarball

@@ -92,7 +92,7 @@ class Relay:
 
     def __init__(self, port):
         self.port = port
-        self.down = self.silent = self.stalled = False
+        self.down = self.silent = False
         self.mute_after = self.stall_at = None
         self.muted = []
         self.accepted = 0
@@ -128,7 +128,6 @@ class Relay:
                     self.mute_after = None
                     self.muted.append(source)
                 if self.stall_at and self.stall_at[0] in data:
-                    self.stalled = True
                     self.stall_at[1].wait()
                 if not self.silent and sink not in self.muted:
                     sink.sendall(data)

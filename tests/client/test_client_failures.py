@@ -4,6 +4,7 @@ import pickle
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 
 import grpc
 import pytest
@@ -87,10 +88,8 @@ def test_calls_leave_a_silent_member(connect, relays, other):
 
 
 @only_pyetcd
-def test_a_write_to_a_member_that_falls_silent_ends_early(connect, relays, other, monkeypatch):
-    for kind in ("aio", "blocking"):
-        monkeypatch.setattr(f"pyetcd.client.{kind}.connection.WRITE_PATIENCE_SHARE", 0.005)
-    client = connect([relay.url for relay in relays], failover_timeout=0.15)
+def test_a_write_to_a_member_that_falls_silent_ends_early(connect, relays, other):
+    client = connect([relay.url for relay in relays], failover_timeout=0.15, timeout=LONG)
     for relay in relays:
         relay.mute_after = b"marked"
     with pytest.raises(pyetcd.OutcomeUnknown, match="stopped serving"):
@@ -98,21 +97,19 @@ def test_a_write_to_a_member_that_falls_silent_ends_early(connect, relays, other
 
 
 @only_pyetcd
-def test_a_write_outlasts_a_stall_while_new_calls_move_on(connect, relays, other):
-    client = connect([relay.url for relay in relays], failover_timeout=0.15, timeout=LONG)
+def test_a_write_outlasts_a_stall_of_all_members(connect, relays, other):
+    client = connect([relay.url for relay in relays], failover_timeout=0.9)
+    client.put("k", "v")
     resume = threading.Event()
     for relay in relays:
-        relay.stall_at = b"marked", resume
+        relay.stall_at = b"", resume
     with ThreadPoolExecutor() as pool:
         try:
-            writing = pool.submit(client.put, "marked", "v")
-            until(lambda: any(relay.stalled for relay in relays))
-            assert client.get("k") is None
-            client.put("k", "v")
-            assert not wait([writing], 0.5).done
+            writing = pool.submit(client.put, "stalled", "v")
+            assert not wait([writing], 1.5).done
         finally:
             resume.set()
-        assert writing.result().revision == other.get("marked").create_revision
+        assert writing.result().revision == other.get("stalled").create_revision
 
 
 @only_pyetcd
@@ -164,6 +161,25 @@ def test_a_watch_and_a_lock_outlast_a_partition_and_a_dead_leader(kind, tmp_path
             target.kill()
             write("k2")
             assert next(watch).key == b"k2"
+
+
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_writes_and_watches_leave_a_partitioned_member_before_it_notices(kind, connect, tmp_path):
+    flags = {"heartbeat_interval": 50, "election_timeout": 5000, "unsafe_no_fsync": "true"}
+    with Cluster(tmp_path, [kind] * 3, proxied=True, **flags) as cluster:
+        cut_off, urls = cluster.follower(), [member.client_url for member in cluster.members]
+        busy, idle, watcher = (connect(urls, failover_timeout=0.6) for _ in range(3))
+        for client in (busy, idle, watcher):
+            prefer(client, cut_off.client_url)
+        watch = watcher.watch("k")
+        busy.put("other", "v")
+        cluster.isolate(cut_off, State.STALLED)
+        with suppress(pyetcd.OutcomeUnknown):  # unless this machine stalls, it is sent without a probe
+            busy.put("other", "v")
+        busy.put("other", "w")
+        revision = idle.put("k", "v").revision  # its probe has kept the write from the member
+        assert next(watch).revision == revision
+        assert cut_off.client.status().leader
 
 
 @pytest.mark.parametrize("cause", [LEADER_CHANGED, NO_LEADER])

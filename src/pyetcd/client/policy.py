@@ -34,21 +34,19 @@ class Probe:
         self.path = path
         self.request = request
         self.needs_leader = needs_leader
+        self.metadata = retries.metadata("", has_leader=needs_leader)  # of a call without a token
 
 
 RESPONDS = Probe(retries.HEALTH, b"", needs_leader=False)
-HAS_LEADER = Probe(retries.HEALTH, b"", needs_leader=True)
-STREAMS = Probe(retries.HEALTH, b"", needs_leader=True)  # for idle watches; its failure ends no write
-# A linearizable read of the key "\0". It exposes a partition before the member itself notices. A slow disk
-# also delays it, so its silence is no reason to give up a write that has been sent.
+# A linearizable read of the key "\0". It exposes a partition before the member itself notices, and a change
+# of leader fails it.
 HAS_QUORUM = Probe("/etcdserverpb.KV/Range", b"\x0a\x01\x00", needs_leader=True)
-ELECTION = Probe(HAS_QUORUM.path, HAS_QUORUM.request, needs_leader=True)  # a change of leader fails the read
 
 
 class Rpc:
     """A method such as `KV/Put`, what it `needs` of a member, and whether sending it twice is harmless."""
 
-    def __init__(self, method: str, needs: Probe = HAS_LEADER, *, repeatable: bool = False) -> None:
+    def __init__(self, method: str, needs: Probe = HAS_QUORUM, *, repeatable: bool = False) -> None:
         self.path = f"/etcdserverpb.{method}"
         self.needs = needs
         self.repeatable = repeatable
@@ -73,6 +71,11 @@ def may_have_applied(code: int, text: str, unsent: bool) -> bool:
 def is_healthy(reply: Reply | None) -> bool:
     """Return whether a probe succeeded. A refusal such as "permission denied" counts as a response."""
     return reply is not None and not is_transient(reply[2], reply[3])
+
+
+def is_electing(reply: Reply | None) -> bool:
+    """Return whether a member has refused a probe because of an election."""
+    return reply is not None and reply[3] in (status.LEADER_CHANGED.message, status.NO_LEADER.message)
 
 
 def is_certificate_error(text: str) -> bool:

@@ -6,14 +6,15 @@ that each take a third of `failover_timeout`:
 
 1. A call waits without a reply, and reports a suspicion.
 2. A background check probes the member.
-3. The check probes the other members too. If one responds and the suspect still has not, it has failed.
+3. The check probes the other members too. If one responds, and the suspect still has not after most of a
+   step, it has failed. Members that all apply one large write finish at about the same time, so none fails.
 
 An idle watch is a call that always waits. While one is being read, its member is probed after each step in
 which it has answered nothing. All watches of a client share these probes. They are requests, which servers
 do not limit as they limit HTTP/2 pings.
 
 A follower loses the writes that it has forwarded to a failed leader, and tells their callers only after about
-7 s. A second check ends them as soon as a new leader serves.
+7 s. The check ends them as soon as a new leader serves.
 
 Threads share this state without locks. A race costs at most one more probe or connection.
 """
@@ -30,13 +31,12 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.dialing import Deadline, open_channel
 from pyetcd.client.log import logger
-from pyetcd.client.policy import ELECTION, HAS_LEADER, STREAMS, Probe, is_healthy
+from pyetcd.client.policy import HAS_QUORUM, Probe, is_electing, is_healthy
 from pyetcd.cluster.endpoints import Target
-from pyetcd.proto import retries
-from pyetcd.proto.errors import LEADER_CHANGED, NO_LEADER
 
 NEVER = float("-inf")
 CHECK_STEPS = 2.3  # the two steps of a check, and a margin
+POLLS_PER_STEP = 5  # how often a check looks at the other members' replies
 PING_SECONDS = 10.0  # by default, etcd disconnects clients that ping more often than every 5 s
 
 
@@ -62,8 +62,11 @@ class Endpoint:
         return channel
 
     def probe(self, probe: Probe, deadline: Deadline) -> runtime.Call:
-        metadata = retries.metadata("", has_leader=probe.needs_leader)
-        return runtime.Call(self.channel(), probe.path, probe.request, metadata, deadline.left())
+        return runtime.Call(self.channel(), probe.path, probe.request, probe.metadata, deadline.left())
+
+    def passed_at(self, probe: Probe) -> float:
+        """Return when a reply last showed what `probe` would show."""
+        return self.had_leader_at if probe.needs_leader else self.replied_at
 
     def fail(self, probe: Probe) -> None:
         """Record that the member has failed a check, and wake its watches so that they move at once."""
@@ -74,7 +77,8 @@ class Endpoint:
 
     def reset(self) -> None:
         """Make the next call use a new connection. Calls in flight keep the old one."""
-        self._channel, self.replied_at = None, NEVER
+        self._channel = None
+        self.replied_at = self.had_leader_at = NEVER
 
     def close(self) -> None:
         if channel := self._channel:
@@ -105,15 +109,15 @@ class Balancer:
     def watch_over(self, endpoint: Endpoint, heard_at: float) -> float:
         """Check an idle watch's member if that is due, and return the seconds until the next call."""
         step = self.step_seconds
-        due_at = max(max(heard_at, endpoint.had_leader_at) + step, endpoint.next_check_at.get(STREAMS, NEVER))
-        left = due_at - monotonic()
+        quiet_at = max(heard_at, endpoint.had_leader_at) + step
+        left = max(quiet_at, endpoint.next_check_at.get(HAS_QUORUM, NEVER)) - monotonic()
         if left > 0:
             return min(left, step)
-        self.suspect(endpoint, STREAMS, step)
+        self.suspect(endpoint, HAS_QUORUM)
         return step
 
-    def suspect(self, endpoint: Endpoint, probe: Probe, interval: float) -> None:
-        """Check a silent endpoint in the background, at most once per `interval`."""
+    def suspect(self, endpoint: Endpoint, probe: Probe) -> None:
+        """Check a silent endpoint in the background, at most once per step."""
         now = monotonic()
         if not self.can_fail_over or now < endpoint.next_check_at.get(probe, NEVER):
             return
@@ -121,38 +125,25 @@ class Balancer:
 
         async def check() -> None:
             try:
-                if probe is ELECTION:
-                    await self._follow_election(endpoint)
-                elif better := await self._find_better(endpoint, probe):
+                if better := await self._find_better(endpoint, probe):
                     if self.current is endpoint:
                         self.current = better
                     self.moved_at = monotonic()
                     endpoint.fail(probe)
                     logger().info("%s has stopped serving; failing over to %s", endpoint.url, better.url)
             finally:
-                endpoint.next_check_at[probe] = now + interval
+                endpoint.next_check_at[probe] = now + self.step_seconds
 
         with suppress(RuntimeError):  # Python 3.12 starts no threads at exit
             runtime.spawn(check, "pyetcd-probe")
-        if probe is HAS_LEADER:
-            self.suspect(endpoint, ELECTION, interval)
-
-    async def _follow_election(self, endpoint: Endpoint) -> None:
-        """Record a change of leader, once the member has applied all writes that have survived it."""
-        deadline, changed_at = Deadline(self._check_seconds), endpoint.leader_changed_at
-        while self.can_fail_over and not deadline.passed():
-            with closing(endpoint.probe(ELECTION, deadline)) as call:
-                reply = await call.wait(None)
-            if reply is None or reply[3] not in (LEADER_CHANGED.message, NO_LEADER.message):
-                if is_healthy(reply):
-                    endpoint.leader_changed_at = changed_at
-                return
-            changed_at = monotonic()
-            await runtime.sleep(self.step_seconds)
 
     async def _find_better(self, suspect: Endpoint, probe: Probe) -> Endpoint | None:
-        """Return an endpoint that passes the probe while `suspect` does not."""
-        began_at, deadline = monotonic(), Deadline(self._check_seconds)
+        """Return an endpoint that passes the probe while `suspect` does not.
+
+        If the suspect passes after an election, record that. It has applied all surviving writes by then.
+        """
+        began_at, deadline, changed_at = monotonic(), Deadline(self._check_seconds), suspect.leader_changed_at
+        poll_seconds = self.step_seconds / POLLS_PER_STEP
         with ExitStack() as calls:
 
             def send(endpoint: Endpoint) -> runtime.Call:
@@ -162,19 +153,27 @@ class Balancer:
             if is_healthy(await own.wait(self.step_seconds)) or not self.can_fail_over:
                 return None
             others = {endpoint: send(endpoint) for endpoint in self.endpoints if endpoint is not suspect}
-            while others:
-                await runtime.sleep(self.step_seconds)
-                replies = {endpoint: await call.wait(0) for endpoint, call in others.items()}
-                verdict = await own.wait(0)
-                merely_busy = verdict is None and suspect.replied_at > began_at
-                if is_healthy(verdict) or merely_busy:
-                    break
-                for endpoint, reply in replies.items():
+            better, polls = None, 0
+            while better is None:
+                await runtime.sleep(poll_seconds)
+                if deadline.passed() or not self.can_fail_over:
+                    return None
+                polls += 1
+                asks_again = polls % POLLS_PER_STEP == 0
+                for endpoint, call in list(others.items()):
+                    reply = await call.wait(0)
                     if is_healthy(reply):
-                        return endpoint
-                    if reply is not None:
-                        del others[endpoint]
-        return None
+                        better = better or endpoint
+                    elif reply is not None and asks_again:
+                        others[endpoint] = send(endpoint)
+                if (better or asks_again) and is_electing(await own.wait(0)):
+                    changed_at, own = monotonic(), send(suspect)
+                verdict = await own.wait(self.step_seconds - poll_seconds if better else 0)
+                merely_busy = verdict is None and suspect.passed_at(probe) > max(began_at, changed_at)
+                if is_healthy(verdict) or merely_busy:
+                    suspect.leader_changed_at = max(changed_at, suspect.leader_changed_at)
+                    return None
+            return better
 
     def close(self) -> None:
         self.can_fail_over = False

@@ -23,7 +23,7 @@ from pyetcd.client.arguments import (
     to_span,
 )
 from pyetcd.client.config import Config, Options, merge
-from pyetcd.client.policy import HAS_QUORUM, RESPONDS, Rpc, backoff
+from pyetcd.client.policy import RESPONDS, Rpc, backoff
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
 from pyetcd.client.txn import Operation, Txn, TxnResult
 from pyetcd.proto.errors import ABORTED
@@ -39,7 +39,7 @@ LOCAL_RANGE = Rpc("KV/Range", RESPONDS, repeatable=True)
 PUT = Rpc("KV/Put")
 DELETE = Rpc("KV/DeleteRange")
 TXN = Rpc("KV/Txn")
-READ_ONLY_TXN = Rpc("KV/Txn", HAS_QUORUM, repeatable=True)
+READ_ONLY_TXN = Rpc("KV/Txn", repeatable=True)
 COMPACT = Rpc("KV/Compact")
 PAGE_SIZE = 1000
 LOCK_TTL = 10

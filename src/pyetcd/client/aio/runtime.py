@@ -38,10 +38,13 @@ class _Reactor:
 
     def _deliver(self) -> None:
         self._wake.clear()
-        while replies := self.calls.drain(DRAIN_MAX):
+        while True:
+            replies = self.calls.drain(DRAIN_MAX)
             for reply in replies:
                 if inbox := self.inboxes.get(reply[0]):
                     inbox.put(reply)
+            if len(replies) < DRAIN_MAX:  # a later reply rings again
+                return
 
 
 _reactors: WeakValueDictionary[int, _Reactor] = WeakValueDictionary()

@@ -24,7 +24,7 @@ from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.blocking.transaction import SnapshotCompacted, Transaction
 from pyetcd.client.blocking.watch import RANGE, Watch
 from pyetcd.client.config import Config, Options, merge
-from pyetcd.client.policy import HAS_QUORUM, RESPONDS, Rpc, backoff
+from pyetcd.client.policy import RESPONDS, Rpc, backoff
 from pyetcd.client.results import DeleteResult, KeyValue, PutResult, RangeResult
 from pyetcd.client.txn import Operation, Txn, TxnResult
 from pyetcd.proto.errors import ABORTED
@@ -40,7 +40,7 @@ LOCAL_RANGE = Rpc("KV/Range", RESPONDS, repeatable=True)
 PUT = Rpc("KV/Put")
 DELETE = Rpc("KV/DeleteRange")
 TXN = Rpc("KV/Txn")
-READ_ONLY_TXN = Rpc("KV/Txn", HAS_QUORUM, repeatable=True)
+READ_ONLY_TXN = Rpc("KV/Txn", repeatable=True)
 COMPACT = Rpc("KV/Compact")
 PAGE_SIZE = 1000
 LOCK_TTL = 10

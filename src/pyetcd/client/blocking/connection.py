@@ -3,8 +3,6 @@
 
 A write has an unknown outcome if it goes into a dead connection, or a follower forwards it to a dead leader.
 So the client sends a probe first if the endpoint has been quiet, or if another one has just failed.
-
-If a member falls silent, other calls leave it, but a write that was sent waits for part of its timeout.
 """
 
 from __future__ import annotations
@@ -16,7 +14,7 @@ from weakref import WeakSet, WeakValueDictionary
 
 from pyetcd._native import Channel
 from pyetcd.client import errors, policy
-from pyetcd.client.arguments import SECONDS_MAX, to_seconds
+from pyetcd.client.arguments import to_seconds
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.config import Config
@@ -33,7 +31,6 @@ QUIET_SECONDS = 1.0
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 END_SECONDS = 0.1
 ELECTION_SECONDS = 3.0  # how long after a failure the cluster may still lack a leader
-WRITE_PATIENCE_SHARE = 1 / 3  # of a write's timeout: outlasts a stall, and leaves the caller time to recover
 
 
 class Resource(Protocol):
@@ -106,9 +103,14 @@ class Connection:
         failures = 0
         while True:
             self.check_open()
-            token = "" if rpc is AUTHENTICATE else self.token(deadline)
-            endpoint = balancer.current
-            _, response, code, text, unsent = self._attempt(endpoint, rpc, request, token, deadline)
+            token = "" if rpc is AUTHENTICATE else self._token
+            if token is None:
+                token = self.token(deadline)
+            endpoint, reply = balancer.current, None
+            if not rpc.repeatable:
+                reply = self._refusal(endpoint, rpc.needs, deadline)
+            reply = reply or self.send(endpoint, rpc.path, request, rpc.needs, token, deadline)
+            _, response, code, text, unsent = reply
             if response is not None:
                 return response
             if policy.is_transient(code, text):
@@ -144,51 +146,35 @@ class Connection:
         response = self.call(rpc, request, deadline or self.deadline())
         return lite.decode(f"etcdserverpb.{stem}Response", response)
 
-    def _attempt(self, endpoint: Endpoint, rpc: Rpc, request: bytes, token: str, deadline: Deadline) -> Reply:
-        patience = 0.0
-        if not rpc.repeatable:
-            now = monotonic()
-            unsettled = rpc.needs.needs_leader and now - self.balancer.moved_at < ELECTION_SECONDS
-            if unsettled or now - endpoint.replied_at > QUIET_SECONDS:
-                probe = policy.HAS_QUORUM if unsettled else rpc.needs
-                reply = self.send(endpoint, probe.path, probe.request, probe, "", deadline)
-                if not policy.is_healthy(reply):
-                    return 0, None, reply[2], reply[3], True
-            patience = deadline.cap(SECONDS_MAX) * WRITE_PATIENCE_SHARE
-            if deadline.passed():
-                return 0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, True
-        return self.send(endpoint, rpc.path, request, rpc.needs, token, deadline, patience)
+    def _refusal(self, endpoint: Endpoint, needs: Probe, deadline: Deadline) -> Reply | None:
+        """Return the failure of a write that should not be sent, because its outcome would be unknown."""
+        now = monotonic()
+        unsettled = needs.needs_leader and now - self.balancer.moved_at < ELECTION_SECONDS
+        if unsettled or now - endpoint.passed_at(needs) > QUIET_SECONDS:
+            reply = self.send(endpoint, needs.path, needs.request, needs, "", deadline)
+            if not policy.is_healthy(reply):
+                return 0, None, reply[2], reply[3], True
+        return (0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, True) if deadline.passed() else None
 
     def send(
-        self,
-        endpoint: Endpoint,
-        path: str,
-        request: bytes,
-        needs: Probe,
-        token: str,
-        deadline: Deadline,
-        patience: float = 0.0,
+        self, endpoint: Endpoint, path: str, request: bytes, needs: Probe, token: str, deadline: Deadline
     ) -> Reply:
-        """Send a request once. Wait until it is answered, it times out, or the endpoint has failed.
-
-        A silent member gets at least `patience` seconds to answer.
-        """
+        """Send a request once. Wait until it is answered, it times out, or the endpoint has failed."""
         balancer, sent_at = self.balancer, monotonic()
-        metadata = retries.metadata(token, has_leader=needs.needs_leader)
+        metadata = retries.metadata(token, has_leader=needs.needs_leader) if token else needs.metadata
         kind = _Exchange if path == KEEP_ALIVE else runtime.Call
         call = kind(endpoint.channel(), path, request, metadata, deadline.left())
         try:
             reply = call.wait(balancer.step_seconds if balancer.can_fail_over else None)
             seen_at = NEVER
             while reply is None:
-                if needs is policy.HAS_LEADER and endpoint.leader_changed_at > sent_at:
+                if needs.needs_leader and endpoint.leader_changed_at > sent_at:
                     return policy.failure(LEADER_CHANGED.message)
                 if endpoint.failed_at.get(needs, NEVER) > sent_at:
-                    late = call.wait(max(0.0, sent_at + patience - monotonic()))
-                    return late or policy.failure("the member has stopped serving")
-                balancer.suspect(endpoint, needs, balancer.step_seconds)
+                    return policy.failure("the member has stopped serving")
+                balancer.suspect(endpoint, needs)
                 # Sleep through a whole check unless its verdict is overdue. Thousands of calls may wait.
-                overdue, seen_at = endpoint.replied_at < seen_at, monotonic()
+                overdue, seen_at = endpoint.passed_at(needs) < seen_at, monotonic()
                 reply = call.wait(balancer.step_seconds * (1 if overdue else CHECK_STEPS))
         finally:
             call.close()
@@ -254,7 +240,7 @@ class Connection:
         """Forget the work of the parent's threads. The native channels reconnect by themselves."""
         self._login = None
         for endpoint in self.balancer.endpoints:
-            endpoint.replied_at = NEVER
+            endpoint.replied_at = endpoint.had_leader_at = NEVER
             endpoint.next_check_at.clear()
             endpoint.watch_streams.clear()
         for resource in self._adopted():

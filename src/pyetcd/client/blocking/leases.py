@@ -20,13 +20,13 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.dialing import Deadline
 from pyetcd.client.log import logger
-from pyetcd.client.policy import HAS_QUORUM, PAUSE_SECONDS_MAX, Rpc
+from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.proto.errors import LEASE_EXISTS, LEASE_NOT_FOUND
 
 GRANT = Rpc("Lease/LeaseGrant", repeatable=True)  # the client chooses the ID, so a duplicate is refused
 REVOKE = Rpc("Lease/LeaseRevoke", repeatable=True)
-RENEW = Rpc("Lease/LeaseKeepAlive", HAS_QUORUM, repeatable=True)  # a stream of one message each way
-TIME_TO_LIVE = Rpc("Lease/LeaseTimeToLive", HAS_QUORUM, repeatable=True)
+RENEW = Rpc("Lease/LeaseKeepAlive", repeatable=True)  # a stream of one message each way
+TIME_TO_LIVE = Rpc("Lease/LeaseTimeToLive", repeatable=True)
 LIST = Rpc("Lease/LeaseLeases", repeatable=True)
 RENEWALS_PER_TTL = 3
 REVOKE_SECONDS_MIN = 1.0

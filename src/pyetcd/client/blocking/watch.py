@@ -28,7 +28,7 @@ from pyetcd.proto.errors import COMPACTED, OK, OUT_OF_RANGE, UNAVAILABLE
 
 WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = "/etcdserverpb.Maintenance/Status"
-RANGE = policy.Rpc("KV/Range", policy.HAS_QUORUM, repeatable=True)
+RANGE = policy.Rpc("KV/Range", repeatable=True)
 PROGRESS_SECONDS = 5.0
 WAIT_SECONDS = 0.25
 
