@@ -24,7 +24,7 @@ LABELS = {
     P99: "p99, µs",
     CPU: "server CPU, µs per operation",
     LOOP: "CPU of the loop's thread, µs",
-    WIRE: "CPU of the wire's thread, µs",
+    WIRE: "CPU of the wire's busiest thread, µs",
     MEMORY: "anonymous memory, MiB",
     RESTART: "restart, s",
     LATE: "last key gone after its time, s",

@@ -19,6 +19,22 @@ pub enum Socket {
     Unix(UnixStream),
 }
 
+/// A socket that belongs to no runtime, on its way to another thread.
+pub enum Detached {
+    Tcp(std::net::TcpStream),
+    Unix(std::os::unix::net::UnixStream),
+}
+
+impl Detached {
+    /// Register the socket with this thread's runtime.
+    pub fn attach(self) -> io::Result<Socket> {
+        match self {
+            Self::Tcp(socket) => TcpStream::from_std(socket).map(Socket::Tcp),
+            Self::Unix(socket) => UnixStream::from_std(socket).map(Socket::Unix),
+        }
+    }
+}
+
 macro_rules! each {
     ($self:expr, $socket:ident => $call:expr) => {
         match $self.get_mut() {
@@ -49,6 +65,13 @@ impl Socket {
         // Keepalive is best effort.
         let _ = SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE);
         Ok(Self::Tcp(socket))
+    }
+
+    pub fn detach(self) -> io::Result<Detached> {
+        match self {
+            Self::Tcp(socket) => socket.into_std().map(Detached::Tcp),
+            Self::Unix(socket) => socket.into_std().map(Detached::Unix),
+        }
     }
 
     /// `tcp 127.0.0.1:40000->127.0.0.1:2380`: a connection by its two ends, as Go's net package names it.

@@ -183,6 +183,8 @@ class Server:
       head arrives. The body follows as MESSAGE events and a HALF_CLOSE, or a CANCEL if it breaks off. Call
       `consumed` for every MESSAGE.
     * `local_address` is the source IP address of outgoing connections.
+    * `threads` (1 to 4) share the connections beyond the first eight. Each has its own bound on undrained
+      events. Events keep their order within a connection, not between connections.
     """
 
     def __init__(
@@ -196,6 +198,7 @@ class Server:
         caller_header: str = ...,
         streamed_paths: Sequence[str] = ...,
         local_address: str | None = ...,
+        threads: int = ...,
     ) -> None: ...
     def message_bytes(self) -> tuple[int, int]:
         """Bytes of gRPC messages received and sent so far, without their framing."""

@@ -12,11 +12,12 @@ use rustls::server::{Acceptor, ClientHello};
 use rustls::{Error, InvalidMessage, PeerIncompatible};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::{TcpListener, UnixListener};
-use tokio::sync::watch;
+use tokio::sync::{watch, OwnedSemaphorePermit};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 
 use super::calls::Wire;
+use super::commands::Command;
 use super::connection::Connection;
 use super::door::{Door, Serves};
 use super::http2::{self, PREFACE};
@@ -24,9 +25,9 @@ use super::io::{Core, Sniffed, Transport};
 use super::meta::Peer;
 use super::queues::{Event, Payload, REJECTED};
 use super::tls::{ip_of, serials, Current, Secured};
-use super::{hello, http1};
+use super::{hello, http1, lanes};
 use crate::error_text::words;
-use crate::socket::Socket;
+use crate::socket::{Detached, Socket};
 use crate::x509::Certificate;
 
 /// The first byte of every TLS connection: a handshake record.
@@ -51,6 +52,29 @@ impl Listener {
     }
 }
 
+/// What serving an accepted connection needs besides its socket.
+struct Admission {
+    address: String,
+    tls: Option<Arc<Current>>,
+    also_plain: bool,
+    serves: Serves,
+    _seat: OwnedSemaphorePermit,
+    _occupancy: Arc<()>,
+}
+
+/// A connection on its way to another lane.
+pub struct Arrival {
+    socket: Detached,
+    admission: Admission,
+}
+
+/// Serve a connection that the first lane has accepted. If the system refuses to watch it, it is closed.
+pub fn adopt(wire: &Rc<Wire>, arrival: Arrival) {
+    if let Ok(socket) = arrival.socket.attach() {
+        tokio::task::spawn_local(welcome(wire.clone(), socket, arrival.admission));
+    }
+}
+
 /// Accept connections for as long as the task lives.
 pub async fn serve(wire: Rc<Wire>, door: Door) -> io::Result<()> {
     let Door { socket, unix, file: _file, tls, also_plain, serves } = door;
@@ -64,11 +88,15 @@ pub async fn serve(wire: Rc<Wire>, door: Door) -> io::Result<()> {
         let seat = wire.seats.clone().acquire_owned().await.expect("seats are never closed");
         match listener.accept().await {
             Ok((socket, address)) => {
-                let work = welcome(wire.clone(), socket, address, tls.clone(), also_plain, serves);
-                tokio::task::spawn_local(async move {
-                    work.await;
-                    drop(seat);
-                });
+                let number = lanes::choose(&wire.lanes);
+                let (lane, tls) = (&wire.lanes[number], tls.clone());
+                let admission =
+                    Admission { address, tls, also_plain, serves, _seat: seat, _occupancy: lane.occupancy.clone() };
+                if number == 0 {
+                    tokio::task::spawn_local(welcome(wire.clone(), socket, admission));
+                } else if let Ok(socket) = socket.detach() {
+                    lane.queues.command(Command::Adopt(Box::new(Arrival { socket, admission })));
+                }
             }
             // The client has disconnected, or we are out of descriptors. Neither ends the listener.
             Err(_) => sleep(ACCEPT_RETRY).await,
@@ -83,14 +111,8 @@ async fn within<T>(limit: Option<Duration>, work: impl Future<Output = io::Resul
     }
 }
 
-async fn welcome(
-    wire: Rc<Wire>,
-    socket: Socket,
-    address: String,
-    tls: Option<Arc<Current>>,
-    also_plain: bool,
-    serves: Serves,
-) {
+async fn welcome(wire: Rc<Wire>, socket: Socket, admission: Admission) {
+    let Admission { address, tls, also_plain, serves, _seat, _occupancy } = admission;
     let name = tls.as_ref().map(|_| socket.name_from(&address));
     let sniffed = Sniffed { head: BytesMut::new(), socket };
     let mut guest = Guest { address: address.clone(), ..Guest::default() };

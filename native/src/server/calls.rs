@@ -1,7 +1,7 @@
 //! Tracks the calls being served and applies Python's commands to them. Outgoing requests are in `dials`.
 //!
 //! Rules that hold here:
-//! * A call has one id for its whole life, `generation << 24 | slot`; a stale id finds nothing, so late commands are
+//! * A call has one id for its whole life (see `ids`); a stale id finds nothing, so late commands are
 //!   dropped without harm.
 //! * A call Python knows of ends exactly once: by Python's own reply or finish, or by one CANCEL event.
 //! * Everything here runs on the wire's thread and never blocks.
@@ -31,6 +31,7 @@ use super::http2::flow::End;
 use super::http2::frames::Reason;
 use super::ids::{served_id, slot_of};
 use super::inflow::{Ahead, Inflow, Source};
+use super::lanes::Lane;
 use super::limits::Limits;
 use super::methods::Methods;
 use super::outflow::{self, Answer};
@@ -103,7 +104,10 @@ impl NewCall {
     }
 }
 
+/// The state of one lane's thread.
 pub struct Wire {
+    pub lanes: Arc<[Lane]>,
+    lane: usize,
     pub queues: Arc<Queues>,
     pub limits: Limits,
     pub methods: Methods,
@@ -112,7 +116,7 @@ pub struct Wire {
     /// The paths of plain HTTP requests whose bodies are streamed to Python.
     pub streamed_paths: Vec<String>,
     deadlines: Deadlines,
-    /// One permit for each allowed concurrent connection.
+    /// One permit for each allowed concurrent connection. The first lane hands them out for all.
     pub seats: Arc<Semaphore>,
     calls: RefCell<Slab<Call>>,
     generation: Cell<u64>,
@@ -123,10 +127,10 @@ pub struct Wire {
 
 impl Wire {
     pub fn new(
-        queues: Arc<Queues>,
+        lanes: Arc<[Lane]>,
+        lane: usize,
         limits: Limits,
         methods: Methods,
-        counts: Arc<Counts>,
         refusals: Arc<Refusals>,
         streamed_paths: Vec<String>,
     ) -> Rc<Self> {
@@ -135,10 +139,12 @@ impl Wire {
             most => most.min(Semaphore::MAX_PERMITS),
         };
         Rc::new(Self {
-            queues,
+            queues: lanes[lane].queues.clone(),
+            counts: lanes[lane].counts.clone(),
+            lanes,
+            lane,
             limits,
             methods,
-            counts,
             refusals,
             streamed_paths,
             deadlines: Deadlines::default(),
@@ -231,7 +237,7 @@ impl Wire {
         self.generation.set(generation);
         let mut calls = self.calls.borrow_mut();
         let entry = calls.vacant_entry();
-        let id = served_id(generation, entry.key());
+        let id = served_id(generation, entry.key(), self.lane);
         let NewCall { kind, method, is_unary, began, timeout, connection, stream_id, backlog, sink } = call;
         if let Some(timeout) = timeout {
             self.deadlines.note(began, timeout);

@@ -1,4 +1,4 @@
-//! The commands that the loop's thread sends to the wire's thread.
+//! The commands that the loop's thread sends to a lane. Only `Adopt` comes from the first lane.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, Method, StatusCode, Uri};
 
+use super::accept::Arrival;
 use super::backlog::Backlog;
 use super::body::Body;
 use super::door::Door;
@@ -21,9 +22,27 @@ pub enum Command {
     Dial(Box<Dial>),
     HangUp { call: u64 },
     Open(Door),
+    Adopt(Box<Arrival>),
     StopAccepting,
     SayGoodbye,
     Shutdown { grace: Duration },
+}
+
+impl Command {
+    /// The call that it concerns, or 0. The calls of a `Fanout` share one lane.
+    pub fn call(&self) -> u64 {
+        match self {
+            Self::Reply { call, .. }
+            | Self::Finish { call, .. }
+            | Self::Send { call, .. }
+            | Self::HttpReply { call, .. }
+            | Self::Consumed { call, .. }
+            | Self::HangUp { call } => *call,
+            Self::Fanout { calls, .. } => calls.first().copied().unwrap_or_default(),
+            Self::Dial(dial) => dial.call,
+            Self::Open(_) | Self::Adopt(_) | Self::StopAccepting | Self::SayGoodbye | Self::Shutdown { .. } => 0,
+        }
+    }
 }
 
 /// A request to be made.

@@ -1,8 +1,8 @@
 //! Counts gRPC calls for the metrics, by method and by the value of one request header.
 //!
 //! The counts match those of grpc-go's interceptors: a unary call begins with its message, and a stream when it opens.
-//! Calls rejected earlier (an unknown method, an oversized or truncated unary message) are not counted. The wire's
-//! thread writes and the loop's thread reads. An increment costs about a nanosecond.
+//! Calls rejected earlier (an unknown method, an oversized or truncated unary message) are not counted. Each lane
+//! writes its own counts, and the loop's thread adds them up. An increment costs about a nanosecond.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use crate::grpc;
 
 /// Codes from OK to Unauthenticated.
 const CODES: usize = 17;
-/// The most distinct header values that are counted. Further values are not reported.
+/// The most distinct header values that a lane counts. Further values are not reported.
 const CALLERS_MAX: usize = 1000;
 
 /// One number with a single writer.
@@ -48,8 +48,8 @@ pub struct MethodCounts {
 }
 
 /// The calls that carried one value of the caller header.
+#[derive(Default)]
 pub struct Caller {
-    value: String,
     unary: Count,
     streams: Count,
 }
@@ -100,7 +100,7 @@ impl Counts {
         if let Some(caller) = callers.get(&value) {
             return Some(caller.clone());
         }
-        let caller = Arc::new(Caller { value: value.clone(), unary: Count::default(), streams: Count::default() });
+        let caller = Arc::new(Caller::default());
         if known < CALLERS_MAX {
             callers.insert(value, caller.clone());
         }
@@ -147,33 +147,44 @@ impl Counts {
             counts.nanoseconds.add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
         }
     }
+}
 
-    // The loop's side.
+// The loop's side.
 
-    pub fn bytes(&self) -> (u64, u64) {
-        (self.received_bytes.get(), self.sent_bytes.get())
-    }
+/// The bytes received and sent.
+pub fn bytes(lanes: &[&Counts]) -> (u64, u64) {
+    let total = |count: fn(&Counts) -> &Count| lanes.iter().map(|lane| count(lane).get()).sum();
+    (total(|lane| &lane.received_bytes), total(|lane| &lane.sent_bytes))
+}
 
-    pub fn rows(&self) -> Vec<Row> {
-        let all = |counts: &[Count]| counts.iter().map(Count::get).collect();
-        let row = |counts: &MethodCounts| {
-            (
-                counts.started.get(),
-                counts.received.get(),
-                counts.sent.get(),
-                counts.read_to_end.get(),
-                all(&counts.ended),
-                all(&counts.durations),
-                Duration::from_nanos(counts.nanoseconds.get()).as_secs_f64(),
-            )
+pub fn rows(lanes: &[&Counts]) -> Vec<Row> {
+    let row = |(method, first): (usize, &MethodCounts)| {
+        let total = |count: &dyn Fn(&MethodCounts) -> &Count| {
+            lanes.iter().fold(0, |sum: u64, lane| sum.wrapping_add(count(&lane.methods[method]).get()))
         };
-        self.methods.iter().map(row).collect()
-    }
+        (
+            total(&|counts| &counts.started),
+            total(&|counts| &counts.received),
+            total(&|counts| &counts.sent),
+            total(&|counts| &counts.read_to_end),
+            (0..CODES).map(|code| total(&|counts| &counts.ended[code])).collect(),
+            (0..first.durations.len()).map(|bucket| total(&|counts| &counts.durations[bucket])).collect(),
+            Duration::from_nanos(total(&|counts| &counts.nanoseconds)).as_secs_f64(),
+        )
+    };
+    lanes[0].methods.iter().enumerate().map(row).collect()
+}
 
-    pub fn callers(&self) -> Vec<(String, u64, u64)> {
-        let callers = self.callers.lock().expect("nobody panics while holding the callers");
-        callers.values().map(|caller| (caller.value.clone(), caller.unary.get(), caller.streams.get())).collect()
+pub fn callers(lanes: &[&Counts]) -> Vec<(String, u64, u64)> {
+    let mut totals = HashMap::<String, (u64, u64)>::new();
+    for lane in lanes {
+        for (value, caller) in lane.callers.lock().expect("nobody panics while holding the callers").iter() {
+            let (unary, streams) = totals.entry(value.clone()).or_default();
+            *unary += caller.unary.get();
+            *streams += caller.streams.get();
+        }
     }
+    totals.into_iter().map(|(value, (unary, streams))| (value, unary, streams)).collect()
 }
 
 /// Bounds from seconds.

@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use rustc_hash::FxHashMap;
 
 use super::backlog::Backlog;
-use super::ids::{dialled_id, is_dialled, slot_of};
+use super::ids::{dialled_id, is_dialled, lane_of, slot_of, LANES_MAX};
 
 /// The loop thread's record of one call.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub struct Known {
 /// The calls that Python has received and not yet finished.
 #[derive(Default)]
 pub struct KnownCalls {
-    slots: Vec<Known>,
+    slots: [Vec<Known>; LANES_MAX],
     dialled: FxHashMap<u64, Known>,
     dials: u64,
 }
@@ -43,18 +43,18 @@ impl KnownCalls {
             self.dialled.insert(known.id, known);
             return;
         }
-        let slot = slot_of(known.id);
-        if slot >= self.slots.len() {
-            self.slots.resize_with(slot + 1, Known::default);
+        let (slots, slot) = (&mut self.slots[lane_of(known.id)], slot_of(known.id));
+        if slot >= slots.len() {
+            slots.resize_with(slot + 1, Known::default);
         }
-        self.slots[slot] = known;
+        slots[slot] = known;
     }
 
     pub fn find(&self, id: u64) -> Option<&Known> {
         if is_dialled(id) {
             return self.dialled.get(&id);
         }
-        self.slots.get(slot_of(id)).filter(|known| known.id == id)
+        self.slots[lane_of(id)].get(slot_of(id)).filter(|known| known.id == id)
     }
 
     /// Remove a call. Returns None if it has already ended.
@@ -62,7 +62,7 @@ impl KnownCalls {
         if is_dialled(id) {
             return self.dialled.remove(&id);
         }
-        self.slots.get_mut(slot_of(id)).filter(|known| known.id == id).map(std::mem::take)
+        self.slots[lane_of(id)].get_mut(slot_of(id)).filter(|known| known.id == id).map(std::mem::take)
     }
 }
 

@@ -1,7 +1,7 @@
 //! `Server`, Python's interface to the wire, which serves incoming requests and sends outgoing ones.
 //!
-//! The wire runs on its own thread. The methods here run on the loop's thread: they exchange events and commands
-//! through the `Queues`, and keep just enough state to return at once.
+//! The wire runs on its own threads (`lanes`). The methods here run on the loop's thread: they exchange events and
+//! commands through the `Queues`, and keep just enough state to return at once.
 
 mod accept;
 mod backlog;
@@ -20,6 +20,7 @@ mod ids;
 mod inflow;
 mod io;
 mod known;
+mod lanes;
 mod limits;
 mod links;
 mod meta;
@@ -43,7 +44,6 @@ use std::net::IpAddr;
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -60,8 +60,9 @@ use body::{Body, SEND_MESSAGE_BYTES_MAX};
 use commands::{Command, Dial, Route};
 use counts::Counts;
 use door::{Door, Serves, SocketFile};
-use ids::is_dialled;
+use ids::{is_dialled, LANES_MAX};
 use known::{Known, KnownCalls, Slow, SlowClock};
+use lanes::{Lane, Lanes};
 use methods::Methods;
 use queues::{Event, Payload, Queues};
 use refusals::Refusals;
@@ -69,17 +70,15 @@ use requests::header_map;
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Server {
-    queues: Arc<Queues>,
+    lanes: Lanes,
     known: Mutex<KnownCalls>,
     limits: Limits,
-    counts: Arc<Counts>,
     refusals: Arc<Refusals>,
     /// Unary calls that take longer are reported to Python.
     slow: Option<Duration>,
     /// The source address of outgoing connections. If None, the system chooses.
     local: Option<IpAddr>,
     proxies: Proxies,
-    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Server {
@@ -115,20 +114,11 @@ impl Server {
         }
         Ok(())
     }
-
-    fn stop(&self, grace: Duration) {
-        let thread = self.thread.lock().expect("nobody panics while holding the handle").take();
-        if let Some(thread) = thread {
-            self.queues.command(Command::Shutdown { grace });
-            // A panic of the wire's thread has been printed; there is nothing left to stop.
-            let _ = thread.join();
-        }
-    }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        Python::attach(|py| py.detach(|| self.stop(Duration::ZERO)));
+        Python::attach(|py| py.detach(|| self.lanes.stop(Duration::ZERO)));
     }
 }
 
@@ -145,6 +135,7 @@ impl Server {
         caller_header = String::new(),
         streamed_paths = vec![],
         local_address = None,
+        threads = 1,
     ))]
     #[allow(clippy::too_many_arguments)]
     fn new(
@@ -156,35 +147,42 @@ impl Server {
         caller_header: String,
         streamed_paths: Vec<String>,
         local_address: Option<&str>,
+        threads: usize,
     ) -> PyResult<Self> {
         let local = local_address.map(str::parse).transpose();
         let local = local.map_err(|_| bad("local_address", local_address.unwrap_or_default()))?;
-        let queues = Arc::new(Queues::new(wake.bell.clone(), limits));
-        let counts = Arc::new(Counts::new(methods.len(), counts::bounds(duration_bounds)?, caller_header));
+        if !(1..=LANES_MAX).contains(&threads) {
+            return Err(PyValueError::new_err(format!("threads must be between 1 and {LANES_MAX}")));
+        }
+        let bounds = counts::bounds(duration_bounds)?;
         let slow = limits::optional("slow_seconds", slow_seconds)?;
-        let methods = Methods::new(methods);
         let refusals = Arc::<Refusals>::default();
-        let (told, refused) = (counts.clone(), refusals.clone());
-        let thread = thread::spawn(queues.clone(), limits.clone(), methods, told, refused, streamed_paths)?;
-        let (known, thread) = (Mutex::default(), Mutex::new(Some(thread)));
+        let lane = |_| {
+            let counts = Counts::new(methods.len(), bounds.clone(), caller_header.clone());
+            Lane::new(Queues::new(wake.bell.clone(), limits), counts)
+        };
+        let lanes = Lanes::start((0..threads).map(lane).collect(), |lanes, number| {
+            let methods = Methods::new(methods.clone());
+            thread::spawn(lanes, number, limits.clone(), methods, refusals.clone(), streamed_paths.clone())
+        })?;
         let proxies = Proxies::from_environment();
-        Ok(Self { queues, known, limits: limits.clone(), counts, refusals, slow, local, proxies, thread })
+        Ok(Self { lanes, known: Mutex::default(), limits: limits.clone(), refusals, slow, local, proxies })
     }
 
     /// Bytes of gRPC messages received and sent, without their framing.
     fn message_bytes(&self) -> (u64, u64) {
-        self.counts.bytes()
+        counts::bytes(&self.lanes.counts())
     }
 
     /// The calls of each method; the stub names the fields.
     #[allow(clippy::type_complexity)]
     fn call_counts(&self) -> Vec<(u64, u64, u64, u64, Vec<u64>, Vec<u64>, f64)> {
-        self.counts.rows()
+        counts::rows(&self.lanes.counts())
     }
 
     /// The unary calls and streams started, by the value of the caller header.
     fn caller_counts(&self) -> Vec<(String, u64, u64)> {
-        self.counts.callers()
+        counts::callers(&self.lanes.counts())
     }
 
     /// The wire's own refusals: reason, count and the latest client's address.
@@ -213,7 +211,7 @@ impl Server {
         let file = address.as_pathname().filter(|_| removes_file).and_then(SocketFile::at);
         let unix = address.is_unix();
         let tls = tls.map(|tls| tls.get().current.clone());
-        self.queues.command(Command::Open(Door { socket, unix, file, tls, also_plain, serves: Serves { grpc, http } }));
+        self.lanes.command(Command::Open(Door { socket, unix, file, tls, also_plain, serves: Serves { grpc, http } }));
         Ok(())
     }
 
@@ -221,14 +219,16 @@ impl Server {
     fn drain<'py>(&self, py: Python<'py>, max_events: usize) -> PyResult<Bound<'py, PyList>> {
         let mut known = self.known();
         let mut tuples = Vec::new();
-        while tuples.len() < max_events {
-            let events = self.queues.drain(max_events - tuples.len());
-            if events.is_empty() {
-                break;
-            }
-            tuples.reserve(events.len());
-            for event in events {
-                self.hear(py, event, &mut known, &mut tuples)?;
+        for queues in self.lanes.queues_in_turn() {
+            while tuples.len() < max_events {
+                let events = queues.drain(max_events - tuples.len());
+                if events.is_empty() {
+                    break;
+                }
+                tuples.reserve(events.len());
+                for event in events {
+                    self.hear(py, event, &mut known, &mut tuples)?;
+                }
             }
         }
         PyList::new(py, tuples)
@@ -249,7 +249,7 @@ impl Server {
             Ok(())
         })?;
         drop(known);
-        self.queues.command_many(commands);
+        self.lanes.command_many(commands);
         Ok(clock.slow)
     }
 
@@ -271,7 +271,7 @@ impl Server {
             Ok(())
         })?;
         drop(known);
-        self.queues.command_many(commands);
+        self.lanes.command_many(commands);
         Ok(clock.slow)
     }
 
@@ -295,7 +295,7 @@ impl Server {
             Ok(())
         })?;
         drop(known);
-        self.queues.command_many(commands);
+        self.lanes.command_many(commands);
         Ok(unsent)
     }
 
@@ -314,8 +314,8 @@ impl Server {
             }
         }
         drop(known);
-        if !living.is_empty() {
-            self.queues.command(Command::Fanout { calls: living, body });
+        for calls in self.lanes.split(living, |call| *call).into_iter().filter(|calls| !calls.is_empty()) {
+            self.lanes.command(Command::Fanout { calls, body: body.clone() });
         }
         Ok(unsent)
     }
@@ -342,7 +342,7 @@ impl Server {
         };
         drop(known);
         if alive {
-            self.queues.command(Command::HttpReply { call, status, headers, body, end });
+            self.lanes.command(Command::HttpReply { call, status, headers, body, end });
         }
         Ok(())
     }
@@ -350,7 +350,7 @@ impl Server {
     /// Acknowledge `count` bytes of a streamed request body.
     fn consumed(&self, call: u64, count: usize) {
         if self.known().find(call).is_some() {
-            self.queues.command(Command::Consumed { call, bytes: count });
+            self.lanes.command(Command::Consumed { call, bytes: count });
         }
     }
 
@@ -410,41 +410,43 @@ impl Server {
         dial.call = id;
         known.enter(Known { id, backlog, plain: true, arrived: None, event: None });
         drop(known);
-        self.queues.command(Command::Dial(Box::new(dial)));
+        self.lanes.command(Command::Dial(Box::new(dial)));
         Ok(id)
     }
 
     /// Abort a call. No further events are delivered for it.
     fn hang_up(&self, call: u64) {
         if self.known().leave(call).is_some() {
-            self.queues.command(Command::HangUp { call });
+            self.lanes.command(Command::HangUp { call });
         }
     }
 
     fn connections(&self) -> usize {
-        self.queues.connections.load(Ordering::Relaxed)
+        self.lanes.queues().map(|queues| queues.connections.load(Ordering::Relaxed)).sum()
     }
 
     fn stop_accepting(&self) {
-        self.queues.command(Command::StopAccepting);
+        self.lanes.command(Command::StopAccepting);
     }
 
     /// Ask every client to send new requests elsewhere. Requests in flight are still served.
     fn say_goodbye(&self) {
-        self.queues.is_settled.store(false, Ordering::Relaxed);
-        self.queues.command(Command::SayGoodbye);
+        for queues in self.lanes.queues() {
+            queues.is_settled.store(false, Ordering::Relaxed);
+            queues.command(Command::SayGoodbye);
+        }
     }
 
     /// After `say_goodbye`: whether only streams remain and no new request can arrive.
     fn is_settled(&self) -> bool {
-        self.queues.is_settled.load(Ordering::Relaxed)
+        self.lanes.queues().all(|queues| queues.is_settled.load(Ordering::Relaxed))
     }
 
     /// Send GOAWAY, give calls in flight `grace_seconds` to finish, then close all connections.
     fn shutdown(&self, py: Python<'_>, grace_seconds: f64) -> PyResult<()> {
         let grace = Duration::try_from_secs_f64(grace_seconds)
             .map_err(|_| PyValueError::new_err("grace_seconds must be 0 or more"))?;
-        py.detach(|| self.stop(grace));
+        py.detach(|| self.lanes.stop(grace));
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The two queues between the wire's thread and the loop's: events up, commands down.
+//! The two queues between a lane's thread and the loop's: events up, commands down.
 //!
 //! Rules that hold here:
 //! * Python is woken once per poll batch: events raise a flag, and the bell is rung when the wire's thread is about to

@@ -1,4 +1,4 @@
-//! The wire's thread: one tokio runtime that does nothing but sockets, TLS and HTTP.
+//! A lane's thread: one tokio runtime that does nothing but sockets, TLS and HTTP.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -15,26 +15,25 @@ use tokio::time::timeout;
 use super::accept;
 use super::calls::Wire;
 use super::commands::Command;
-use super::counts::Counts;
 use super::dials::Dials;
 use super::ids::is_dialled;
+use super::lanes::Lane;
 use super::limits::Limits;
 use super::methods::Methods;
-use super::queues::Queues;
 use super::refusals::Refusals;
 use super::turn;
 
 /// Start the thread. It ends with a Shutdown command.
 pub fn spawn(
-    queues: Arc<Queues>,
+    lanes: Arc<[Lane]>,
+    lane: usize,
     limits: Limits,
     methods: Methods,
-    counts: Arc<Counts>,
     refusals: Arc<Refusals>,
     streamed_paths: Vec<String>,
 ) -> std::io::Result<JoinHandle<()>> {
     // The queues hold a waker, and through it the runtime. A strong reference back would leak their descriptors.
-    let parked = Arc::downgrade(&queues);
+    let parked = Arc::downgrade(&lanes[lane].queues);
     let mut builder = Builder::new_current_thread();
     builder.enable_all().on_thread_park(move || {
         turn::over();
@@ -44,7 +43,7 @@ pub fn spawn(
     });
     std::thread::Builder::new().name("pyetcd-wire".into()).spawn(move || {
         let runtime = builder.build_local(LocalOptions::default()).expect("the kernel grants an epoll descriptor");
-        let wire = Wire::new(queues, limits, methods, counts, refusals, streamed_paths);
+        let wire = Wire::new(lanes, lane, limits, methods, refusals, streamed_paths);
         runtime.block_on(run(&wire));
         // This drops every connection, and with it every call. A name that is still being looked up is not waited for.
         runtime.shutdown_background();
@@ -70,6 +69,7 @@ async fn run(wire: &Rc<Wire>) {
                     let task = tokio::task::spawn_local(accept::serve(wire.clone(), door));
                     doors.borrow_mut().push(task.abort_handle());
                 }
+                Some(Command::Adopt(arrival)) => accept::adopt(wire, *arrival),
                 Some(Command::StopAccepting) => close_doors(),
                 Some(Command::SayGoodbye) => drop(tokio::task::spawn_local(wire.clone().settle())),
                 Some(Command::Shutdown { grace: seconds }) => grace = Some(seconds),
@@ -97,7 +97,7 @@ async fn run(wire: &Rc<Wire>) {
     let _ = timeout(grace, emptied).await;
 }
 
-/// Pass a command to its served or dialled call. Commands for listeners and shutdown are returned.
+/// Pass a command to its served or dialled call. Commands for listeners, connections and shutdown are returned.
 fn run_call_command(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Option<Command> {
     let send = |call, body| if is_dialled(call) { dials.send(call, body) } else { wire.send(call, body) };
     match command {
@@ -111,9 +111,11 @@ fn run_call_command(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Opt
         Command::Dial(dial) => dials.begin(wire, *dial),
         Command::HangUp { call } if is_dialled(call) => dials.hang_up(call),
         Command::HangUp { call } => wire.hang_up(call),
-        other @ (Command::Open(_) | Command::StopAccepting | Command::SayGoodbye | Command::Shutdown { .. }) => {
-            return Some(other)
-        }
+        other @ (Command::Open(_)
+        | Command::Adopt(_)
+        | Command::StopAccepting
+        | Command::SayGoodbye
+        | Command::Shutdown { .. }) => return Some(other),
     }
     None
 }

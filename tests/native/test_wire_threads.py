@@ -1,0 +1,142 @@
+"""A wire with several threads behaves like one with a single thread, whichever serves a connection."""
+
+from __future__ import annotations
+
+import ssl
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+from wire_harness import (
+    ACK,
+    CERTS,
+    DATA,
+    GOAWAY,
+    PING,
+    RST_STREAM,
+    Harness,
+    Raw,
+    eventually,
+    frame,
+    listen_tcp,
+    listen_unix,
+    message,
+    pem,
+    serving,
+)
+
+from pyetcd._native import Limits, Server, Tls, Wake
+
+THREADS, CONNECTIONS = 3, 24
+LANE_MASK = 3  # of a call's ID (`ids.rs`)
+Connect = Callable[..., list[Raw]]
+
+
+@pytest.fixture
+def harness() -> Iterator[Harness]:
+    with serving(threads=THREADS, caller_header="who", duration_bounds=[1000.0]) as running:
+        yield running
+
+
+@pytest.fixture
+def connect() -> Iterator[Connect]:
+    """Open connections that have each been served one call."""
+    with ExitStack() as stack:
+
+        def connected(port: int, count: int = CONNECTIONS, **options: object) -> list[Raw]:
+            raws = [stack.enter_context(closing(Raw(port, **options))) for _ in range(count)]
+            for number, raw in enumerate(raws):
+                raw.request(1, payload=b"%02d" % number, who="me")
+            for number, raw in enumerate(raws):
+                assert raw.until(DATA, 1).payload == message(b"%02d" % number)
+            return raws
+
+        yield connected
+
+
+def by_thread(harness: Harness) -> list[int]:
+    calls = [event.call for event in harness.wait("UNARY", harness.server.connections())]
+    return sorted(Counter(call & LANE_MASK for call in calls).values())
+
+
+def test_few_connections_share_a_thread_and_many_are_spread(harness: Harness, connect: Connect) -> None:
+    connect(harness.port, 8)
+    assert by_thread(harness) == [8]
+    connect(harness.port, 16)
+    assert by_thread(harness) == [8, 8, 8]
+
+
+def test_tls_and_unix_connections_are_spread(harness: Harness, connect: Connect, tmp_path: Path) -> None:
+    path = str(tmp_path / "socket")
+    listen_unix(harness.server, path)
+    connect(0, path=path)
+    context = ssl.create_default_context(cafile=CERTS / "ca.pem")
+    context.set_alpn_protocols(["h2"])
+    connect(listen_tcp(harness.server, tls=Tls(pem("server.pem"), pem("server.key"))), tls=context)
+    assert by_thread(harness) == [16, 16, 16]
+
+
+def test_counts_cover_all_threads(harness: Harness, connect: Connect) -> None:
+    connect(harness.port)
+    server = harness.server
+    started, received, sent, _, ended, durations, seconds = server.call_counts()[0]
+    assert {started, received, sent, ended[0], durations[0], server.connections()} == {CONNECTIONS}
+    assert seconds > 0
+    assert server.message_bytes() == (2 * CONNECTIONS, 2 * CONNECTIONS)
+    assert server.caller_counts() == [("me", CONNECTIONS, 0)]
+
+
+def test_streams_of_all_threads_get_their_messages_in_order(harness: Harness, connect: Connect) -> None:
+    raws = connect(harness.port)
+    for raw in raws:
+        raw.request(3, "/test.Echo/Drip", payload=None)
+    calls = [event.call for event in harness.wait("OPEN", CONNECTIONS)]
+    harness.server.send_fanout(calls, b"first")
+    harness.server.send_many([(call, b"second") for call in calls])
+    harness.server.send_fanout(calls[::-1], b"third")
+    wanted = message(b"first") + message(b"second") + message(b"third")
+    for raw in raws:
+        received = b""
+        while len(received) < len(wanted):
+            received += raw.until(DATA, 3).payload
+        assert received == wanted
+    for call in calls:
+        harness.server.hang_up(call)
+    assert all(raw.until(RST_STREAM, 3) for raw in raws)
+
+
+def test_a_stop_waits_for_the_calls_of_every_thread(harness: Harness, connect: Connect) -> None:
+    raws = connect(harness.port)
+    raws[-1].request(3, "/test.Echo/Hold")
+    held = harness.wait("UNARY", CONNECTIONS + 1)[-1].call
+    assert held & LANE_MASK
+    harness.server.say_goodbye()
+    for raw in raws:
+        raw.send(frame(PING, ACK, 0, raw.until(PING).payload))
+        raw.until(GOAWAY)
+    eventually(lambda: harness.server.connections() == 1)
+    assert not harness.server.is_settled()
+    harness.server.reply_many([(held, b"done")])
+    assert raws[-1].until(DATA, 3).payload == message(b"done")
+    eventually(harness.server.is_settled)
+
+
+def test_the_limit_on_connections_holds_for_all_threads_together(connect: Connect) -> None:
+    with serving(Limits(connections=CONNECTIONS), threads=THREADS) as harness:
+        raws = connect(harness.port)
+        with closing(Raw(harness.port)) as late:
+            late.request(1)
+            late.socket.settimeout(0.2)
+            with pytest.raises(TimeoutError):
+                late.frame()
+            raws[-1].close()
+            late.socket.settimeout(10)
+            assert late.until(DATA, 1).payload == message(b"hi")
+
+
+@pytest.mark.parametrize("threads", [0, 5])
+def test_the_number_of_threads_is_checked(threads: int) -> None:
+    with pytest.raises(ValueError, match="threads must be between 1 and 4"):
+        Server(Wake(), [], Limits(), threads=threads)
