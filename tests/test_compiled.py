@@ -3,6 +3,8 @@
 import importlib
 import json
 import runpy
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -32,6 +34,26 @@ def test_the_list_of_hot_modules_names_none_that_is_gone(group: Any) -> None:
     for pattern in group.patterns:
         for one in compiled["_each"](pattern):
             assert list(group.package.glob(one)), one
+
+
+# Imports each module that it is given as the first one of a new process, and prints those that fail.
+EACH_FIRST = """
+import asyncio, dataclasses, importlib, os, sys, google.protobuf.descriptor_pool
+
+for name in sys.argv[1:]:
+    if not (child := os.fork()):
+        importlib.import_module(name)
+        os._exit(0)
+    if os.waitpid(child, 0)[1]:
+        print(name, flush=True)
+"""
+
+
+def test_each_module_can_be_the_first_import() -> None:
+    """A compiled NamedTuple crashes if a field's class is imported only for type checking."""
+    paths = [path.relative_to(ROOT / "src").with_suffix("") for path in (ROOT / "src").rglob("*.py")]
+    names = [".".join(path.parts).removesuffix(".__init__") for path in paths if path.name != "__main__"]
+    assert subprocess.check_output([sys.executable, "-c", EACH_FIRST, *names], text=True).split() == []
 
 
 def test_a_source_that_was_edited_since_is_named(tmp_path: Path) -> None:

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from pyetcd.peer.counters import Counters
 from pyetcd.peer.headers import Identity
 from pyetcd.peer.picker import UrlPicker
 from pyetcd.peer.seams import Raft
 from pyetcd.peer.status import PeerStatus
-
-if TYPE_CHECKING:
-    from pyetcd.peer.wire import PeerWire
+from pyetcd.peer.wire import PeerWire
 
 
 class Timeouts(NamedTuple):
