@@ -22,6 +22,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
+from itertools import islice, takewhile
+from typing import NamedTuple
 
 NEVER = float("inf")
 
@@ -30,8 +32,7 @@ class Violation(AssertionError):
     """A cluster broke a promise."""
 
 
-@dataclass(frozen=True, slots=True)
-class KeyState:
+class KeyState(NamedTuple):
     """A key as a read shows it."""
 
     key: bytes
@@ -91,6 +92,7 @@ class Log:
         for revision, changes in self._changes.items():
             for key, value in changes.items():
                 self._note(revision, key, value)
+        self._keys = sorted(self._states)
 
     def _note(self, revision: int, key: bytes, value: bytes | None) -> None:
         history = self._states[key]
@@ -109,11 +111,13 @@ class Log:
 
     def state(self, key: bytes, revision: int) -> KeyState | None:
         history = self._states.get(key, [])
-        at = bisect.bisect_right(history, revision, key=lambda item: item[0])
+        at = bisect.bisect_left(history, (revision + 1,))
         return history[at - 1][1] if at else None
 
     def states(self, prefix: bytes, revision: int) -> tuple[KeyState, ...]:
-        found = (self.state(key, revision) for key in sorted(self._states) if key.startswith(prefix))
+        first = bisect.bisect_left(self._keys, prefix)
+        keys = takewhile(lambda key: key.startswith(prefix), islice(self._keys, first, None))
+        found = (self.state(key, revision) for key in keys)
         return tuple(state for state in found if state is not None)
 
     def revisions(self) -> Iterable[tuple[int, Changes]]:

@@ -29,6 +29,7 @@ from pyetcd.member.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer.seams import Database, Refused
+from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
 from pyetcd.raft import InvalidMessage, Message, MessageType, ProposalDropped
@@ -255,6 +256,7 @@ class Line:
     def __init__(self, network: Network) -> None:
         self._network = network
         self.peers: set[int] = set()
+        self.outbox = Outbox(mock.Mock(), mock.Mock())  # stays empty
 
     def add_peer(self, id: int, urls: object) -> None:
         self.peers.add(id)

@@ -12,10 +12,15 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1]
+ENVIRONMENT = {
+    "PYTHONHASHSEED": "0",  # a run depends on the iteration order of sets
+    # A heap that grows in large steps and on huge pages saves 4% of the time.
+    "GLIBC_TUNABLES": f"glibc.malloc.hugetlb=1:glibc.malloc.top_pad={64 << 20}",
+}
 
 if __name__ == "__main__":
-    if os.environ.get("PYTHONHASHSEED") != "0":  # a run depends on the iteration order of sets
-        os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONHASHSEED": "0"})
+    if not ENVIRONMENT.items() <= os.environ.items():
+        os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, **ENVIRONMENT})
     sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
     from simulator.drive import main
 

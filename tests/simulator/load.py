@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache, lru_cache
 
 import history
 from history import Changes, KeyState, Kind, Outcome
@@ -36,6 +37,8 @@ from simulator.surroundings import Surroundings
 PREFIX = b"load/"
 PREFIX_END = b"load0"
 KEYS = 5
+HEADER_TAG = 0x0A  # one byte of length follows
+DELETED = Event.DELETE
 SILENCE_SECONDS = 5.0  # then a watcher reconnects, as after a failed keep-alive
 KINDS = (
     (Kind.PUT, 30),
@@ -135,6 +138,27 @@ def _states(kvs: Iterable[KeyValue]) -> tuple[KeyState, ...]:
     return tuple(KeyState(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version) for kv in kvs)
 
 
+@cache
+def _deletion(key: bytes) -> DeleteRangeRequest:
+    return DeleteRangeRequest(key=key)
+
+
+@cache
+def _reading(key: bytes, whole: bool, stale: bool) -> RangeRequest:
+    return RangeRequest(key=key, range_end=PREFIX_END if whole else b"", serializable=stale)
+
+
+@cache
+def _swapping(key: bytes) -> tuple[TxnRequest, Compare, PutRequest]:
+    """Return a transaction and its two parts that vary. A call encodes it before it first waits."""
+    request = TxnRequest(
+        compare=[Compare(key=key, target=Compare.MOD, result=Compare.EQUAL)],
+        success=[RequestOp(request_put=PutRequest(key=key))],
+        failure=[RequestOp(request_range=RangeRequest(key=key))],
+    )
+    return request, request.compare[0], request.success[0].request_put
+
+
 async def _put(around: Surroundings, address: str, operation: Operation, timeout: float) -> None:
     request = PutRequest(key=operation.key, value=operation.value)
     answer = await unary(around, address, "/etcdserverpb.KV/Put", request, PutResponse, timeout)
@@ -142,19 +166,14 @@ async def _put(around: Surroundings, address: str, operation: Operation, timeout
 
 
 async def _delete(around: Surroundings, address: str, operation: Operation, timeout: float) -> None:
-    request = DeleteRangeRequest(key=operation.key)
-    answer = await unary(
-        around, address, "/etcdserverpb.KV/DeleteRange", request, DeleteRangeResponse, timeout
-    )
+    request, path = _deletion(operation.key), "/etcdserverpb.KV/DeleteRange"
+    answer = await unary(around, address, path, request, DeleteRangeResponse, timeout)
     operation.revision, operation.changed = answer.header.revision, bool(answer.deleted)
 
 
 async def _swap(around: Surroundings, address: str, operation: Operation, timeout: float) -> None:
-    key = operation.key
-    guard = Compare(key=key, target=Compare.MOD, result=Compare.EQUAL, mod_revision=operation.expected)
-    put = RequestOp(request_put=PutRequest(key=key, value=operation.value))
-    read = RequestOp(request_range=RangeRequest(key=key))
-    request = TxnRequest(compare=[guard], success=[put], failure=[read])
+    request, guard, put = _swapping(operation.key)
+    guard.mod_revision, put.value = operation.expected, operation.value
     answer = await unary(around, address, "/etcdserverpb.KV/Txn", request, TxnResponse, timeout)
     operation.revision, operation.changed = answer.header.revision, answer.succeeded
     if not answer.succeeded:
@@ -162,11 +181,7 @@ async def _swap(around: Surroundings, address: str, operation: Operation, timeou
 
 
 async def _read(around: Surroundings, address: str, operation: Operation, timeout: float) -> None:
-    request = RangeRequest(
-        key=operation.key,
-        range_end=PREFIX_END if operation.kind is Kind.READ_ALL else b"",
-        serializable=operation.kind is Kind.STALE_READ,
-    )
+    request = _reading(operation.key, operation.kind is Kind.READ_ALL, operation.kind is Kind.STALE_READ)
     answer = await unary(around, address, "/etcdserverpb.KV/Range", request, RangeResponse, timeout)
     operation.revision, operation.found = answer.header.revision, _states(answer.kvs)
 
@@ -208,14 +223,23 @@ class Watcher:
         create = WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=self.last + 1)
         stream.send(WatchRequest(create_request=create))
         while not self.is_stopped:
-            answer = WatchResponse.FromString(await stream.receive(SILENCE_SECONDS))
-            if answer.canceled:
-                self.trouble = f"cancelled: {answer.cancel_reason}"
+            message = await stream.receive(SILENCE_SECONDS)
+            assert message[0] == HEADER_TAG, "a response begins with its header"
+            cancel_reason, revisions = _decode(message[2 + message[1] :])
+            if cancel_reason is not None:
+                self.trouble = f"cancelled: {cancel_reason}"
                 return
-            for revision, changes in _revisions(answer.events):
-                self.seen.append((revision, changes))
+            for told in revisions:
+                self.seen.append(told)
                 self.told.append(self._around.world.now)
-                self.last = max(self.last, revision)
+                self.last = max(self.last, told[0])
+
+
+@lru_cache(maxsize=256)
+def _decode(message: bytes) -> tuple[str | None, list[tuple[int, Changes]]]:
+    """Decode a watch response without its header. All members mostly send the same bytes."""
+    answer = WatchResponse.FromString(message)
+    return answer.cancel_reason if answer.canceled else None, list(_revisions(answer.events))
 
 
 def _revisions(events: Iterable[Event]) -> Iterator[tuple[int, Changes]]:
@@ -223,10 +247,11 @@ def _revisions(events: Iterable[Event]) -> Iterator[tuple[int, Changes]]:
     last: tuple[int, Changes] | None = None
     for event in events:
         kv = event.kv
-        if last is None or last[0] != kv.mod_revision:
+        revision = kv.mod_revision
+        if last is None or last[0] != revision:
             if last is not None:
                 yield last
-            last = kv.mod_revision, {}
-        last[1][kv.key] = None if event.type == Event.DELETE else kv.value
+            last = revision, {}
+        last[1][kv.key] = None if event.type == DELETED else kv.value
     if last is not None:
         yield last

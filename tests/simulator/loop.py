@@ -11,7 +11,6 @@ up or killed between any two callbacks while the others go on. Rules that hold h
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from contextvars import Context
@@ -20,7 +19,6 @@ from typing import Any, Final, Protocol, cast
 from simulator.world import Event, World
 
 TURN_SECONDS: Final = 20e-6
-_set_running_loop: Final[Callable[[object], None]] = asyncio._set_running_loop  # type: ignore[assignment]
 
 
 class Executor(Protocol):
@@ -59,6 +57,18 @@ class Handle:
         return self.due
 
 
+def _call(callback: Callable[..., object], args: tuple[Any, ...], context: Context | None) -> None:
+    """The usual numbers of arguments need no new tuple."""
+    if context is None:
+        callback(*args) if args else callback()
+    elif not args:
+        context.run(callback)
+    elif len(args) == 1:
+        context.run(callback, args[0])
+    else:
+        context.run(callback, *args)
+
+
 class _Alarm(Event):
     """The moment at which a timer is due."""
 
@@ -66,21 +76,31 @@ class _Alarm(Event):
         self._loop = loop
         self._timer = timer
 
-    def happen(self) -> None:
+    def happen(self, world: World) -> None:
         self._loop.due(self._timer)
+
+    def is_void(self) -> bool:
+        return self._timer.callback is None
 
 
 class _Turn(Event):
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
 
-    def happen(self) -> None:
+    def happen(self, world: World) -> None:
         self._loop.turn()
 
 
+class Process:
+    """The owner of a loop, which is told when each turn begins and ends."""
+
+    def enter(self) -> None: ...
+
+    def leave(self) -> None: ...
+
+
 class Loop:
-    """One process's loop, with as much of asyncio's interface as is used. `enter` and `leave` are called
-    around its turns."""
+    """One process's loop, with as much of asyncio's interface as is used."""
 
     def __init__(
         self,
@@ -89,17 +109,15 @@ class Loop:
         rate: float = 1.0,
         began: float = 0.0,
         turn_seconds: float = TURN_SECONDS,
-        enter: Callable[[], object] = lambda: None,
-        leave: Callable[[], object] = lambda: None,
+        process: Process | None = None,
     ) -> None:
         self._world = world
         self._rate = rate
         self._since = world.now
         self._began = began
         self.turn_seconds = turn_seconds
-        self._enter = enter
-        self._leave = leave
-        self._ready: deque[Handle] = deque()
+        self._process = process or Process()
+        self._ready: list[Handle] = []
         self._turn = _Turn(self)
         self._turn_asked = False
         self._free_at = 0.0
@@ -166,22 +184,18 @@ class Loop:
         self._turn_asked = False
         if self.dead or self.suspended:
             return
-        ready = self._ready
+        ready, self._ready = self._ready, []
         self._world.turns += 1
         self._free_at = self._world.now + self.turn_seconds
-        self._enter()
-        _set_running_loop(self)
+        self._process.enter()
+        self._world.set_running_loop(self)
         try:
-            for _ in range(len(ready)):
-                handle = ready.popleft()
+            for handle in ready:
                 callback = handle.callback
                 if callback is None:
                     continue
                 try:
-                    if handle.context is None:
-                        callback(*handle.args)
-                    else:
-                        handle.context.run(callback, *handle.args)
+                    _call(callback, handle.args, handle.context)
                 except (SystemExit, KeyboardInterrupt):
                     raise
                 except BaseException as error:
@@ -191,9 +205,9 @@ class Loop:
                 if self.dead:
                     return
         finally:
-            _set_running_loop(None)
-            self._leave()
-        if ready:
+            ready.clear()
+            self._process.leave()
+        if self._ready:
             self._ask_turn()
 
     def hold_up(self, seconds: float) -> None:
@@ -212,14 +226,14 @@ class Loop:
         """Stop the loop for good, even in the middle of a turn."""
         self.dead = True
         running = asyncio._get_running_loop()  # the caller's loop
-        self._enter()
-        _set_running_loop(self)
+        self._process.enter()
+        self._world.set_running_loop(self)
         try:
             self._ready.clear()
             self._readers.clear()
         finally:
-            _set_running_loop(running)
-            self._leave()
+            self._world.set_running_loop(running)
+            self._process.leave()
 
     # Descriptors: those of `wire.Wake`
 

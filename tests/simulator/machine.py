@@ -29,6 +29,7 @@ class Machine:
         self.world = world
         self.network = network
         self.name = name
+        self.client_address = f"{name}:{CLIENT_PORT}"
         self.disk = Disk(root, world.random)
         self.disk.format()
         self.disk.on_cut = self._cut
@@ -55,10 +56,6 @@ class Machine:
         self._end: Callable[[int], None] | None = None
 
     # State and start
-
-    @property
-    def client_address(self) -> str:
-        return f"{self.name}:{CLIENT_PORT}"
 
     @property
     def peer_url(self) -> str:

@@ -195,7 +195,7 @@ class Flow(Event):
         self._queue.clear()
         self.unsent = 0
 
-    def happen(self) -> None:
+    def happen(self, world: World) -> None:
         queue, network = self._queue, self._network
         if queue and self.link.cuts:
             self.link.held.append(self)

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
+from importlib import import_module
 from types import SimpleNamespace
 from typing import Any
 
@@ -43,10 +44,9 @@ class _Sink:
     """Routes log lines to the simulated process that wrote them."""
 
     def write(self, level: int, line: bytes) -> bool:
-        if RUNNING:
-            around = RUNNING[-1]
-            if not around.loop.dead:
-                around.log(level, line)
+        around = RUNNING.now
+        if around is not None and not around.loop.dead:
+            around.log(level, line)
         return True
 
     def takes(self, line: bytes) -> bool:
@@ -86,8 +86,8 @@ def install(level: str = "warn") -> None:
     chance = SimpleNamespace(Random=_random, SystemRandom=_random)
     times = SimpleNamespace(
         time=lambda: current().unix_time(),
-        time_ns=lambda: int(current().unix_time() * 1e9) if RUNNING else 0,
-        monotonic=lambda: current().loop.time() if RUNNING else 0.0,
+        time_ns=lambda: int(current().unix_time() * 1e9) if RUNNING.now else 0,
+        monotonic=lambda: current().loop.time() if RUNNING.now else 0.0,
         localtime=real_time.gmtime,
         gmtime=real_time.gmtime,
         strftime=real_time.strftime,
@@ -133,6 +133,8 @@ def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
 
 def prepare() -> None:
     """Turn automatic garbage collection off. Call once, after all imports."""
+    for name in ("pyetcd.archive.archiver", "encodings.idna"):  # else each worker would import them again
+        import_module(name)
     sys.unraisablehook = lambda info: None
     warnings.filterwarnings("ignore", "coroutine '.*' was never awaited")  # its process had died before
     gc.collect()

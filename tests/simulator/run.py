@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import marshal
 import random
 import shutil
 import tempfile
@@ -20,7 +21,7 @@ from simulator.availability import Availability
 from simulator.cluster import CLIENTS, START_SECONDS, Cluster
 from simulator.faults import Fault, Faults, schedule_of
 from simulator.leases import Holder
-from simulator.load import Client, Watcher
+from simulator.load import Client, Operation, Watcher
 from simulator.machine import Machine
 from simulator.membership import Replacing
 from simulator.settling import Settling
@@ -142,9 +143,7 @@ class Run:
 
     def _report(self) -> Report:
         operations = [operation for client in self.clients for operation in client.done]
-        digest = hashlib.sha256()
-        for operation in operations:
-            digest.update(repr(operation).encode())
+        digest = hashlib.sha256(marshal.dumps([_trace(operation) for operation in operations], 2))
         digest.update(repr((self.world.now, self.world.turns, self.cluster.network.delivered)).encode())
         for machine in self.cluster.machines:
             for log in sorted(machine.disk.root.rglob("*.wal")):
@@ -158,6 +157,14 @@ class Run:
             outcomes,
             len(self.schedule),
         )
+
+
+def _trace(operation: Operation) -> tuple[object, ...]:
+    """All that an operation has recorded, as plain values."""
+    asked = (operation.kind.value, operation.key, operation.value, operation.expected, operation.asked)
+    told = (operation.outcome.value, operation.revision, operation.changed, operation.error)
+    found = [tuple(state) for state in operation.found]
+    return asked, told, found, operation.invoked, operation.returned, operation.never_left
 
 
 def _archiving(seed: int) -> dict[str, object]:

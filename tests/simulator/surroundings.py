@@ -5,13 +5,12 @@ from __future__ import annotations
 import random
 import traceback
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from simulator.disk import Disk, SimulatedFiles
-from simulator.loop import Loop
+from simulator.loop import Loop, Process
 from simulator.network import Network
 from simulator.threads import Threads
 from simulator.wire import Server
@@ -23,16 +22,24 @@ if TYPE_CHECKING:
 HANGING_SECONDS: Final = 0.1  # polling interval while a disk hangs
 EPOCH: Final = 1_800_000_000.0  # Unix time at the start of the simulation
 
-RUNNING: Final[list[Surroundings]] = []  # the last one's code is running
+
+class _Running:
+    """`now` is the process whose code is running."""
+
+    def __init__(self) -> None:
+        self.now: Surroundings | None = None
+
+
+RUNNING: Final = _Running()
 
 
 def current() -> Surroundings:
     """Return the surroundings of the process whose code is running."""
-    assert RUNNING, "no process runs"
-    return RUNNING[-1]
+    assert RUNNING.now is not None, "no process runs"
+    return RUNNING.now
 
 
-class Surroundings:
+class Surroundings(Process):
     """The environment of one process on a machine."""
 
     def __init__(self, machine: Machine, world: World, on_line: Callable[[int, bytes], object]) -> None:
@@ -46,8 +53,7 @@ class Surroundings:
             rate=machine.clock_rate,
             began=machine.uptime,
             turn_seconds=machine.turn_seconds,
-            enter=partial(RUNNING.append, self),
-            leave=self._leave,
+            process=self,
         )
         self.files = SimulatedFiles(machine.disk)
         self.files.on_sync = self._synced
@@ -57,12 +63,21 @@ class Surroundings:
         self.logs_aside = False
         self.metadata: Sequence[tuple[str, str]] = ()  # a client's credentials, sent with each call
         self._descriptors = 0
+        self._depth = 0  # of `enter`, since a process can be killed in its own turn
+        self._interrupted: Surroundings | None = None
         self.waiting: list[Event] = []  # while suspended
         self.loop.set_default_executor(Threads(self))
 
-    def _leave(self) -> None:
+    def enter(self) -> None:
+        self._depth += 1
+        if self._depth == 1:
+            self._interrupted, RUNNING.now = RUNNING.now, self
+
+    def leave(self) -> None:
         """End a turn of the loop, and charge the loop for any disk time that it used."""
-        RUNNING.pop()
+        self._depth -= 1
+        if not self._depth:
+            RUNNING.now, self._interrupted = self._interrupted, None
         if self.files.spent:
             self.loop.hold_up(self.files.spent)
             self.files.spent = 0.0
@@ -131,19 +146,23 @@ class _Work(Event):
         self._around = around
         self._after_sync = after_sync
 
-    def happen(self) -> None:
+    def is_void(self) -> bool:
+        return self._around.loop.dead
+
+    def happen(self, world: World) -> None:
         around = self._around
         if around.loop.dead:
             return
         if around.loop.suspended:
             around.waiting.append(self)
         elif self._after_sync and around.machine.disk.hangs:
-            around.world.schedule(around.world.now + HANGING_SECONDS, self)
+            world.schedule(world.now + HANGING_SECONDS, self)
         else:
-            RUNNING.append(around)
+            world.set_running_loop(None)
+            RUNNING.now = around
             around.is_aside = True
             try:
                 self.run(*self.args)
             finally:
                 around.is_aside = False
-                RUNNING.pop()
+                RUNNING.now = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from functools import partial
+from functools import cache, partial
 
 from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
@@ -38,6 +38,12 @@ BULK, BULK_END = b"bulk/", b"bulk0"
 PUT = "/etcdserverpb.KV/Put"
 TXN = "/etcdserverpb.KV/Txn"
 MAINTENANCE = "/etcdserverpb.Maintenance/"
+
+
+@cache
+def _bulk_write(first: int, value: bytes) -> TxnRequest:
+    puts = [PutRequest(key=BULK + b"%06d" % key, value=value) for key in range(first, first + 12)]
+    return TxnRequest(success=[RequestOp(request_put=put) for put in puts])
 
 
 class Operator:
@@ -89,8 +95,7 @@ class Operator:
         count, value = self._random.choice((1, 1, 5, 5, 12, 45)), bytes(self._random.choice((2, 20, 500)))
         for at in range(count):
             first = 12 * at if count > 12 else self._random.randrange(100)
-            puts = [PutRequest(key=BULK + b"%06d" % key, value=value) for key in range(first, first + 12)]
-            request = TxnRequest(success=[RequestOp(request_put=put) for put in puts])
+            request = _bulk_write(first, value)
             await unary(self._around, member.client_address, TXN, request, TxnResponse, 3.0)
 
     async def _write_if_all_are_there(self, member: Machine) -> None:

@@ -9,6 +9,7 @@ arrives, after it, or during the response. As in the native wire, events queue u
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from mypy_extensions import mypyc_attr
@@ -40,6 +41,12 @@ BEGINNINGS: Final = frozenset((UNARY, OPEN, HTTP))  # events that a call begins 
 def _lowered(headers: Headers) -> Headers:
     """The native wire delivers header names in lower case."""
     return [(name.lower(), value) for name, value in headers]
+
+
+@lru_cache(maxsize=512)
+def _meta(peer: str, authority: str, headers: Headers, timeout_seconds: float | None) -> Meta:
+    """As in the native wire, calls with equal metadata share one object."""
+    return Meta(peer=peer, authority=authority, headers=headers, timeout_seconds=timeout_seconds)
 
 
 def joined(body: Body) -> bytes:
@@ -342,9 +349,7 @@ class Exchange(Connection):
             return
         self._server = server
         self._served = server.add(self)
-        meta = Meta(
-            peer=f"{self._dialler.name}:40000", authority=self._address, headers=list(request.headers)
-        )
+        meta = _meta(f"{self._dialler.name}:40000", self._address, tuple(request.headers), None)
         streamed = request.target.partition("?")[0] in server.streamed_paths
         if not streamed:
             server.tell(HTTP, self._served, payload=request, meta=meta)
@@ -533,12 +538,7 @@ class GrpcCall(Connection):
         place, _ = server.methods[self._method]
         self._server = server
         self._served = server.add(self)
-        meta = Meta(
-            peer=f"{self.source}:50000",
-            authority=self._address,
-            headers=list(self._metadata),
-            timeout_seconds=self._timeout_seconds,
-        )
+        meta = _meta(f"{self.source}:50000", self._address, tuple(self._metadata), self._timeout_seconds)
         server.tell(OPEN if payload is None else UNARY, self._served, place, payload, meta)
         if self._timeout_seconds is not None:
             self.network.world.after(self._timeout_seconds, self._timed_out, server)

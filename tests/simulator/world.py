@@ -5,9 +5,16 @@ The same seed gives the same run, because simultaneous events run in the order t
 
 from __future__ import annotations
 
+import asyncio
 import random
-from collections import deque
 from collections.abc import Callable
+from heapq import heappop, heappush
+from typing import Final
+
+SLOTS_PER_SECOND: Final = 32.0
+LATEST: Final = 1e12  # later events share a slot
+
+_set_running_loop: Final[Callable[[object], None]] = asyncio._set_running_loop  # type: ignore[assignment]
 
 
 class Event:
@@ -17,8 +24,13 @@ class Event:
         self.run = run
         self.args = args
 
-    def happen(self) -> None:
+    def happen(self, world: World) -> None:
+        world.set_running_loop(None)
         self.run(*self.args)
+
+    def is_void(self) -> bool:
+        """Whether it has become certain that it would do nothing."""
+        return False
 
 
 class _Entry:
@@ -31,22 +43,48 @@ class _Entry:
         return self.when < other.when or (self.when == other.when and self.number < other.number)
 
 
+def _slot_of(when: float) -> int:
+    return int(min(when, LATEST) * SLOTS_PER_SECOND)
+
+
 class _Agenda:
-    """A binary heap of future events. Compiled, it costs a quarter of `heapq`, which compares objects."""
+    """The future events. The nearest ones are in a binary heap, and the others in lists by their time slot.
+
+    Most of those are timeouts that never strike. Compiled, the heap costs a quarter of `heapq`.
+    """
 
     def __init__(self) -> None:
         self._heap: list[_Entry] = []
+        self._slot = 0  # the heap has the events up to this slot
+        self._far: dict[int, list[_Entry]] = {}
+        self._slots: list[int] = []  # those of `_far`, as a heap
         self._count = 0
 
     def first(self) -> float:
+        """The time of the first event, after `has_by` has found one."""
         return self._heap[0].when
 
     def has_by(self, when: float) -> bool:
+        while not self._heap and self._slots and self._slots[0] <= _slot_of(when):
+            self._slot = heappop(self._slots)
+            for entry in self._far.pop(self._slot):
+                if not entry.event.is_void():
+                    self._push(entry)
         return bool(self._heap) and self._heap[0].when <= when
 
     def add(self, when: float, event: Event) -> None:
         self._count += 1
-        heap, entry = self._heap, _Entry(when, self._count, event)
+        entry, slot = _Entry(when, self._count, event), _slot_of(when)
+        if slot <= self._slot:
+            self._push(entry)
+        elif (entries := self._far.get(slot)) is not None:
+            entries.append(entry)
+        else:
+            self._far[slot] = [entry]
+            heappush(self._slots, slot)
+
+    def _push(self, entry: _Entry) -> None:
+        heap = self._heap
         at = len(heap)
         heap.append(entry)
         while at and entry.precedes(parent := heap[(at - 1) >> 1]):
@@ -78,7 +116,9 @@ class World:
         self.random = random.Random(seed)
         self.now = 0.0
         self.turns = 0
-        self._due: deque[Event] = deque()
+        self._due: list[Event] = []
+        self._done = 0  # how many of `_due` have begun
+        self._running_loop: object = None
         self._later = _Agenda()
 
     def at(self, when: float, run: Callable[..., object], *args: object) -> None:
@@ -95,28 +135,38 @@ class World:
 
     def is_idle(self) -> bool:
         """Whether no event is due now."""
-        return not self._due
+        return self._done == len(self._due)
+
+    def set_running_loop(self, loop: object) -> None:
+        """Tell asyncio which loop runs. That takes a system call, so a loop stays set after its turn."""
+        if loop is not self._running_loop:
+            self._running_loop = loop
+            _set_running_loop(loop)
 
     def skip(self, seconds: float) -> None:
         """Move the clock forward without running anything. Overdue events then run late, in their order."""
         end = self.now + seconds
         while self._later.has_by(end):
-            self._go_to_next()
+            self._due.append(self._later.take())
         self.now = end
-
-    def _go_to_next(self) -> None:
-        later = self._later
-        self.now = later.first()
-        while later.has_by(self.now):
-            self._due.append(later.take())
 
     def advance(self, until: float, stop: Callable[[], bool] | None = None) -> None:
         """Run events up to the time `until`, or until `stop()` is true."""
-        due = self._due
-        while stop is None or not stop():
-            if not due:
-                if not self._later.has_by(until):
+        try:
+            while stop is None or not stop():
+                if not self.is_idle():
+                    self._done += 1
+                    event = self._due[self._done - 1]
+                    if self.is_idle():
+                        self._due, self._done = [], 0
+                elif self._later.has_by(until):
+                    self.now = self._later.first()
+                    event = self._later.take()
+                    while self._later.has_by(self.now):
+                        self._due.append(self._later.take())
+                else:
                     self.now = max(self.now, until)
                     return
-                self._go_to_next()
-            due.popleft().happen()
+                event.happen(self)
+        finally:
+            self.set_running_loop(None)

@@ -8,6 +8,7 @@ operation counts. Members are sorted by ID, whereas Go writes them in map order.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import lru_cache
 
 from pyetcd.cluster.gojson import fields, string
 from pyetcd.cluster.members import Member, attributes_json, raft_attributes_json
@@ -103,14 +104,21 @@ class _Store:
 
 def membership_json(members: Iterable[Member], removed: Iterable[int], version: Version | None) -> bytes:
     """The data of a raft snapshot."""
-    store = _Store()
+    puts: list[tuple[str, str, str]] = []
     for member in sorted(members, key=lambda member: member.id):
         path = f"/0/members/{member.hex_id}"
-        store.put("create", f"{path}/raftAttributes", raft_attributes_json(member))
+        puts.append(("create", f"{path}/raftAttributes", raft_attributes_json(member)))
         if member.client_urls:
-            store.put("set", f"{path}/attributes", attributes_json(member))
-    for id in sorted(removed):
-        store.put("create", f"/0/removed_members/{id:x}", "")
+            puts.append(("set", f"{path}/attributes", attributes_json(member)))
+    puts += [("create", f"/0/removed_members/{id:x}", "") for id in sorted(removed)]
     if version is not None:
-        store.put("set", "/0/version", str(version))
+        puts.append(("set", "/0/version", str(version)))
+    return _encoded(tuple(puts))
+
+
+@lru_cache(maxsize=2)  # the membership rarely changes between two snapshots
+def _encoded(puts: tuple[tuple[str, str, str], ...]) -> bytes:
+    store = _Store()
+    for action, path, value in puts:
+        store.put(action, path, value)
     return store.text().encode()

@@ -154,10 +154,9 @@ class Instruments:
 
     def _committed(self, times: CommitTimes) -> None:
         observe = self._metrics.histogram
-        phase = "etcd_debugging_disk_backend_commit_{}_duration_seconds"
-        observe(phase.format("rebalance")).observe(times.rebalance)
-        observe(phase.format("spill")).observe(times.spill)
-        observe(phase.format("write")).observe(times.write)
+        observe("etcd_debugging_disk_backend_commit_rebalance_duration_seconds").observe(times.rebalance)
+        observe("etcd_debugging_disk_backend_commit_spill_duration_seconds").observe(times.spill)
+        observe("etcd_debugging_disk_backend_commit_write_duration_seconds").observe(times.write)
         observe("etcd_disk_backend_commit_duration_seconds").observe(times.total)
 
     def _saved(self, saved: Saved) -> None:

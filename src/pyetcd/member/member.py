@@ -223,7 +223,7 @@ class Member:
 
     def _build_requests(self, config: ServerConfig, opened: Opened) -> None:
         loop, timeout = self._loop, config.request_timeout_seconds
-        turn = self.turn = Turn(loop, self.reads, self.consensus, self.transport, self.times)
+        turn = self.turn = Turn(loop, self.reads, self.consensus, self.transport.outbox, self.times)
         self.ticker = Ticker(config, opened, self.reads, turn, self._tick, loop)
         self._pause_guard = PauseGuard(loop, config.heartbeat_interval_ms / 1000, turn.run)
         self.token_waits = TokenWaits(

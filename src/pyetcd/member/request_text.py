@@ -17,7 +17,15 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
 
 _NAMES: Final = {field.number: field.name for field in InternalRaftRequest.DESCRIPTOR.fields}
-_ESCAPES: Final = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\\\"}
+_ESCAPES: Final = {
+    **{code: f"\\x{code:02x}" for code in (*range(0x20), 0x7F)},
+    **{0xDC00 + byte: f"\\x{byte:02x}" for byte in range(0x80, 0x100)},  # bytes that are not UTF-8
+    0x09: "\\t",
+    0x0A: "\\n",
+    0x0D: "\\r",
+    0x22: '\\"',
+    0x5C: "\\\\",
+}
 
 
 class Shown:
@@ -140,15 +148,4 @@ def _value_text(field: FieldDescriptor, value: object) -> str:
 def _quoted(value: bytes | str) -> str:
     """Quote a value, escaping invalid UTF-8 and control characters like `\\x00`."""
     text = value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
-    return '"' + "".join(map(_rune, text)) + '"'
-
-
-def _rune(rune: str) -> str:
-    code = ord(rune)
-    if code in _ESCAPES:
-        return _ESCAPES[code]
-    if 0xDC80 <= code < 0xDD00:
-        return f"\\x{code - 0xDC00:02x}"
-    if code < 0x20 or code == 0x7F:
-        return f"\\x{code:02x}"
-    return rune
+    return f'"{text.translate(_ESCAPES)}"'

@@ -84,7 +84,7 @@ class Hasher:
         Each costs 0.3 us, or 2 us at or before the compacted revision.
         """
         if rows and main_of(parse_bucket_key(rows[0][0])) <= self._compacted:
-            rows = [row for row in rows if self._counts(*row)]
+            rows = [row for row in rows if self._counts(row[0], row[1])]
         self._crc = crc32c(b"".join(chain.from_iterable(rows)), self._crc)
 
     def _counts(self, bucket: bytes, record: bytes) -> bool:

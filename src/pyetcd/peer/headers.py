@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from pyetcd import logs
@@ -20,6 +21,7 @@ Headers = Sequence[tuple[str, str]]
 
 INCOMPATIBLE_VERSION: Final = "incompatible version"
 CLUSTER_ID_MISMATCH: Final = "cluster ID mismatch"
+VERSIONS_CACHED: Final = 8
 _OLDEST: Final = "2.0.0"  # assumed if the headers are missing, because etcd 2.0 sends none
 _VERSION: Final = re.compile(
     r"([+-]?[0-9]+)\.([+-]?[0-9]+)\.([+-]?[0-9]+)(-[0-9A-Za-z.-]*)?(\+[0-9A-Za-z.-]*)?"
@@ -30,7 +32,7 @@ _log = logs.get("peer")
 
 
 def hex_id(id: int) -> str:
-    return f"{id:x}"
+    return hex(id)[2:]  # compiled, this takes a quarter of the time of a format
 
 
 def parse_id(text: str) -> int | None:
@@ -50,7 +52,12 @@ def header(headers: Headers, name: str) -> str:
 
 def parse_version(text: str) -> tuple[int, int] | None:
     """Return the major and minor version, or None if invalid. An empty text means etcd 2.0."""
-    match = _VERSION.fullmatch(text or _OLDEST) if len(text) < 256 else None
+    return _parse_version(text or _OLDEST) if len(text) < 256 else None
+
+
+@lru_cache(VERSIONS_CACHED)
+def _parse_version(text: str) -> tuple[int, int] | None:
+    match = _VERSION.fullmatch(text)
     return None if match is None else (int(match[1]), int(match[2]))
 
 

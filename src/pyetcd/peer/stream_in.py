@@ -48,6 +48,8 @@ class IncomingStream:
         self._link = link
         self._kind = kind
         self._receive = receive
+        self._path = f"{kind.path}/{hex_id(link.identity.local_id)}"
+        self._headers = link.identity.stream_headers(link.id)
         self._attempt: _Attempt | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._dialled_at = 0.0
@@ -68,8 +70,7 @@ class IncomingStream:
         link = self._link
         self._timer = None
         self._dialled_at = link.loop.time()
-        url = link.picker.pick()
-        path = f"{self._kind.path}/{hex_id(link.identity.local_id)}"
+        url, path = link.picker.pick(), self._path
         _log.debug(
             "dial stream reader",
             {"from": hex_id(link.identity.local_id), "to": hex_id(link.id), "address": url.text + path},
@@ -79,7 +80,7 @@ class IncomingStream:
             url,
             "GET",
             path,
-            link.identity.stream_headers(link.id),
+            self._headers,
             attempt,
             stream=True,
             idle_timeout_seconds=link.timeouts.read_seconds,

@@ -72,8 +72,8 @@ class Outbox:
         streams, self._from = self._from, []
         self.batches.forget()
         unsent = self._server.send_many(bodies)
-        for (call, _), (stream, size), left in zip(bodies, streams, unsent, strict=True):
-            stream.flushed(call, size, left)
+        for at, (stream, size) in enumerate(streams):
+            stream.flushed(bodies[at][0], size, unsent[at])
 
 
 class OutgoingStream:

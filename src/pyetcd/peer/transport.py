@@ -60,7 +60,7 @@ class Transport:
         self._raft = raft
         self._loop = loop
         self._timeouts = timeouts
-        self._outbox = Outbox(wire.server, loop)
+        self.outbox = Outbox(wire.server, loop)
         self._peers: dict[int, Peer] = {}
         self._remotes: dict[int, Remote] = {}
         self._ending: set[asyncio.Task[None]] = set()
@@ -77,7 +77,7 @@ class Transport:
         remote = self._remotes.pop(id, None)
         if remote is not None:
             remote.stop()
-        self._peers[id] = Peer(self._link(id, urls), urls, self._outbox)
+        self._peers[id] = Peer(self._link(id, urls), urls, self.outbox)
         _log.info("added remote peer", self._fields(id, urls=[url.text for url in urls]))
 
     def update_peer(self, id: int, urls: Sequence[Url]) -> None:
@@ -105,7 +105,7 @@ class Transport:
         if peer is None:
             _log.warn("skipped removing already removed peer", fields)
             return
-        self._outbox.flush()  # the queued messages may tell the peer of its removal
+        self.outbox.flush()  # the queued messages may tell the peer of its removal
         self._forget_when_done(peer.stop())
         _log.info("removed remote peer", fields)
 
@@ -149,11 +149,11 @@ class Transport:
 
     def begin_turn(self) -> None:
         """Announce that `flush` will follow, so that the outbox need not schedule its own."""
-        self._outbox.begin_turn()
+        self.outbox.begin_turn()
 
     def flush(self) -> None:
         """Hand the queued output of all streams to the wire."""
-        self._outbox.flush()
+        self.outbox.flush()
 
     def send_snapshot(self, message: Message, database: Database) -> None:
         """Send a snapshot to a peer and report the outcome to raft. The database is always closed, even if
@@ -182,7 +182,7 @@ class Transport:
     async def stop(self) -> None:
         """End all streams and abort the requests in flight."""
         self._stopped = True
-        self._outbox.flush()
+        self.outbox.flush()
         for remote in self._remotes.values():
             remote.stop()
         self._messages.stop()

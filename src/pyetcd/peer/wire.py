@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Sequence
+from functools import lru_cache
 from typing import Final, Protocol
 
 from pyetcd import logs
@@ -39,6 +40,7 @@ EVENTS_PER_TURN: Final = 512
 STREAM_BACKLOG_BYTES: Final = 1 << 20  # unsent bytes of a call beyond which its sender should wait
 HEADER_BYTES: Final = (1 << 20) + 4096  # the limit of Go's HTTP server
 REQUEST_BYTES: Final = 64 << 10  # non-raft requests are small, and anyone can send them
+TARGETS_CACHED: Final = 64
 RAFT_PATH: Final = "/raft"
 SNAPSHOT_PATH: Final = "/raft/snapshot"
 STREAMED_PATHS: Final = (RAFT_PATH, SNAPSHOT_PATH)  # their request bodies are streamed
@@ -282,6 +284,7 @@ def reason_of(payload: object) -> str:
     return payload.decode("utf-8", "replace") if isinstance(payload, bytes) else "EOF"
 
 
+@lru_cache(TARGETS_CACHED)
 def target_of(url: Url) -> str:
     """Convert a URL to the wire's target: `host:port` or `unix:path`."""
     if url.is_unix:

@@ -93,6 +93,7 @@ class Database:
         self.free = FreePages(walk.used)
         self.checked_sums = known is not None  # whether the pages were compared to sums written with them
         self.size_in_use_bytes = 0
+        self._bucket_values: dict[bytes, tuple[Bucket, bytes]] = {}
         self._count_size()
         if sums is not None:
             sums.start(walk.sums if known is None else known, known is not None)
@@ -162,6 +163,13 @@ class Database:
         if self.read_only:
             raise DatabaseError(self.path, f"{self.path}: opened for reading only")
         return Commit(self, self._sums)
+
+    def bucket_value(self, name: bytes, bucket: Bucket) -> bytes:
+        """Encode a bucket for the tree of buckets. Most stay the same from one commit to the next."""
+        known = self._bucket_values.get(name)
+        if known is None or known[0] is not bucket:
+            known = self._bucket_values[name] = bucket, _bucket_value(bucket)
+        return known[1]
 
     def commit(self, commit: Commit) -> None:
         """Finish, write and install in one go, for tools and tests."""
@@ -369,24 +377,21 @@ class Commit:
         for start, pages in self.state.above:
             self._free.free(start, pages)
         names = sorted(self._buckets)
-        values = [_bucket_value(self._buckets[name]) for name in names]
+        values = [self._database.bucket_value(name, self._buckets[name]) for name in names]
         above: list[tuple[int, int]] = []
         self._noted = above
         root = yield from write_root(
             self, LeafDraft(names, values, [page.BUCKET] * len(names), False), SPLIT_FILL
         )
-        meta = replace(
-            self.state.meta,
-            root=root,
-            freelist=NO_FREELIST,
-            high_water=len(self._free),
-            txid=self._txid,
-            seal=None,
-        )
+        meta = self._meta(root, None)
         if self._sums is not None:
             self.sum_writes = self._sums.commit(meta)
-            meta = replace(meta, seal=self.sum_writes.seal)
+            meta = self._meta(root, self.sum_writes.seal)
         self.state = State(meta, self._buckets, above)
+
+    def _meta(self, root: int, seal: int | None) -> Meta:
+        old, high_water = self.state.meta, len(self._free)
+        return Meta(old.page_size, root, old.sequence, NO_FREELIST, high_water, self._txid, old.flags, seal)
 
     def take(self) -> NewPages:
         """The pages built since the last call; the caller writes them."""

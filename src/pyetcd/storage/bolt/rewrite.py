@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Generator, Sequence
-from itertools import accumulate
 from typing import Protocol
 
 from pyetcd.storage.bolt import page
@@ -125,7 +124,8 @@ def merge_leaf(
     new_flags: list[int] | None = None if old_flags is None else []
     shrunk = False
     at = 0
-    for key, value in zip(changed, changes, strict=True):
+    for number in range(len(changed)):
+        key, value = changed[number], changes[number]
         place = bisect_left(keys, key, at)
         new_keys += keys[at:place]
         new_values += values[at:place]
@@ -221,9 +221,9 @@ def _settle(sink: Sink, node: BranchDraft, fill: float) -> Steps:
         return
     keys: list[bytes] = []
     children: list[int | Draft] = []
-    for key, child in zip(node.keys, node.children, strict=True):
+    for at, child in enumerate(node.children):
         if isinstance(child, int):
-            keys.append(key)
+            keys.append(node.keys[at])
             children.append(child)
             continue
         for new_key, new_child in (yield from _write_split(sink, child, fill)):
@@ -296,7 +296,7 @@ def _too_small(draft: Draft, page_size: int) -> bool:
 def _write_split(sink: Sink, draft: Draft, fill: float) -> Generator[None, None, list[tuple[bytes, int]]]:
     """Write a draft on as many nodes as it needs; returns first key and page of each."""
     page_size = sink.pages.page_size
-    ends = list(accumulate(draft.item_sizes(), initial=0))
+    ends = _ends(draft.item_sizes())
     count = len(draft.keys)
     least = 1 if isinstance(draft, LeafDraft) else 2
     if draft.shrunk and ends[count] < 2 * page_size:
@@ -317,6 +317,15 @@ def _write_split(sink: Sink, draft: Draft, fill: float) -> Generator[None, None,
         first = stop
         if first >= count:
             return entries
+
+
+def _ends(sizes: list[int]) -> list[int]:
+    """Return 0 and the running totals."""
+    ends, total = [0], 0
+    for size in sizes:
+        total += size
+        ends.append(total)
+    return ends
 
 
 def _write(sink: Sink, draft: Draft, first: int, stop: int, size: int) -> int:
