@@ -4,7 +4,7 @@ import pickle
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 import grpc
 import pytest
@@ -19,6 +19,7 @@ import pyetcd
 from pyetcd.client import policy
 from pyetcd.client.txn import get, put, when
 from pyetcd.proto.errors import LEADER_CHANGED, NO_LEADER
+from pyetcd.proto.rpc_pb2 import PutResponse, StatusResponse
 
 LONG = 600
 
@@ -182,6 +183,25 @@ def test_writes_and_watches_leave_a_partitioned_member_before_it_notices(kind, c
         assert cut_off.client.status().leader
 
 
+@contextmanager
+def mock_member(services):
+    """Serve functions by the names of etcd's services and methods. Yield the address."""
+    handlers = [
+        grpc.method_handlers_generic_handler(
+            f"etcdserverpb.{service}",
+            {name: grpc.unary_unary_rpc_method_handler(method) for name, method in methods.items()},
+        )
+        for service, methods in services.items()
+    ]
+    server = grpc.server(ThreadPoolExecutor(64), handlers)
+    port = server.add_insecure_port(f"127.0.0.1:{free_port()}")
+    server.start()
+    try:
+        yield f"127.0.0.1:{port}"
+    finally:
+        server.stop(None).wait()
+
+
 @pytest.mark.parametrize("cause", [LEADER_CHANGED, NO_LEADER])
 def test_a_write_that_a_failed_leader_has_swallowed_ends_after_the_election(connect, cause):
     puts, refusals, done = [], [cause.message], threading.Event()
@@ -196,21 +216,51 @@ def test_a_write_that_a_failed_leader_has_swallowed_ends_after_the_election(conn
             context.abort(grpc.StatusCode.UNAVAILABLE, refusals.pop())
         return b""
 
-    handler = grpc.unary_unary_rpc_method_handler
-    service = grpc.method_handlers_generic_handler(
-        "etcdserverpb.KV", {"Put": handler(swallow), "Range": handler(read)}
-    )
-    follower, dead = grpc.server(ThreadPoolExecutor(4), [service]), f"127.0.0.1:{free_port()}"
-    port = follower.add_insecure_port(f"127.0.0.1:{free_port()}")
-    follower.start()
-    try:
-        client = connect([f"127.0.0.1:{port}", dead], failover_timeout=0.15, dial_timeout=PATIENCE)
-        with pytest.raises(pyetcd.OutcomeUnknown, match="leader changed"):
-            client.put("k", "v")
-        assert len(puts) == 1
-    finally:
-        done.set()
-        follower.stop(None).wait()
+    with mock_member({"KV": {"Put": swallow, "Range": read}}) as url:
+        try:
+            dead = f"127.0.0.1:{free_port()}"
+            client = connect([url, dead], failover_timeout=0.15, dial_timeout=PATIENCE)
+            with pytest.raises(pyetcd.OutcomeUnknown, match="leader changed"):
+                client.put("k", "v")
+            assert len(puts) == 1
+        finally:
+            done.set()
+
+
+@only_pyetcd
+@pytest.mark.parametrize("status", ["applying", "blocked", "refused"])
+def test_a_write_waits_for_a_member_that_may_be_applying_it(connect, relay, other, status):
+    puts, done = [], threading.Event()
+
+    def apply(request, context):
+        puts.append(request)
+        done.wait()
+        return PutResponse(header={"revision": 7}).SerializeToString()
+
+    def read(request, context):
+        if puts:
+            done.wait()
+        return b""
+
+    def tell_status(request, context):
+        if status == "refused":
+            context.abort(grpc.StatusCode.PERMISSION_DENIED, "etcdserver: permission denied")
+        if status == "blocked":
+            done.wait()
+        return StatusResponse(raftIndex=9, raftAppliedIndex=8).SerializeToString()
+
+    services = {"KV": {"Put": apply, "Range": read}, "Maintenance": {"Status": tell_status}}
+    with mock_member(services) as url, ThreadPoolExecutor() as pool:
+        try:
+            client = connect([url, relay.url], failover_timeout=1.5)
+            prefer(client, url)
+            writing = pool.submit(client.put, "k", "v")
+            until(lambda: puts)
+            assert client.get("k") is None  # reads leave the member
+            assert not wait([writing], 1.0).done
+        finally:
+            done.set()
+        assert writing.result().revision == 7
 
 
 @only_pyetcd

@@ -31,6 +31,7 @@ from pyetcd.member import loop_lag
 from pyetcd.member.member import Member
 from pyetcd.member.opening import open_member
 from pyetcd.peer import wire as peer_wire
+from pyetcd.storage import threads
 from simulator import limits
 from simulator.surroundings import RUNNING, current
 from simulator.threads import Appender, Threads
@@ -99,6 +100,7 @@ def install(level: str = "warn") -> None:
     for module in (run, peer_wire, server, metrics_port):
         module.Wake = lambda: Wake(current())  # type: ignore[attr-defined]
         module.Server = lambda *args, **settings: Server(current(), *args, **settings)  # type: ignore[attr-defined]
+    threads.time = SimpleNamespace(sleep=lambda seconds: None)  # type: ignore[attr-defined, assignment]
     bcrypt.gensalt = _salt
     logs.aside = _aside
     logs.setup(level, "json", [_Sink()])

@@ -11,11 +11,14 @@ import os
 
 from pyetcd.proto import errors as status
 from pyetcd.proto import retries
+from pyetcd.proto.splice import fields
 
 # An item of `Calls.drain`: call number, message, status code, status text, and whether nothing was sent.
 Reply = tuple[int, bytes | None, int, str, bool]
 
 PAUSE_SECONDS_MAX = 0.5
+STATUS = "/etcdserverpb.Maintenance/Status"
+_COMMITTED_FIELD, _APPLIED_FIELD = 5, 7  # of StatusResponse
 
 _NOT_PROPOSED = (
     status.NO_LEADER.message,
@@ -38,6 +41,7 @@ class Probe:
 
 
 RESPONDS = Probe(retries.HEALTH, b"", needs_leader=False)
+HAS_LEADER = Probe(retries.HEALTH, b"", needs_leader=True)
 # A linearizable read of the key "\0". It exposes a partition before the member itself notices, and a change
 # of leader fails it.
 HAS_QUORUM = Probe("/etcdserverpb.KV/Range", b"\x0a\x01\x00", needs_leader=True)
@@ -47,7 +51,7 @@ class Rpc:
     """A method such as `KV/Put`, what it `needs` of a member, and whether sending it twice is harmless."""
 
     def __init__(self, method: str, needs: Probe = HAS_QUORUM, *, repeatable: bool = False) -> None:
-        self.path = f"/etcdserverpb.{method}"
+        self.path = method if method.startswith("/") else f"/etcdserverpb.{method}"
         self.needs = needs
         self.repeatable = repeatable
 
@@ -76,6 +80,14 @@ def is_healthy(reply: Reply | None) -> bool:
 def is_electing(reply: Reply | None) -> bool:
     """Return whether a member has refused a probe because of an election."""
     return reply is not None and reply[3] in (status.LEADER_CHANGED.message, status.NO_LEADER.message)
+
+
+def has_applied_all(reply: Reply | None) -> bool:
+    """Return whether a reply to STATUS shows that the member has no committed entry left to apply."""
+    if reply is None or reply[1] is None:
+        return False
+    numbers = {number: value for number, _, value, _ in fields(reply[1])}
+    return numbers.get(_APPLIED_FIELD, 0) >= numbers.get(_COMMITTED_FIELD, 0)
 
 
 def is_certificate_error(text: str) -> bool:

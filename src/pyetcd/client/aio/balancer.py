@@ -7,7 +7,10 @@ that each take a third of `failover_timeout`:
 1. A call waits without a reply, and reports a suspicion.
 2. A background check probes the member.
 3. The check probes the other members too. If one responds, and the suspect still has not after most of a
-   step, it has failed. Members that all apply one large write finish at about the same time, so none fails.
+   step, it has failed.
+
+Calls that can move leave a failed member. A write that was sent cannot. It waits for as long as the member
+may be applying it: the member responds, has a leader, and does not report that it has applied everything.
 
 An idle watch is a call that always waits. While one is being read, its member is probed after each step in
 which it has answered nothing. All watches of a client share these probes. They are requests, which servers
@@ -27,12 +30,14 @@ from time import monotonic
 from weakref import WeakValueDictionary
 
 from pyetcd._native import Channel
+from pyetcd.client import policy
 from pyetcd.client.aio import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.dialing import Deadline, open_channel
 from pyetcd.client.log import logger
 from pyetcd.client.policy import HAS_QUORUM, Probe, is_electing, is_healthy
 from pyetcd.cluster.endpoints import Target
+from pyetcd.proto import retries
 
 NEVER = float("-inf")
 CHECK_STEPS = 2.3  # the two steps of a check, and a margin
@@ -52,6 +57,8 @@ class Endpoint:
         self.had_leader_at = NEVER  # the last reply to a call that needs a leader
         self.watch_streams: WeakValueDictionary[int, runtime.Stream] = WeakValueDictionary()
         self.failed_at: dict[Probe, float] = {}
+        self.stalled_at: dict[Probe, float] = {}  # the failures at which it was not merely busy
+        self.token = ""  # of a waiting call, for asking the member's status
         self.next_check_at: dict[Probe, float] = {}
 
     def channel(self) -> Channel:
@@ -64,13 +71,25 @@ class Endpoint:
     def probe(self, probe: Probe, deadline: Deadline) -> runtime.Call:
         return runtime.Call(self.channel(), probe.path, probe.request, probe.metadata, deadline.left())
 
+    async def may_be_busy(self, seconds: float) -> bool:
+        """Ask for `seconds` whether the member may be applying entries. Go's status can wait for those."""
+        metadata = retries.metadata(self.token)
+        with (
+            closing(self.probe(policy.HAS_LEADER, Deadline())) as led,
+            closing(runtime.Call(self.channel(), policy.STATUS, b"", metadata, None)) as status,
+        ):
+            await runtime.sleep(seconds)
+            return is_healthy(await led.wait(0)) and not policy.has_applied_all(await status.wait(0))
+
     def passed_at(self, probe: Probe) -> float:
         """Return when a reply last showed what `probe` would show."""
         return self.had_leader_at if probe.needs_leader else self.replied_at
 
-    def fail(self, probe: Probe) -> None:
+    def fail(self, probe: Probe, *, is_busy: bool) -> None:
         """Record that the member has failed a check, and wake its watches so that they move at once."""
         self.failed_at[probe] = monotonic()
+        if not is_busy:
+            self.stalled_at[probe] = self.failed_at[probe]
         for reference in self.watch_streams.valuerefs():  # unlike iteration, safe beside other threads
             if stream := reference():
                 stream.interrupt()
@@ -125,11 +144,12 @@ class Balancer:
 
         async def check() -> None:
             try:
-                if better := await self._find_better(endpoint, probe):
+                if found := await self._find_better(endpoint, probe):
+                    better, is_busy = found
                     if self.current is endpoint:
                         self.current = better
                     self.moved_at = monotonic()
-                    endpoint.fail(probe)
+                    endpoint.fail(probe, is_busy=is_busy)
                     logger().info("%s has stopped serving; failing over to %s", endpoint.url, better.url)
             finally:
                 endpoint.next_check_at[probe] = now + self.step_seconds
@@ -137,8 +157,8 @@ class Balancer:
         with suppress(RuntimeError):  # Python 3.12 starts no threads at exit
             runtime.spawn(check, "pyetcd-probe")
 
-    async def _find_better(self, suspect: Endpoint, probe: Probe) -> Endpoint | None:
-        """Return an endpoint that passes the probe while `suspect` does not.
+    async def _find_better(self, suspect: Endpoint, probe: Probe) -> tuple[Endpoint, bool] | None:
+        """Return an endpoint that passes the probe while `suspect` does not, and whether that may be busy.
 
         If the suspect passes after an election, record that. It has applied all surviving writes by then.
         """
@@ -153,7 +173,7 @@ class Balancer:
             if is_healthy(await own.wait(self.step_seconds)) or not self.can_fail_over:
                 return None
             others = {endpoint: send(endpoint) for endpoint in self.endpoints if endpoint is not suspect}
-            better, polls = None, 0
+            better, is_busy, polls = None, False, 0
             while better is None:
                 await runtime.sleep(poll_seconds)
                 if deadline.passed() or not self.can_fail_over:
@@ -168,12 +188,13 @@ class Balancer:
                         others[endpoint] = send(endpoint)
                 if (better or asks_again) and is_electing(await own.wait(0)):
                     changed_at, own = monotonic(), send(suspect)
-                verdict = await own.wait(self.step_seconds - poll_seconds if better else 0)
-                merely_busy = verdict is None and suspect.passed_at(probe) > max(began_at, changed_at)
-                if is_healthy(verdict) or merely_busy:
+                is_busy = better is not None and await suspect.may_be_busy(self.step_seconds - poll_seconds)
+                verdict = await own.wait(0)
+                serves_others = verdict is None and suspect.passed_at(probe) > max(began_at, changed_at)
+                if is_healthy(verdict) or serves_others:
                     suspect.leader_changed_at = max(changed_at, suspect.leader_changed_at)
                     return None
-            return better
+            return better, is_busy
 
     def close(self) -> None:
         self.can_fail_over = False

@@ -109,7 +109,7 @@ class Connection:
             endpoint, reply = balancer.current, None
             if not rpc.repeatable:
                 reply = self._refusal(endpoint, rpc.needs, deadline)
-            reply = reply or self.send(endpoint, rpc.path, request, rpc.needs, token, deadline)
+            reply = reply or self.send(endpoint, rpc, request, token, deadline)
             _, response, code, text, unsent = reply
             if response is not None:
                 return response
@@ -151,16 +151,15 @@ class Connection:
         now = monotonic()
         unsettled = needs.needs_leader and now - self.balancer.moved_at < ELECTION_SECONDS
         if unsettled or now - endpoint.passed_at(needs) > QUIET_SECONDS:
-            reply = self.send(endpoint, needs.path, needs.request, needs, "", deadline)
+            probing = Rpc(needs.path, needs, repeatable=True)
+            reply = self.send(endpoint, probing, needs.request, "", deadline)
             if not policy.is_healthy(reply):
                 return 0, None, reply[2], reply[3], True
         return (0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, True) if deadline.passed() else None
 
-    def send(
-        self, endpoint: Endpoint, path: str, request: bytes, needs: Probe, token: str, deadline: Deadline
-    ) -> Reply:
+    def send(self, endpoint: Endpoint, rpc: Rpc, request: bytes, token: str, deadline: Deadline) -> Reply:
         """Send a request once. Wait until it is answered, it times out, or the endpoint has failed."""
-        balancer, sent_at = self.balancer, monotonic()
+        balancer, path, needs, sent_at = self.balancer, rpc.path, rpc.needs, monotonic()
         metadata = retries.metadata(token, has_leader=needs.needs_leader) if token else needs.metadata
         kind = _Exchange if path == KEEP_ALIVE else runtime.Call
         call = kind(endpoint.channel(), path, request, metadata, deadline.left())
@@ -170,8 +169,10 @@ class Connection:
             while reply is None:
                 if needs.needs_leader and endpoint.leader_changed_at > sent_at:
                     return policy.failure(LEADER_CHANGED.message)
-                if endpoint.failed_at.get(needs, NEVER) > sent_at:
+                failures = endpoint.failed_at if rpc.repeatable else endpoint.stalled_at
+                if failures.get(needs, NEVER) > sent_at:
                     return policy.failure("the member has stopped serving")
+                endpoint.token = token or endpoint.token
                 balancer.suspect(endpoint, needs)
                 # Sleep through a whole check unless its verdict is overdue. Thousands of calls may wait.
                 overdue, seen_at = endpoint.passed_at(needs) < seen_at, monotonic()

@@ -27,8 +27,8 @@ from pyetcd.proto import retries
 from pyetcd.proto.errors import COMPACTED, OK, OUT_OF_RANGE, UNAVAILABLE
 
 WATCH = "/etcdserverpb.Watch/Watch"
-STATUS = "/etcdserverpb.Maintenance/Status"
 RANGE = policy.Rpc("KV/Range", repeatable=True)
+STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)
 PROGRESS_SECONDS = 5.0
 WAIT_SECONDS = 0.25
 
@@ -77,7 +77,7 @@ class _Subscription:
         from pyetcd.proto import lite
 
         deadline = self._connection.deadline()
-        reply = self._connection.send(self.endpoint, STATUS, b"", policy.RESPONDS, self.token, deadline)
+        reply = self._connection.send(self.endpoint, STATUS, b"", self.token, deadline)
         if policy.is_healthy(reply):
             version = lite.decode("etcdserverpb.StatusResponse", reply[1] or b"").text("version")
             self._may_ask_progress = reports_progress_in_order(version)
