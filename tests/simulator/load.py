@@ -7,7 +7,7 @@ is recorded as unknown. There are few keys, so that clients conflict.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache
 
@@ -40,15 +40,6 @@ KEYS = 5
 HEADER_TAG = 0x0A  # one byte of length follows
 DELETED = Event.DELETE
 SILENCE_SECONDS = 5.0  # then a watcher reconnects, as after a failed keep-alive
-KINDS = (
-    (Kind.PUT, 30),
-    (Kind.SWAP, 30),
-    (Kind.READ, 22),
-    (Kind.DELETE, 8),
-    (Kind.READ_ALL, 7),
-    (Kind.STALE_READ, 3),
-)
-LOTS = [kind for kind, weight in KINDS for _ in range(weight)]
 
 
 @dataclass(slots=True)
@@ -98,7 +89,7 @@ class Client:
 
     async def _once(self, member: Machine) -> Outcome:
         rnd, now = self._random, self._around.world
-        kind = LOTS[int(rnd.random() * len(LOTS))]
+        kind, ask = LOTS[int(rnd.random() * len(LOTS))]
         key = PREFIX + (b"" if kind is Kind.READ_ALL else b"%d" % rnd.randrange(KEYS))
         operation = Operation(kind, key, now.now, asked=member.name)
         if kind in (Kind.PUT, Kind.SWAP):
@@ -108,7 +99,7 @@ class Client:
         timeout = rnd.choice((0.05, 0.3, 1.0, 3.0))
         alone = _without_leader(member)
         try:
-            await ASK[kind](self._around, member.client_address, operation, timeout)
+            await ask(self._around, member.client_address, operation, timeout)
         except CallFailed as error:
             operation.error = str(error)
             if not may_have_happened(error):
@@ -186,14 +177,15 @@ async def _read(around: Surroundings, address: str, operation: Operation, timeou
     operation.revision, operation.found = answer.header.revision, _states(answer.kvs)
 
 
-ASK: dict[Kind, Callable[[Surroundings, str, Operation, float], Coroutine[None, None, None]]] = {
-    Kind.PUT: _put,
-    Kind.DELETE: _delete,
-    Kind.SWAP: _swap,
-    Kind.READ: _read,
-    Kind.READ_ALL: _read,
-    Kind.STALE_READ: _read,
-}
+KINDS = (
+    (Kind.PUT, _put, 30),
+    (Kind.SWAP, _swap, 30),
+    (Kind.READ, _read, 22),
+    (Kind.DELETE, _delete, 8),
+    (Kind.READ_ALL, _read, 7),
+    (Kind.STALE_READ, _read, 3),
+)
+LOTS = [(kind, ask) for kind, ask, weight in KINDS for _ in range(weight)]
 
 
 class Watcher:

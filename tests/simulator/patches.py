@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from importlib import import_module
 from types import SimpleNamespace
 from typing import Any
@@ -102,6 +102,7 @@ def install(level: str = "warn") -> None:
         module.Server = lambda *args, **settings: Server(current(), *args, **settings)  # type: ignore[attr-defined]
     threads.time = SimpleNamespace(sleep=lambda seconds: None)  # type: ignore[attr-defined, assignment]
     bcrypt.gensalt = _salt
+    bcrypt.checkpw = lru_cache(maxsize=64)(bcrypt.checkpw)  # type: ignore[assignment]
     logs.aside = _aside
     logs.setup(level, "json", [_Sink()])
 

@@ -158,7 +158,6 @@ class _Work(Event):
         elif self._after_sync and around.machine.disk.hangs:
             world.schedule(world.now + HANGING_SECONDS, self)
         else:
-            world.set_running_loop(None)
             RUNNING.now = around
             around.is_aside = True
             try:

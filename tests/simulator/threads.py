@@ -41,6 +41,7 @@ class Threads(DirectExecutor):
         if future.cancelled() or (isinstance(future, Future) and not future.set_running_or_notify_cancel()):
             return
         around = self._around
+        around.world.set_running_loop(None)
         paid = around.files.spent
         around.files.spent = 0.0
         result, failure = None, None

@@ -203,8 +203,8 @@ class Dispatcher:
         events = self._server.drain(MAX_EVENTS_PER_TURN)
         unary = self._unary
         replies = self._outbox.replies
-        admit = self._admission()
-        defer = self._deferring()
+        admit = self._admission() if events else None  # most turns after an fsync have none
+        defer = self._deferring() if events else None
         for kind, call, method, payload, meta in events:
             try:
                 if kind == UNARY:

@@ -10,7 +10,8 @@ reaches an interceptor. The last, failing read of a bidirectional stream counts 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
 from typing import Final
 
 from google.protobuf.descriptor import MethodDescriptor
@@ -35,7 +36,8 @@ Counts = tuple[int, int, int, int, Sequence[int], Sequence[int], float]
 """One method's row of `Server.call_counts`."""
 
 
-def kinds() -> dict[str, str]:
+@cache
+def kinds() -> Mapping[str, str]:
     """Map the full path of each etcd method to unary, server_stream or bidi_stream."""
     files = (rpc_pb2.DESCRIPTOR, health_pb2.DESCRIPTOR, lock_pb2.DESCRIPTOR, election_pb2.DESCRIPTOR)
     services = [service for file in files for service in file.services_by_name.values()]

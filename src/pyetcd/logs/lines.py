@@ -217,6 +217,7 @@ def _render(value: object) -> object:
 _compact = json.JSONEncoder(
     ensure_ascii=False, separators=(",", ":"), default=_render, check_circular=False, allow_nan=False
 ).encode
+_string = json.encoder.encode_basestring
 _spaced = json.JSONEncoder(ensure_ascii=False, default=_render, check_circular=False, allow_nan=False).encode
 
 
@@ -250,7 +251,7 @@ def _json_line(
     level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None
 ) -> str:
     named = f'"logger":"{logger}",' if logger else ""
-    head = f'{{"level":"{level}","ts":"{stamp}",{named}"caller":{_compact(caller)},"msg":{_compact(msg)}'
+    head = f'{{"level":"{level}","ts":"{stamp}",{named}"caller":{_string(caller)},"msg":{_string(msg)}'
     if not fields:
         return head + "}\n"
     return f"{head},{_encode(_compact, fields)[1:]}\n"
