@@ -64,7 +64,7 @@ def test_a_turn_goes_to_the_wire_in_one_piece_and_soon_without_a_flush(net: Net)
         await asyncio.sleep(0.01)
         assert sent == [3]
         assert len(two.raft.got) == 3
-        assert one.transport._outbox.batches._entries == ()  # nothing is kept beyond the turn
+        assert one.transport.outbox.batches._entries == ()  # nothing is kept beyond the turn
 
     scene(work())
 
