@@ -12,7 +12,9 @@ releasing the place. These rules keep that release from costing the client its t
 * Once a call has reported success, only its client or the end of the lease releases the place.
 
 When a caller leaves, the transaction that takes its place may already be in the log or with the leader. If it
-is applied later, the place is released then.
+is applied later, the place is released then. If a leader's snapshot covers its entry, this member never
+learns the result, and the place stays until its lease ends. Deleting it would be unsafe: the client may have
+created the same key through another member, and hold the lock.
 """
 
 from __future__ import annotations
