@@ -178,6 +178,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="lock_that_was_given_up",
     ),
     _defect(
+        "a snapshot hides from a member that it has taken a lock for a client that left",
+        ("member/snapshot_out.py", "message.context = self._receipts.encode()", "pass"),
+        schedule="lock_that_was_given_up_before_a_snapshot",
+    ),
+    _defect(
         "the loop waits for the file that it logs to",
         ("cli/etcd/run.py", "    undo.enter_context(logs.aside())\n", ""),
         schedule="slow_file_of_the_log",

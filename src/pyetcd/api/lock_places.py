@@ -12,14 +12,14 @@ releasing the place. These rules keep that release from costing the client its t
 * Once a call has reported success, only its client or the end of the lease releases the place.
 
 When a caller leaves, the transaction that takes its place may already be in the log or with the leader. If it
-is applied later, the place is released then. If a leader's snapshot covers its entry, this member never
-learns the result, and the place stays until its lease ends. Deleting it would be unsafe: the client may have
-created the same key through another member, and hold the lock.
+is applied later, the place is released then. If a leader's snapshot covers its entry, the result comes from a
+receipt (`member/receipts.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Coroutine
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -141,11 +141,16 @@ class Places:
             return
         if place is not None and place.created == created:
             place.written = written.header.revision
+        elif not written.responses:
+            self._start(_delete_unless_first(wish, written.header.revision))
         elif not wish.is_first_in(written):
             self._give_back(wish, written.header.revision)
 
     def _give_back(self, wish: _Wish, written: int) -> None:
-        task = asyncio.get_running_loop().create_task(_delete(wish.client, wish.key, written))
+        self._start(_delete(wish.client, wish.key, written))
+
+    def _start(self, release: Coroutine[None, None, None]) -> None:
+        task = asyncio.get_running_loop().create_task(release)
         self._giving_back.add(task)
         task.add_done_callback(self._giving_back.discard)
 
@@ -200,18 +205,33 @@ def _key_in(response: ResponseOp) -> KeyValue:
     return response.response_range.kvs[0]
 
 
+async def _delete_unless_first(wish: _Wish, written: int) -> None:
+    """`_delete` a key, unless it headed the queue at that revision."""
+    first = lock_queue.first_in(wish.prefix)
+    first.revision = written
+    found = await _insist(wish.client, TxnRequest(success=[RequestOp(request_range=first)]))
+    if found is not None and _key_in(found.responses[0]).key != wish.key:
+        await _delete(wish.client, wish.key, written)
+
+
 async def _delete(client: LocalClient, key: bytes, written: int) -> None:
     """Delete a key, unless it has been written since that revision."""
     unchanged = Compare(key=key, target=Compare.MOD, result=Compare.EQUAL, mod_revision=written)
     delete = RequestOp(request_delete_range=DeleteRangeRequest(key=key))
+    await _insist(client, lock_queue.only_if(unchanged, delete))
+
+
+async def _insist(client: LocalClient, request: TxnRequest) -> TxnResponse | None:
+    """Repeat a step of a release until it is answered. Return None if it is refused for good; the key then
+    goes when its lease ends."""
     judged = 0
     while judged < JUDGED_MAX:
         try:
-            await client.txn(lock_queue.only_if(unchanged, delete))
-            return
+            return await client.txn(request)
         except errors.AUTH_OLD_REVISION:
             judged += 1  # bounded, because a JWT keeps its revision and never becomes valid again
         except EtcdError as error:
             if error.code not in (UNAVAILABLE, RESOURCE_EXHAUSTED) or isinstance(error, errors.STOPPED):
-                return  # the key will go when its lease ends
+                break
         await asyncio.sleep(RETRY_SECONDS)
+    return None

@@ -38,6 +38,7 @@ from pyetcd.member.phases import Phases
 from pyetcd.member.quota import Quota
 from pyetcd.member.raft_log import leader_line
 from pyetcd.member.reads import ImmediateReads, Reads
+from pyetcd.member.receipts import Receipts
 from pyetcd.member.reconfigure import Reconfiguration
 from pyetcd.member.renewals import Renewals
 from pyetcd.member.request_times import RequestTimes
@@ -100,6 +101,7 @@ class Member:
         self._on_failure = on_failure
         self._headers = ResponseHeaders(self.cluster_id, self.id)
         self._request_ids = RequestIds(self.id, unix_ms)
+        self._receipts = Receipts()
         self._has_applied = asyncio.Event()
         self.jobs = Jobs(loop)
         self.background = Background(loop, self.jobs, on_failure)
@@ -127,7 +129,7 @@ class Member:
     ) -> None:
         loop = self._loop
         advertised = [url.text for url in config.initial_advertise_peer_urls]
-        self.incoming = Incoming(opened.files, opened.place, opened.executor)
+        self.incoming = Incoming(opened.files, opened.place, opened.executor, self._receipts)
         self.calls = Calls(wire)
         self.peers = Peers(
             self.cluster,
@@ -146,6 +148,7 @@ class Member:
         self._outgoing = SnapshotSender(
             self.id,
             self.backend,
+            self._receipts,
             self.transport,
             opened.executor,
             self.background.spawn,
@@ -171,7 +174,14 @@ class Member:
         self._immediate_reads = ImmediateReads(self.reads, opened.node, self.state)
         self._waiters = Waiters(self._request_ids, timeout)
         self._applier = Applier(
-            self.state, self._waiters, self.quota, self.jobs, self.times, self._react, on_failure
+            self.state,
+            self._waiters,
+            self._receipts,
+            self.quota,
+            self.jobs,
+            self.times,
+            self._react,
+            on_failure,
         )
         self.installer = Installer(
             config,
@@ -473,6 +483,7 @@ class Member:
         self.store.resume_compaction()
         self._immediate_reads.decide()
         self.versions.cluster_changed()
+        self._waiters.answer_lasting(self._receipts.answer_to)
         self.consensus.resume()
 
     def _react(self, effect: Effect) -> None:
@@ -558,6 +569,9 @@ class Member:
             self._loop.time,
         ):
             self.background.spawn(chore)
+        opened = self._opened
+        keeping = self._receipts.keep_for_ever(opened.files, opened.place.receipts, opened.executor)
+        self.background.spawn(keeping)
         if self.archive is not None:
             self.retention.is_needed = self.archive.needs_log
             self.background.spawn(self.archive.run())

@@ -159,6 +159,14 @@ class Waiters:
         log cannot be withdrawn."""
         self._by_header[_header_of(data)].lasts = True
 
+    def answer_lasting(self, answer_to: Callable[[bytes], Answer | None]) -> None:
+        """Answer the failed waiters marked by `outlast` whose entries a snapshot has covered."""
+        for header, waiter in list(self._lasting.items()):
+            answer = answer_to(waiter.data)
+            if answer is not None:
+                del self._lasting[header]
+                waiter.done(waiter.token, answer, None)
+
     def take(self, data: bytes) -> Waiter[Any] | None:
         """Remove and return the waiter for a committed entry, if there is one."""
         header = _header_of(data)

@@ -13,6 +13,7 @@ from pyetcd.proto.splice import varint
 
 RANGE_TAG, PUT_TAG, DELETE_TAG, TXN_TAG = b"\x0a", b"\x12", b"\x1a", b"\x22"  # fields of ResponseOp
 EMPTY_HEADER: Final = b"\x0a\x00"
+SUCCEEDED: Final = b"\x10\x01"  # field 2 of TxnResponse; the first part of a body
 
 
 class Pieces:
@@ -36,7 +37,7 @@ def _waits(pieces: Pieces) -> bool:
 
 def _assemble(pieces: Pieces) -> Parts:
     """Fields 2 and 3 of the TxnResponse, once every body is there."""
-    parts: Parts = [b"\x10\x01"] if pieces.succeeded else []
+    parts: Parts = [SUCCEEDED] if pieces.succeeded else []
     for tag, header, body in pieces.pieces:
         inner = _assemble(body) if isinstance(body, Pieces) else body
         assert isinstance(inner, list), "jobs have been run"
