@@ -4,6 +4,7 @@ import copy
 import dataclasses
 import pickle
 from dataclasses import FrozenInstanceError, dataclass, field
+from operator import attrgetter
 
 import pytest
 
@@ -49,6 +50,15 @@ def test_a_mutable_one_has_no_hash_and_may_contain_itself() -> None:
         hash(sample)
     sample.parts = sample
     assert repr(sample).endswith("Sample(name='a', parts=..., note='')")
+
+
+def test_a_property_may_have_a_getter_without_bytecode() -> None:
+    @cold_dataclass(frozen=True)
+    class Sample:
+        name: str
+        title = property(attrgetter("name"))
+
+    assert Sample("a").title == "a"
 
 
 def test_a_method_of_its_own_is_not_replaced_in_silence() -> None:

@@ -28,7 +28,14 @@ def cold_dataclass(*, frozen: bool = False, kw_only: bool = False) -> Callable[[
         for name, method in shared.items():
             assert name not in vars(cls), f"{cls.__name__} defines {name}, so it needs `dataclass`"
             setattr(cls, name, method)
-        return dataclass(eq=False, repr=False, frozen=frozen, kw_only=kw_only, slots=True)(cls)
+        # Newer Pythons read the bytecode of each property's getter, and a compiled one has none.
+        properties = {name: each for name, each in vars(cls).items() if isinstance(each, property)}
+        for name in properties:
+            delattr(cls, name)
+        made = dataclass(eq=False, repr=False, frozen=frozen, kw_only=kw_only, slots=True)(cls)
+        for name, each in properties.items():
+            setattr(made, name, each)
+        return made
 
     return decorate
 
