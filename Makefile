@@ -8,6 +8,8 @@ SECONDS ?= 600
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 PYTHON := $(shell find src/pyetcd -name '*.py')
+# Where Python may write no bytecode, each start would compile all sources anew, for half a second.
+BYTECODE = $(PY) -m compileall -q src/pyetcd && $(PY) -Ic 'from pyetcd.cli.fast_start import write_cache; write_cache()'
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
 .PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-proof lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
@@ -18,12 +20,11 @@ help:  ## list the commands
 run:  ## serve etcd on port 2379 (data in ./default.etcd), set up in a hurry where `make setup` has not run
 	@scripts/setup --quick
 	@.venv/bin/python scripts/compile.py --remove-stale
-	@.venv/bin/python -m compileall -q src/pyetcd
+	@$(BYTECODE)
 	exec .venv/bin/etcd $(ARGS)
 
 setup: $(COMPILED)  ## leave a working .venv/bin/etcd, etcdctl, etcdutl
-	@# Where Python may write no bytecode, each start would compile all sources anew, for half a second.
-	@$(PY) -m compileall -q src/pyetcd
+	@$(BYTECODE)
 
 $(STAMP): requirements.lock pyproject.toml $(NATIVE)
 	@scripts/setup

@@ -14,6 +14,7 @@ mod encode;
 mod error_text;
 mod fallocate;
 mod grpc;
+mod heap;
 mod lookup;
 mod map;
 mod numbers;
@@ -64,6 +65,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::write_back, module)?)?;
+    module.add_function(wrap_pyfunction!(heap::untrack, module)?)?;
+    module.add_function(wrap_pyfunction!(heap::use_huge_pages, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sorted_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(numbers::joined_numbers, module)?)?;

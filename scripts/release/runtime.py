@@ -20,6 +20,7 @@ PREFIX = "/usr/lib/pyetcd"  # stands for the real place in the libraries and in 
 UNUSED = (
     *("__phello__", "_pyrepl", "config-*", "curses", "dbm", "ensurepip", "idlelib", "pydoc_data", "sqlite3"),
     *("site-packages", "test", "tkinter", "turtle*", "venv", "_sysconfigdata*conda*"),
+    *("doctest.py", "imaplib.py", "mailbox.py", "pdb.py", "pydoc.py", "xmlrpc"),
     *(f"lib-dynload/{name}*" for name in ("*test", "xx", "_curses", "_interp", "_sqlite", "_tk", "_uuid")),
     "lib-dynload/readline*",  # it would also put the whole under the GPL
     "lib-dynload/_codecs_*",  # East Asian encodings
@@ -50,10 +51,13 @@ def assemble(runtime: Path, packages: Path, sources: Path, crate: Path) -> list[
     copy(TOOLCHAIN / "lib" / interpreter, runtime / "lib" / "libpython.so")
     libraries = _add_libraries(runtime / "lib")
     _trust_system_roots(runtime / "lib" / "libcrypto.so.3")
+    _write_start_cache(modules)
     return [interpreter, *libraries]
 
 
 def _to_bytecode(modules: Path) -> None:
+    for compiled in modules.glob("pyetcd/**/*.cpython-*.so"):
+        compiled.with_name(f"{compiled.name.partition('.')[0]}.py").unlink()  # it would never be imported
     for source in sorted(modules.rglob("*.py")):
         py_compile.compile(
             str(source),
@@ -63,6 +67,13 @@ def _to_bytecode(modules: Path) -> None:
             invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH,
         )
         source.unlink()
+
+
+def _write_start_cache(modules: Path) -> None:
+    program = (
+        "import sys; sys.path[:] = sys.argv[1:]; from pyetcd.cli.fast_start import write_cache; write_cache()"
+    )
+    run(sys.executable, "-BSsPc", program, modules, modules / "lib-dynload", PYTHONHASHSEED="0")
 
 
 def _add_libraries(lib: Path) -> list[str]:

@@ -7,7 +7,7 @@ return at once. `Channel` is for command-line programs, and blocks with the GIL 
 
 from array import array
 from collections.abc import Sequence
-from typing import final
+from typing import Any, final
 
 UNARY: int  # a whole unary request; answer with reply_many or finish_many
 OPEN: int  # a stream was opened (no payload)
@@ -333,6 +333,12 @@ class Appender:
         """Durations of the pwrite calls since the last time asked (at most the latest 4096)."""
     def close(self) -> None:
         """Finish what is queued and stop the thread."""
+
+def untrack(items: list[Any]) -> None:
+    """Hide a list from the cycle collector."""
+
+def use_huge_pages() -> None:
+    """Ask for huge pages for the memory that a start fills. It affects the whole process."""
 
 def plain_pem(file: bytes) -> bytes:
     """Normalize a PEM file for other libraries: UTF-8, no byte order mark, trimmed lines. The classes of this

@@ -18,7 +18,8 @@ import importlib, pathlib, sys
 import cryptography.x509, grpc, obstore, opentelemetry.sdk.trace, yaml._yaml
 modules, extensions = map(pathlib.Path, sys.path)
 names = [path.name for path in extensions.iterdir()]
-names += [str(path.relative_to(modules)) for path in modules.glob("pyetcd/**/*.pyc")]
+own = [path for path in modules.glob("pyetcd/**/*") if path.suffix in (".pyc", ".so")]
+names += [str(path.relative_to(modules)) for path in own]
 for name in names:
     try:
         importlib.import_module(name.split(".")[0].removesuffix("/__init__").replace("/", "."))
@@ -75,6 +76,8 @@ def test_a_configuration_file_certificates_and_passwords_need_nothing_more(bare:
 
 def test_every_module_loads_and_the_hot_ones_are_compiled(bare: Machine) -> None:
     assert bare.run("python3", "-c", IMPORT_ALL).endswith(".so")
+    uses_cache = "from pyetcd.cli import fast_start, start_cache; print(start_cache.use(fast_start.CACHE))"
+    assert bare.run("python3", "-c", uses_cache) == "True"
     assert "/usr/share/zoneinfo" in bare.run("python3", "-c", "import zoneinfo; print(zoneinfo.TZPATH)")
     assert f"(pyetcd {project.VERSION})" in bare.run("etcd", "--version")
 

@@ -44,9 +44,9 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 def etcd() -> int:
     prepare("etcd")
-    import gc
+    from pyetcd.cli import fast_start
 
-    gc.set_threshold(100_000)  # saves a tenth of the start time; `host` resets it once the member is loaded
+    fast_start.prepare()
     from pyetcd.cli.etcd import main
 
     return main()
@@ -89,7 +89,8 @@ def stand_in_for_launcher(name: str) -> None:
     if sys.getfilesystemencoding() != "utf-8":
         begin_again_in_utf8()
     if not sys.flags.isolated:
-        foreign = {*os.environ.get("PYTHONPATH", "").split(os.pathsep), os.path.dirname(sys.argv[0])} - {ROOT}
+        scripts = os.path.dirname(os.path.realpath(sys.argv[0]))
+        foreign = {*os.environ.get("PYTHONPATH", "").split(os.pathsep), scripts} - {ROOT}
         sys.path[:] = [entry for entry in sys.path if entry not in foreign]
     open_streams()
     try:

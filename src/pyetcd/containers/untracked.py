@@ -7,15 +7,14 @@ dictionaries and tuples of such values.
 
 from __future__ import annotations
 
-import ctypes
-from typing import Final, TypeVar
+from typing import TypeVar
+
+from pyetcd._native import untrack
 
 Item = TypeVar("Item")
-
-_untrack: Final = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyObject_GC_UnTrack", ctypes.pythonapi))
 
 
 def untracked(items: list[Item]) -> list[Item]:
     """Untrack the list and return it. Its items must never be part of a cycle."""
-    _untrack(items)
+    untrack(items)
     return items
