@@ -16,6 +16,7 @@ from pyetcd.member.leader import ASKED_AT_ONCE, Leader, WeLead
 from pyetcd.member.leader_leases import LeaderLeases
 from pyetcd.member.transfer import TOOK_TOO_LONG, Transfer
 from pyetcd.peer.calls import CallFailed
+from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 
@@ -27,6 +28,7 @@ URLS = ("http://m2:1", "http://m2:2")
 class FakeNode:
     def __init__(self) -> None:
         self.lead = 2
+        self.term = 1
         self.transferee = 0
         self.asked_for: list[int] = []
 
@@ -250,6 +252,84 @@ def test_who_asks_elsewhere_is_told_exactly_once(answer: object, told: str) -> N
         )
         await asyncio.gather(*tasks)
         assert heard == [told]
+
+    play(scenario)
+
+
+class Forwarding:
+    """A follower whose leader answers in 1 ms. A lease's TTL is its ID; lease 13 has to wait for a second."""
+
+    def __init__(self, has_batches: bool = True) -> None:
+        self.asking = Asking()
+        self.has_batches = has_batches
+        self.failure: Exception | None = None  # of a batch
+        self.requests: list[object] = []
+        self.heard: list[tuple[int, object, float]] = []
+        self._tasks: list[asyncio.Task[None]] = []
+        self._leases = LeaderLeases(
+            FakeLeases(),  # type: ignore[arg-type]
+            self.asking.node,  # type: ignore[arg-type]
+            self.asking.leader,
+            self,  # type: ignore[arg-type]
+            lambda work: self._tasks.append(asyncio.create_task(work)),
+        )
+
+    async def renew(self, url: Url, lease_id: int, seconds: float) -> int:
+        self.requests.append(lease_id)
+        await asyncio.sleep(1.0 if lease_id == 13 else 0.001)
+        return lease_id
+
+    async def renew_many(self, url: Url, leases: list[int], seconds: float) -> list[int] | None:
+        self.requests.append(leases)
+        await asyncio.sleep(0.001)
+        if self.failure is not None:
+            raise self.failure
+        return [ASK_ALONE if each == 13 else each for each in leases] if self.has_batches else None
+
+    async def ask(self, *leases: int) -> list[tuple[int, object]]:
+        """Renew these at once, and return who has heard what after two seconds."""
+        self.requests, self.heard = [], []
+        for each in leases:
+
+            def hear(what: object = "again", lease_id: int = each) -> None:
+                self.heard.append((lease_id, type(what) if isinstance(what, Exception) else what, now()))
+
+            self._leases.renew(each, hear, hear, hear)
+        await asyncio.sleep(2.0)
+        return [(lease_id, what) for lease_id, what, _ in self.heard]
+
+
+def test_renewals_behind_another_share_a_request_and_none_waits_for_a_slow_one() -> None:
+    async def scenario() -> None:
+        follower = Forwarding()
+        assert await follower.ask(5, 13, 0, 7) == [(5, 5), (0, errors.LEASE_NOT_FOUND), (7, 7), (13, 13)]
+        assert follower.requests == [5, [13, 0, 7], 13]
+        begun = now()
+        assert await follower.ask(13, 5, 7) == [(5, 5), (7, 7), (13, 13)]
+        assert follower.heard[0][2] - begun < 0.01
+        assert len(await follower.ask(*range(100, 102 + BATCH_MAX))) == 2 + BATCH_MAX
+        assert follower.requests == [100, list(range(101, 101 + BATCH_MAX)), 101 + BATCH_MAX]
+
+    play(scenario)
+
+
+def test_a_go_leader_is_asked_for_one_batch_in_its_term() -> None:
+    async def scenario() -> None:
+        follower = Forwarding(has_batches=False)
+        for term, requests in ((1, [5, [6, 7], 6, 7]), (1, [5, 6, 7]), (2, [5, [6, 7], 6, 7])):
+            follower.asking.node.term = term
+            assert sorted(await follower.ask(5, 6, 7)) == [(5, 5), (6, 6), (7, 7)]
+            assert follower.requests == requests
+
+    play(scenario)
+
+
+@pytest.mark.parametrize(("failure", "told"), [(WeLead(), "again"), (RuntimeError(), RuntimeError)])
+def test_all_in_a_failed_batch_are_told_once(failure: Exception, told: object) -> None:
+    async def scenario() -> None:
+        follower = Forwarding()
+        follower.failure = failure
+        assert await follower.ask(5, 6, 7) == [(5, 5), (6, told), (7, told)]
 
     play(scenario)
 

@@ -130,6 +130,9 @@ class FakeMember:
         self._fail()
         return self.life.ttl
 
+    def renew_at_once(self, lease_id: int) -> int:
+        return lease_id % 100
+
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         self._fail()
         return self.life

@@ -24,6 +24,7 @@ from pyetcd.peer.calls import (
     parse_id,
 )
 from pyetcd.peer.endpoints import Endpoints, LeaseLife, NotPrimary
+from pyetcd.peer.lease_batch import BATCH_MAX
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -51,6 +52,16 @@ def test_who_asks_whether_it_is_known_gets_no_answer_of_a_member_that_is_behind(
     assert run(straight(member).is_known([URL], 1, 1)) is None
     member.behind = False
     assert run(straight(member).is_known([URL], 1, 1)) is True
+
+
+def test_a_batch_of_renewals_gets_a_ttl_for_each_lease_once_the_leader_has_caught_up() -> None:
+    member = FakeMember()
+    assert run(straight(member).renew_many(URL, [(1 << 63) - 1, -95, 200], 1)) == (7, 5, 0)
+    with pytest.raises(CallFailed, match="error unmarshalling request"):
+        run(straight(member).renew_many(URL, range(BATCH_MAX + 1), 1))
+    member.behind = True
+    with pytest.raises(CallFailed, match="catch up"):
+        run(straight(member).renew_many(URL, [1, 2], 1))
 
 
 def test_members_come_with_the_cluster() -> None:

@@ -37,6 +37,8 @@ PEER_PATHS: Final[Mapping[str, Need]] = {
     "/members/hashkv": Need.NOBODY,
     "/leases": Need.NOBODY,
     "/leases/internal": Need.NOBODY,
+    "/pyetcd/defrag": Need.NOBODY,
+    "/pyetcd/leases": Need.NOBODY,
     "/downgrade/enabled": Need.NOBODY,
     "/version": Need.NOBODY,
 }

@@ -11,6 +11,7 @@ from pyetcd.member.member import Member
 from pyetcd.peer.calls import PeerHash, Versions
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
+from pyetcd.peer.lease_batch import ASK_ALONE
 from pyetcd.proto import errors
 from pyetcd.version import SERVER_VERSION
 
@@ -54,6 +55,14 @@ class PeerService:
         if not renewal.ttl.done():
             self._member.turn.soon()
         return await renewal.ttl
+
+    def renew_at_once(self, lease_id: int) -> int:
+        renewal = _Attempt()
+        self._member.renewals.renew(lease_id, renewal, caught_up=True)
+        renewal.is_over = True
+        if renewal.ttl == ASK_ALONE:
+            self._member.turn.soon()
+        return renewal.ttl
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         lessor = self._leases.lessor
@@ -103,3 +112,23 @@ class _Renewal:
     def failed(self, error: Exception) -> None:
         if not self.ttl.cancelled():
             self.ttl.set_exception(error)
+
+
+class _Attempt:
+    """A renewal that is dropped if it has to wait; fulfils `renewals.Requester`."""
+
+    def __init__(self) -> None:
+        self.ttl = ASK_ALONE
+        self.is_over = False
+
+    def may_renew(self, lease_id: int) -> bool:
+        return not self.is_over
+
+    def renewed(self, lease_id: int, ttl_seconds: int) -> None:
+        self.ttl = ttl_seconds
+
+    def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
+        """The follower learns this when it asks alone."""
+
+    def failed(self, error: Exception) -> None:
+        """The follower learns this when it asks alone."""

@@ -25,6 +25,7 @@ from pyetcd import logs
 from pyetcd.cluster.members import BadMember, Member, from_fields
 from pyetcd.cluster.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
+from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors, strict
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -236,6 +237,19 @@ class Calls:
         if lease_id != answer.ID:
             raise CallFailed("lease: renew id mismatch")
         return answer.TTL
+
+    async def renew_many(
+        self, url: Url, leases: Sequence[int], timeout_seconds: float
+    ) -> Sequence[int] | None:
+        """Renew leases as `lease_batch` says. Return None if the leader is Go etcd. Raises CallFailed."""
+        body = encode_numbers(leases)
+        response = await self._ask(url, "POST", LEASE_BATCH, (), body, timeout_seconds=timeout_seconds)
+        if response.status == 404:
+            return None
+        ttls = decode_numbers(response.body)
+        if response.status != 200 or ttls is None or len(ttls) != len(leases):
+            raise CallFailed(f"lease: unknown error({_shown(response.body)})")
+        return ttls
 
     async def time_to_live(
         self, url: Url, lease_id: int, keys: bool, timeout_seconds: float

@@ -39,6 +39,7 @@ from pyetcd.peer.calls import (
     Versions,
 )
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
+from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -111,6 +112,9 @@ class Serving(Protocol):
     async def renew(self, lease_id: int) -> int:
         """Renew a lease and return its TTL in seconds. Raises LEASE_NOT_FOUND or NotPrimary."""
 
+    def renew_at_once(self, lease_id: int) -> int:
+        """Renew a lease if that needs no waiting. Return its TTL, 0 if it does not exist, or ASK_ALONE."""
+
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         """Look up a lease. Raises LEASE_NOT_FOUND or NotPrimary."""
 
@@ -134,6 +138,7 @@ class Endpoints:
             HASH_KV: self.hash_kv,
             VERSION: self.version,
             LEASES: self.renew,
+            LEASE_BATCH: self.renew_many,
             LEASES_INTERNAL: self.time_to_live,
             DOWNGRADE_ENABLED: self.downgrade_enabled,
             DEFRAG_STATE: self.defrag_state,
@@ -213,6 +218,16 @@ class Endpoints:
         except EtcdError as error:
             return _error(400, error.message)
         return 200, (_PROTOBUF,), LeaseKeepAliveResponse(ID=asked.ID, TTL=ttl).SerializeToString()
+
+    async def renew_many(self, request: HttpRequest, meta: Meta) -> Response:
+        if request.method != "POST":
+            return _not_allowed("POST")
+        leases = decode_numbers(request.body)
+        if leases is None:
+            return _error(400, "error unmarshalling request")
+        if not await self._has_caught_up():
+            return _error(408, LEASE_BEHIND)
+        return 200, (), encode_numbers([self._serving.renew_at_once(lease_id) for lease_id in leases])
 
     async def time_to_live(self, request: HttpRequest, meta: Meta) -> Response:
         asked = await self._asked_of_lessor(request, LeaseInternalRequest)
