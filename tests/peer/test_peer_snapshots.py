@@ -195,8 +195,9 @@ def test_however_a_snapshot_fails_raft_is_told_and_nothing_is_left(net: Net, fau
             assert 0 < database.read_bytes < SIZE
             [upload] = one.server._out.keys() - one.server._streams - set(one.server.answered)
             one.server.tear(upload)
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(SIZE / snapshot_out.BYTES_PER_SECOND_MAX / 2)
         if fault == "stopped":
+            assert 0 < database.read_bytes < SIZE
             await one.transport.stop()
         await asyncio.sleep(5)
         assert database.closed

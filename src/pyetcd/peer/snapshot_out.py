@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 SOURCE: Final = "sendMsgSnap"
 CHUNK_BYTES: Final = 256 << 10
-BYTES_PER_SECOND_MAX: Final = 200 << 20
+BYTES_PER_SECOND_MAX: Final = 500 << 20  # under half of a link of 10 Gbit/s
 STALL_SECONDS: Final = 60.0
 ANSWER_SECONDS: Final = 60.0  # the base timeout for the response
 ANSWER_BYTES_PER_SECOND: Final = 10 << 20  # the receiver's assumed disk speed, which extends the timeout
