@@ -35,13 +35,14 @@ HOT = (
     "peer/{context,counters,entries,frames,headers,msgappv2,peer,picker,status,stream_in,stream_out,wire}.py",
     "member/{apply,apply_times,consensus,identity,member,pacing,peers,phases,position,proposals}.py",
     "member/{quota,reads,renewals,request_times,requests,state,turn,writes}.py",
-    "member/{amnesia,leases,pause_guard,slow_disks,ticker,token_waits}.py",
-    "api/{dispatch,kv,leadership,lease,watch}.py",
+    "member/{amnesia,jobs,leases,pause_guard,slow_disks,ticker,token_waits}.py",
+    "histogram.py",
+    "api/{dispatch,keep_alive,kv,leadership,lease,local_calls,watch}.py",
     "proto/{deep,plain_put,splice,strict}.py",
     "archive/{backlog,batches}.py",
     "client/codec.py",
 )
-SIMULATED = ("{client,disk,loop,network,surroundings,threads,wire,world}.py",)
+SIMULATED = ("{availability,client,disk,leases,load,loop,network,surroundings,threads,wire,world}.py",)
 # Calls between files, and into the interpreter, need no detour through a table. Debian's Python would add
 # debugging information, which doubles the time to compile.
 C_FLAGS = ("-fvisibility=hidden", "-fno-plt", "-g0")
@@ -132,6 +133,7 @@ def build(group: Group) -> None:
     made_of = group.digests()
     # The simulator's other modules are not typed strictly.
     lenient = ["--follow-imports=silent"] if group is SIMULATOR else []
+    os.environ["MYPYPATH"] = "tests/clusters"  # the simulator's `history`
     extensions = mypycify(
         ["--strict", *lenient, *paths],
         opt_level="3",

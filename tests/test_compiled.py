@@ -1,5 +1,6 @@
 """The hot rooms and the simulator's core run compiled, and the compiled modules match their sources."""
 
+import ast
 import importlib
 import json
 import runpy
@@ -27,6 +28,21 @@ def test_each_hot_module_is_the_compiled_one(group: Any) -> None:
         if not str(module.__file__).endswith(".so"):
             interpreted.append(module.__name__)
     assert interpreted == []
+
+
+@each_group
+def test_no_hot_module_waits_while_it_handles_an_exception(group: Any) -> None:
+    """Compiled, the exception would stay current meanwhile, and become the context of unrelated ones."""
+    waits = (ast.Await, ast.Yield, ast.YieldFrom, ast.AsyncWith, ast.AsyncFor)
+    found = [
+        f"{path.name}:{inner.lineno}"
+        for path in group.sources()
+        for node in ast.walk(ast.parse(path.read_text()))
+        for handling in ([*node.handlers, *node.finalbody] if isinstance(node, ast.Try) else [])
+        for inner in ast.walk(handling)
+        if isinstance(inner, waits)
+    ]
+    assert found == []
 
 
 @each_group

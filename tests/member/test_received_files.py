@@ -201,9 +201,7 @@ def two(
 
 
 @pytest.mark.parametrize("moment", ["tmp-", "rename db", "open db", "restore"])
-def test_a_member_that_stops_meanwhile_leaves_nothing_open(
-    tmp_path: Path, moment: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_member_that_stops_meanwhile_leaves_nothing_open(tmp_path: Path, moment: str) -> None:
     files = Gated()
 
     def stops(what: str) -> bool:
@@ -219,9 +217,9 @@ def test_a_member_that_stops_meanwhile_leaves_nothing_open(
         await fall_behind(network, leader, other)
         files.stops = stops
         if moment == "restore":
-            monkeypatch.setattr(other.jobs, "_turn", files.waiting.set)  # no job gets on any more
+            other.jobs._scheduled = True  # no job gets on any more
         network.is_open = True
-        await until(files.waiting.is_set)
+        await until((lambda: len(other.jobs) > 0) if moment == "restore" else files.waiting.is_set)
         threading.Timer(0.05, files.gate.set).start()  # the loop may be waiting for the thread by then
 
     two(tmp_path, files, act)

@@ -12,6 +12,7 @@ unsynced changes of names. A power loss reverts a random part of these. Rules th
 from __future__ import annotations
 
 import errno
+import mmap
 import os
 import random
 import shutil
@@ -176,6 +177,7 @@ class SimulatedFiles(OsFiles):
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
         self._fds: dict[int, str] = {}
+        self._maps: dict[int, mmap.mmap | None] = {}  # by descriptor; None after its first write
         self.spent = 0.0
         self.on_sync: Callable[[], object] = lambda: None
         self.dead = False
@@ -206,6 +208,7 @@ class SimulatedFiles(OsFiles):
             self._step()
         if truncate and not is_new:
             self._keep_all(path)
+            self._maps.clear()
         fd = super().open(path, write=write, create=create, exclusive=exclusive, truncate=truncate)
         if is_new:
             name = os.path.basename(path)
@@ -217,6 +220,7 @@ class SimulatedFiles(OsFiles):
         if fd in self._fds:
             self.funlock(fd)
             del self._fds[fd]
+            self._maps.pop(fd, None)
             super().close(fd)
 
     def mmap(self, fd: int, length: int) -> Map:
@@ -237,6 +241,8 @@ class SimulatedFiles(OsFiles):
         if not len(data):
             return
         end = offset + len(data)
+        if self._overwrite(fd, data, offset, end):
+            return
         fits = len(data)
         if self._disk.is_full and end > self.size(fd):
             fits = self._disk.part(max(self.size(fd) - offset, 0), fits)
@@ -246,6 +252,19 @@ class SimulatedFiles(OsFiles):
         if fits < len(data):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
+    def _overwrite(self, fd: int, data: Data, start: int, end: int) -> bool:
+        """Write through a map, which saves two system calls. Return False unless the bytes exist already."""
+        mapped = self._maps.get(fd)
+        if mapped is None or end > len(mapped):
+            if fd not in self._maps or end > self.size(fd):
+                self._maps[fd] = mapped
+                return False
+            mapped = self._maps[fd] = mmap.mmap(fd, 0)
+        low, high = start - start % SECTOR, end + -end % SECTOR
+        self._disk.file(self._fds[fd]).overwritten.append((low, high, mapped[low:high]))
+        mapped[start:end] = data
+        return True
+
     def pwritev(self, fd: int, parts: Sequence[Data], offset: int) -> None:
         self.pwrite(fd, b"".join(parts), offset)
 
@@ -254,6 +273,7 @@ class SimulatedFiles(OsFiles):
         size = self.size(fd)
         if length < size:
             self._keep(fd, length, size)
+            self._maps.clear()
         self._keep_length(fd, size)
         super().truncate(fd, length)
 

@@ -49,7 +49,7 @@ class Loser:
 
     held: Held
     member: Machine
-    asked: object  # the member process that it called
+    asked: Surroundings  # the member process that it called
     call: GrpcCall
 
     def counts(self) -> bool:
@@ -81,8 +81,10 @@ class Holder:
         while not self.is_stopped:
             try:
                 await self._once()
+                continue
             except CallFailed:
-                await asyncio.sleep(0.5 * self._random.random())
+                pause = 0.5 * self._random.random()
+            await asyncio.sleep(pause)
 
     async def keep_losers(self) -> None:
         """Keep renewing the leases of clients that did not get the lock, until the run ends."""

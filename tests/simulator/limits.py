@@ -26,6 +26,7 @@ LIMITS: Mapping[str, Mapping[str, float]] = {
     },
     "lease.lease": {"MANY_KEYS": 64},
     "lease.lessor": {"SLICE_LEASES": 8},
+    "member.joining": {"FIRST_RECORDS_BYTES": 4096},
     "mvcc.compaction": {"SLICE_RECORDS": SLICE_RECORDS},
     "mvcc.deletion": {"SLICE_KEYS": SLICE_KEYS},
     "mvcc.hash": {"SLICE_RECORDS": SLICE_RECORDS},

@@ -13,6 +13,7 @@ from functools import cache, lru_cache
 
 import history
 from history import Changes, KeyState, Kind, Outcome
+from mypy_extensions import mypyc_attr
 
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import (
@@ -42,6 +43,7 @@ DELETED = Event.DELETE
 SILENCE_SECONDS = 5.0  # then a watcher reconnects, as after a failed keep-alive
 
 
+@mypyc_attr(native_class=False)
 @dataclass(slots=True)
 class Operation(history.Operation):
     """`never_left` marks a request abandoned at a member that had no leader for its whole duration."""

@@ -32,16 +32,18 @@ class DirectExecutor:
         raise NotImplementedError
 
 
-class Handle:
+class Handle(Event):
     """A callback or a timer. asyncio's own handles cost several times as much to make and to run."""
 
     def __init__(
         self,
+        loop: Loop,
         callback: Callable[..., object],
         args: tuple[Any, ...],
         context: Context | None,
         due: float = 0.0,
     ) -> None:
+        self._loop = loop
         self.callback: Callable[..., object] | None = callback
         self.args = args
         self.context = context
@@ -56,6 +58,12 @@ class Handle:
     def when(self) -> float:
         return self.due
 
+    def happen(self, world: World) -> None:
+        self._loop.due(self)
+
+    def is_void(self) -> bool:
+        return self.callback is None
+
 
 def _call(callback: Callable[..., object], args: tuple[Any, ...], context: Context | None) -> None:
     """The usual numbers of arguments need no new tuple."""
@@ -67,20 +75,6 @@ def _call(callback: Callable[..., object], args: tuple[Any, ...], context: Conte
         context.run(callback, args[0])
     else:
         context.run(callback, *args)
-
-
-class _Alarm(Event):
-    """The moment at which a timer is due."""
-
-    def __init__(self, loop: Loop, timer: Handle) -> None:
-        self._loop = loop
-        self._timer = timer
-
-    def happen(self, world: World) -> None:
-        self._loop.due(self._timer)
-
-    def is_void(self) -> bool:
-        return self._timer.callback is None
 
 
 class _Turn(Event):
@@ -135,16 +129,16 @@ class Loop:
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        return self._set(Handle(callback, args, context, self.time() + delay))
+        return self._set(Handle(self, callback, args, context, self.time() + delay))
 
     def call_at(
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        return self._set(Handle(callback, args, context, when))
+        return self._set(Handle(self, callback, args, context, when))
 
     def _set(self, timer: Handle) -> Handle:
         if not self.dead:
-            self._world.schedule(self._since + (timer.due - self._began) / self._rate, _Alarm(self, timer))
+            self._world.schedule(self._since + (timer.due - self._began) / self._rate, timer)
         return timer
 
     def due(self, timer: Handle) -> None:
@@ -162,12 +156,12 @@ class Loop:
     def call_soon(
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        return self._queue(Handle(callback, args, context))
+        return self._queue(Handle(self, callback, args, context))
 
     def call_soon_threadsafe(
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Handle:
-        return self._queue(Handle(callback, args, context))
+        return self._queue(Handle(self, callback, args, context))
 
     def _queue(self, handle: Handle) -> Handle:
         if not self.dead:
@@ -238,7 +232,7 @@ class Loop:
     # Descriptors: those of `wire.Wake`
 
     def add_reader(self, fd: int, callback: Callable[..., object], *args: Any) -> None:
-        self._readers[fd] = Handle(callback, args, None)
+        self._readers[fd] = Handle(self, callback, args, None)
 
     def remove_reader(self, fd: int) -> bool:
         reader = self._readers.pop(fd, None)

@@ -102,6 +102,7 @@ def install(level: str = "warn") -> None:
         module.Server = lambda *args, **settings: Server(current(), *args, **settings)  # type: ignore[attr-defined]
     threads.time = SimpleNamespace(sleep=lambda seconds: None)  # type: ignore[attr-defined, assignment]
     bcrypt.gensalt = _salt
+    bcrypt.hashpw = lru_cache(maxsize=64)(bcrypt.hashpw)  # type: ignore[assignment]
     bcrypt.checkpw = lru_cache(maxsize=64)(bcrypt.checkpw)  # type: ignore[assignment]
     logs.aside = _aside
     logs.setup(level, "json", [_Sink()])
@@ -127,11 +128,8 @@ def _random() -> random.Random:
 
 
 def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
-    """Return a bcrypt salt from the seed. A log record's length depends on its contents."""
-    chance = current().chance
-    letters = b"./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
-    salt = bytes([*chance.choices(letters, k=21), chance.choice(b".Oeu")])  # the last letter has two bits
-    return b"$%b$%02d$%b" % (prefix, rounds, salt)
+    """Return one of four bcrypt salts, by the seed. So most hashes are in the cache."""
+    return b"$%b$%02d$%b%c" % (prefix, rounds, b"salt".ljust(21, b"."), current().chance.choice(b".Oeu"))
 
 
 def prepare() -> None:

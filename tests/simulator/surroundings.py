@@ -14,7 +14,7 @@ from simulator.loop import Loop, Process
 from simulator.network import Network
 from simulator.threads import Threads
 from simulator.wire import Server
-from simulator.world import Event, World
+from simulator.world import Call, Event, World
 
 if TYPE_CHECKING:
     from simulator.machine import Machine
@@ -136,7 +136,7 @@ def idle_process() -> Surroundings:
     return Surroundings(machine, world, lambda level, line: None)
 
 
-class _Work(Event):
+class _Work(Call):
     """Work of a process's thread. `after_sync` makes it wait while the disk hangs."""
 
     def __init__(

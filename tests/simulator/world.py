@@ -18,8 +18,23 @@ _set_running_loop: Final[Callable[[object], None]] = asyncio._set_running_loop  
 
 
 class Event:
-    """A call that is due at some time."""
+    """Something that is due at some time. It is scheduled again only after it has happened."""
 
+    due_at: float
+    number: int  # orders simultaneous events
+
+    def happen(self, world: World) -> None:
+        raise NotImplementedError
+
+    def is_void(self) -> bool:
+        """Whether it has become certain that it would do nothing."""
+        return False
+
+    def precedes(self, other: Event) -> bool:
+        return self.due_at < other.due_at or (self.due_at == other.due_at and self.number < other.number)
+
+
+class Call(Event):
     def __init__(self, run: Callable[..., object], args: tuple[object, ...]) -> None:
         self.run = run
         self.args = args
@@ -27,20 +42,6 @@ class Event:
     def happen(self, world: World) -> None:
         world.set_running_loop(None)
         self.run(*self.args)
-
-    def is_void(self) -> bool:
-        """Whether it has become certain that it would do nothing."""
-        return False
-
-
-class _Entry:
-    def __init__(self, when: float, number: int, event: Event) -> None:
-        self.when = when
-        self.number = number
-        self.event = event
-
-    def precedes(self, other: _Entry) -> bool:
-        return self.when < other.when or (self.when == other.when and self.number < other.number)
 
 
 def _slot_of(when: float) -> int:
@@ -54,43 +55,44 @@ class _Agenda:
     """
 
     def __init__(self) -> None:
-        self._heap: list[_Entry] = []
+        self._heap: list[Event] = []
         self._slot = 0  # the heap has the events up to this slot
-        self._far: dict[int, list[_Entry]] = {}
+        self._far: dict[int, list[Event]] = {}
         self._slots: list[int] = []  # those of `_far`, as a heap
         self._count = 0
 
     def first(self) -> float:
         """The time of the first event, after `has_by` has found one."""
-        return self._heap[0].when
+        return self._heap[0].due_at
 
     def has_by(self, when: float) -> bool:
         while not self._heap and self._slots and self._slots[0] <= _slot_of(when):
             self._slot = heappop(self._slots)
-            for entry in self._far.pop(self._slot):
-                if not entry.event.is_void():
-                    self._push(entry)
-        return bool(self._heap) and self._heap[0].when <= when
+            for event in self._far.pop(self._slot):
+                if not event.is_void():
+                    self._push(event)
+        return bool(self._heap) and self._heap[0].due_at <= when
 
     def add(self, when: float, event: Event) -> None:
         self._count += 1
-        entry, slot = _Entry(when, self._count, event), _slot_of(when)
+        event.due_at, event.number = when, self._count
+        slot = _slot_of(when)
         if slot <= self._slot:
-            self._push(entry)
-        elif (entries := self._far.get(slot)) is not None:
-            entries.append(entry)
+            self._push(event)
+        elif (events := self._far.get(slot)) is not None:
+            events.append(event)
         else:
-            self._far[slot] = [entry]
+            self._far[slot] = [event]
             heappush(self._slots, slot)
 
-    def _push(self, entry: _Entry) -> None:
+    def _push(self, event: Event) -> None:
         heap = self._heap
         at = len(heap)
-        heap.append(entry)
-        while at and entry.precedes(parent := heap[(at - 1) >> 1]):
+        heap.append(event)
+        while at and event.precedes(parent := heap[(at - 1) >> 1]):
             heap[at] = parent
             at = (at - 1) >> 1
-        heap[at] = entry
+        heap[at] = event
 
     def take(self) -> Event:
         """Remove and return the first event."""
@@ -106,7 +108,7 @@ class _Agenda:
             at = child
         if size:
             heap[at] = last
-        return first.event
+        return first
 
 
 class World:
@@ -122,10 +124,10 @@ class World:
         self._later = _Agenda()
 
     def at(self, when: float, run: Callable[..., object], *args: object) -> None:
-        self.schedule(when, Event(run, args))
+        self.schedule(when, Call(run, args))
 
     def after(self, seconds: float, run: Callable[..., object], *args: object) -> None:
-        self.schedule(self.now + seconds, Event(run, args))
+        self.schedule(self.now + seconds, Call(run, args))
 
     def schedule(self, when: float, event: Event) -> None:
         if when <= self.now:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from typing import NamedTuple
 
 from pyetcd.logs.gotext import quote
@@ -64,6 +65,7 @@ def parse_urls(texts: Iterable[str]) -> tuple[Url, ...]:
     return tuple(sorted(urls, key=lambda url: url.text))
 
 
+@lru_cache(maxsize=256)
 def parse_url(text: str) -> Url:
     """Parse one URL. Raise UrlError if it is invalid."""
     text = text.strip()

@@ -44,7 +44,7 @@ from pyetcd.storage.files import Files
 
 MEMBERS_SECONDS: Final = 10.0  # timeout for fetching a peer's member list
 BOOTSTRAPPED_SECONDS: Final = 1.0  # the same timeout when an answer is optional
-FIRST_RECORDS_BYTES: Final = 256 << 10  # a log that goes further has begun
+FIRST_RECORDS_BYTES = 256 << 10  # a log that goes further has begun
 
 _log = logs.get("member")
 

@@ -7,6 +7,7 @@ the logger a lazy `Shown`, so a line that sampling drops costs nothing to format
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache
 from typing import Final
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -45,6 +46,7 @@ def field_name(kind: int) -> str:
     return _NAMES.get(kind, "unknown")
 
 
+@cache
 def operation_name(kind: int) -> str:
     """Return the metric label, such as `LeaseGrant`, for a field number of InternalRaftRequest.
     """

@@ -265,8 +265,8 @@ class Writes:
                 if error.message != told or not isinstance(error, errors.TOO_MANY_REQUESTS):
                     told = error.message
                     _log.warn("failed to publish local member to cluster through raft", {"error": told})
-                # A refusal may be immediate, and only other turns of the loop can remove its cause.
-                await asyncio.sleep(PUBLISH_RETRY_SECONDS)
+            # A refusal may be immediate, and only other turns of the loop can remove its cause.
+            await asyncio.sleep(PUBLISH_RETRY_SECONDS)
 
     async def send_alarm(self, alarm: AlarmRequest) -> None:
         await self.request(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm)
