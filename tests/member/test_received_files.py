@@ -201,7 +201,9 @@ def two(
 
 
 @pytest.mark.parametrize("moment", ["tmp-", "rename db", "open db", "restore"])
-def test_a_member_that_stops_meanwhile_leaves_nothing_open(tmp_path: Path, moment: str) -> None:
+def test_a_member_that_stops_meanwhile_leaves_nothing_open(
+    tmp_path: Path, moment: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     files = Gated()
 
     def stops(what: str) -> bool:
@@ -217,9 +219,9 @@ def test_a_member_that_stops_meanwhile_leaves_nothing_open(tmp_path: Path, momen
         await fall_behind(network, leader, other)
         files.stops = stops
         if moment == "restore":
-            other.jobs._scheduled = True  # no job gets on any more
+            monkeypatch.setattr(other.jobs, "_turn", files.waiting.set)  # no job gets on any more
         network.is_open = True
-        await until((lambda: len(other.jobs) > 0) if moment == "restore" else files.waiting.is_set)
+        await until(files.waiting.is_set)
         threading.Timer(0.05, files.gate.set).start()  # the loop may be waiting for the thread by then
 
     two(tmp_path, files, act)
