@@ -76,7 +76,10 @@ def test_chunks_count_down_and_end_with_the_sum_of_all(etcd: Etcd) -> None:
         assert (chunk.remaining_bytes, chunk.version, chunk.HasField("header")) == (left, version, False)
     assert (last.remaining_bytes, last.version) == (0, version)
     assert last.blob == hashlib.sha256(b"".join(chunk.blob for chunk in chunks)).digest()
-    for text in ("sending database snapshot to client", "successfully sent database snapshot to client"):
+    sent, deadline = "successfully sent database snapshot to client", time.monotonic() + 10
+    while sent not in etcd.printed.text() and time.monotonic() < deadline:  # it follows the last message
+        time.sleep(0.01)
+    for text in ("sending database snapshot to client", sent):
         assert text in etcd.printed.text()
 
 

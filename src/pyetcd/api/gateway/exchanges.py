@@ -67,6 +67,7 @@ class Exchange(ABC):
         self._reading: Handle | None = None  # the job that parses a stream's input
         self._timer: asyncio.TimerHandle | None = None
         self._is_open = True
+        self._began = parts.loop.time()
         parts.outbox.streams[http] = self
         if meta.timeout_seconds is not None:
             self._timer = parts.loop.call_later(max(meta.timeout_seconds, 0.0), self._expired)
@@ -126,6 +127,10 @@ class Exchange(ABC):
         for handle in (self._running, self._reading):
             if handle is not None:
                 handle.cancel()
+
+    def _is_overdue(self) -> bool:
+        timeout = self._meta.timeout_seconds
+        return timeout is not None and self._parts.loop.time() - self._began >= timeout
 
     def _expired(self) -> None:
         if self._is_open:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd._native import UNARY, Meta
 from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, Exchange, Parts, first_message, joined
+from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, Parts, first_message, joined
 from pyetcd.api.gateway.paths import Rpc
 from pyetcd.api.http_reply import Headers
 from pyetcd.api.local_calls import Body
@@ -32,7 +32,9 @@ class Unary(Exchange):
 
     def ended(self, code: int, message: str) -> None:
         self._call = 0
-        self.refuse(EtcdError(code, message))
+        # The member drops a proposal at its client's deadline too, and its tick may come before our timer.
+        error = EtcdError(LATE.code, LATE.message) if self._is_overdue() else EtcdError(code, message)
+        self.refuse(error)
 
     def on_writable(self) -> None:
         raise AssertionError("the answer is sent as a whole")
