@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any, TypeVar
@@ -392,5 +393,25 @@ def test_a_stop_tells_who_waits(dropping: bool) -> None:
         with pytest.raises(errors.STOPPED):
             await waits
         assert asyncio.get_running_loop().time() < 0.5
+
+    play(scenario)
+
+
+def test_a_caller_that_leaves_during_a_stop_causes_no_error_line() -> None:
+    world = trio()
+    world.applies, world.dropping = False, True
+
+    async def scenario() -> None:
+        unhandled: list[object] = []
+        asyncio.get_running_loop().set_exception_handler(lambda loop, context: unhandled.append(context))
+        waits = asyncio.create_task(world.changing.remove(2))
+        await asyncio.sleep(0.11)
+        world.changing.stop()
+        waits.cancel()
+        await asyncio.wait([waits])
+        del waits
+        await asyncio.sleep(0)
+        gc.collect()
+        assert unhandled == []
 
     play(scenario)

@@ -162,6 +162,8 @@ class Reconfiguration:
             raise self._timed_out(since) from None
         finally:
             self._waiting.pop(change.id, None)
+            if waiter.done() and not waiter.cancelled():
+                waiter.exception()  # else asyncio would log one that came while a cancelled caller slept
         _log.info(
             "applied a configuration change through raft",
             {
