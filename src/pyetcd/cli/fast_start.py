@@ -1,4 +1,4 @@
-"""Saves a third of the CPU time that `etcd` needs to start.
+"""Cuts the CPU time that `etcd` needs to start.
 
 Each measure changes the whole process. So only the executable takes them, and an embedded member does not.
 """

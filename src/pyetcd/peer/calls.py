@@ -8,7 +8,7 @@ Rules that hold here:
 * It is safe to retry after CallFailed, because every request except a promotion is read-only or idempotent. A
   promotion with an unknown outcome raises a timeout error instead.
 * Paths, bodies, statuses and texts are etcd's (server/etcdserver/cluster_util.go and corrupt.go,
-  server/lease/leasehttp).
+  server/lease/leasehttp). Only the paths under `/pyetcd/` are our own.
 """
 
 from __future__ import annotations

@@ -4,6 +4,7 @@ Rules that hold here:
 
 * Methods, statuses, headers and bodies are etcd's, byte for byte (server/etcdserver/api/etcdhttp/peer.go,
   corrupt.go, server/lease/leasehttp). Clean paths are routed as by Go's ServeMux; unclean ones get 404.
+  Only the paths under `/pyetcd/` are our own.
 * Requests are untrusted. They are parsed strictly, and a bad one gets an error response.
 * There is no password check here, because TLS certificates control access to the peer port. A promotion's
   token is passed on to the member, which checks it.
