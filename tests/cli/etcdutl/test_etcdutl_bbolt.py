@@ -303,4 +303,6 @@ def test_a_benchmark_prints_as_gos_do(utl: Utl) -> None:
     lines = re.fullmatch(r"(BenchmarkWrite\t.*)\n(BenchmarkRead \t.*)\n\n", ran.out)
     assert lines is not None
     for line in lines.groups():
-        assert re.fullmatch(r"Benchmark\w+ *\t +\d+\t *(\d{4,}|\d+\.\d+) ns/op", line)
+        _, count, each = line.split("\t")
+        assert count == f"{int(count):8d}"  # a fast machine fills all eight columns
+        assert re.fullmatch(r" *(\d{4,}|\d+\.\d+) ns/op", each)
