@@ -20,13 +20,14 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveRequest,
     MemberRemoveResponse,
 )
-from simulator.client import CallFailed, unary
+from simulator.client import CallFailed, may_have_happened, unary
 from simulator.cluster import Cluster
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
 PAUSE_SECONDS = 12.0
 PATH = "/etcdserverpb.Cluster/Member"
+NEVER_PROPOSED = ("connection refused", "unhealthy cluster")
 
 
 class Replacing:
@@ -40,6 +41,7 @@ class Replacing:
         self.has_ended = False
         self.replaced = 0
         self.trouble = ""  # the latest error
+        self.unanswered: list[float] = []  # when each change was sent that may still be in a log
 
     async def run(self) -> None:
         cluster = self._cluster
@@ -89,7 +91,13 @@ class Replacing:
     async def _ask(self, what: str, request: object, answer: type) -> object:  # type: ignore[type-arg]
         """Send a membership request to a random member."""
         address = self._random.choice(self._cluster.machines).client_address
-        return await unary(self._around, address, PATH + what, request, answer, 3.0)  # type: ignore[arg-type, type-var]
+        sent = self._around.world.now
+        try:
+            return await unary(self._around, address, PATH + what, request, answer, 3.0)  # type: ignore[arg-type, type-var]
+        except CallFailed as error:
+            if what != "List" and may_have_happened(error) and not error.message.endswith(NEVER_PROPOSED):
+                self.unanswered.append(sent)
+            raise
 
     async def _members(self) -> Sequence[Member]:
         answer = await self._ask("List", MemberListRequest(linearizable=True), MemberListResponse)

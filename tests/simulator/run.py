@@ -25,6 +25,7 @@ from simulator.load import Client, Operation, Watcher
 from simulator.machine import Machine
 from simulator.membership import Replacing
 from simulator.settling import Settling
+from simulator.story import story
 from simulator.surroundings import Surroundings
 from simulator.upkeep import Operator
 from simulator.users import Users
@@ -133,13 +134,13 @@ class Run:
 
     def story(self, violation: str) -> list[str]:
         """Return a timeline of the faults, log lines, and requests for keys that the violation names."""
-        told = [*map(str, self.schedule), *self.cluster.story()]
+        told = self.cluster.story()
         for operation in (operation for client in self.clients for operation in client.done):
             if repr(operation.key) in violation and "refused" not in operation.error:
                 outcome = f"revision {operation.revision}" if operation.revision else operation.error
                 what = f"{operation.kind.value} {operation.key.decode()} {operation.value.decode()}"
                 told.append(f"{operation.invoked:9.4f} client asks {operation.asked}: {what}: {outcome}")
-        return sorted(told)
+        return story(violation, map(str, self.schedule), told)
 
     def _report(self) -> Report:
         operations = [operation for client in self.clients for operation in client.done]

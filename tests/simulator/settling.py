@@ -43,6 +43,7 @@ FORESEEN = frozenset(
         "rejecting promote learner: learner is not ready",
     )
 )
+REFUSED_CHANGE = "Validation on configuration change failed"
 OF_DISKS = b"No space left on device", b"Input/output error"
 
 T = TypeVar("T")
@@ -186,11 +187,21 @@ class Settling:
         return self._ask(ask, f"the whole hash of {machine.name}")
 
     def _check_lines(self) -> None:
-        """Check that no member has logged an unexpected error."""
+        """Check that no member has logged an unexpected error.
+
+        A change of the membership that got no answer may be committed beside its retry. Members refuse the
+        second of the two, and log an error as etcd does. So each such change explains one refused entry.
+        """
+        refused: set[int] = set()
         for now, name, level, line in self.cluster.lines:
             if level < logs.ERROR or any(text in line for text in OF_DISKS):
                 continue
-            if json.loads(line)["msg"] not in FORESEEN:
+            fields = json.loads(line)
+            is_expected = fields["msg"] in FORESEEN
+            if fields["msg"] == REFUSED_CHANGE:
+                refused.add(fields["index"])
+                is_expected = len(refused) <= sum(sent < now for sent in self._run.replacing.unanswered)
+            if not is_expected:
                 raise Violation(f"{name} logged at {now:.3f}: {line.decode()[:2000]}")
 
     def _revision(self, machine: Machine) -> int:

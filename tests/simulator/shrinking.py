@@ -13,7 +13,6 @@ from simulator.patches import collect
 from simulator.run import Run
 
 TRIES_MAX = 60
-STORY_LINES_MAX = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +57,7 @@ def _failure(seed: int, seconds: float, schedule: Sequence[Fault] | None, kind: 
         run.go()
     except Violation as violation:
         if _kind(str(violation)) == kind:
-            return Failure(run.schedule, str(violation), run.story(str(violation))[-STORY_LINES_MAX:])
+            return Failure(run.schedule, str(violation), run.story(str(violation)))
     finally:
         run.close()
         collect()

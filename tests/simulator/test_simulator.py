@@ -17,6 +17,7 @@ sys.path.append(str(Path(__file__).parents[1]))
 
 from simulator.defects import DEFECTS, Defect
 from simulator.disk import SECTOR, Disk, SimulatedFiles
+from simulator.story import LINES_MAX, story
 from simulator.surroundings import idle_process
 from simulator.wire import Server, Wake
 from simulator.world import World
@@ -52,6 +53,16 @@ def test_compiled_and_interpreted_code_give_the_same_run(
         shutil.copytree(source, tmp_path / source.name, ignore=shutil.ignore_patterns("*.cpython-*"))
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     assert compiled == simulate("--seed", "7", "--run-seconds", "20", simulator=tmp_path / HERE.name)
+
+
+def test_a_story_has_every_fault_and_ends_at_the_violation() -> None:
+    requests = [f"{at / 10:9.4f} client asks" for at in range(1, 600)]
+    lines = [f'  39.95{at:02} 10.0.0.{at % 3} warn: it failed {{"index": {at}}}' for at in range(50)]
+    violation = '10.0.0.1 logged at 39.000: {"ts":"2027-01-15T08:00:59.555543Z"}'
+    told = story(violation, ["   0.0500 FAULT kill"], [*lines, *requests])
+    assert len(told) == LINES_MAX + 1
+    assert told[0] == "   0.0500 FAULT kill"
+    assert told[-3:] == ["  39.9000 client asks", f"{lines[0]} (and 49 like it)", "  40.0000 client asks"]
 
 
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)

@@ -380,7 +380,9 @@ class ReplicatedState:
             self.cluster.validate(change)
             self.position.conf_state = self._node.apply_conf_change(applied)
         except (EtcdError, InvalidConfChange) as error:
-            _log.error("Validation on configuration change failed", {"error": str(error)})
+            _log.error(
+                "Validation on configuration change failed", {"index": entry.index, "error": str(error)}
+            )
             refusal = error if isinstance(error, EtcdError) else EtcdError(UNKNOWN, str(error))
             return MembershipChanged(change.id, refusal)
         return MembershipChanged(change.id, self.cluster.apply(change))
