@@ -5,7 +5,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::decode::take_field;
-use crate::pages::{ELEMENT_BYTES, HEADER_BYTES, LEAF};
+use crate::pages::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF};
 
 type Items<'py> = Vec<Bound<'py, PyBytes>>;
 
@@ -89,11 +89,7 @@ pub fn leaf_page<'py>(
     if values.len() != keys.len() || flags.len() != keys.len() {
         return Err(PyValueError::new_err("each key needs one value and one flag"));
     }
-    let mut out = Vec::with_capacity(HEADER_BYTES + size(&keys, ELEMENT_BYTES) + size(&values, 0));
-    out.extend(page_id.to_le_bytes());
-    out.extend(LEAF.to_le_bytes());
-    out.extend(u16::try_from(keys.len())?.to_le_bytes());
-    out.extend(overflow.to_le_bytes());
+    let mut out = page_header(page_id, LEAF, &keys, overflow, size(&values, 0))?;
     let rows = || keys.iter().zip(&values).map(|(key, value)| (key.as_bytes(), value.as_bytes()));
     let mut start = HEADER_BYTES + ELEMENT_BYTES * keys.len();
     for ((key, value), flag) in rows().zip(flags) {
@@ -107,6 +103,44 @@ pub fn leaf_page<'py>(
         out.extend_from_slice(value);
     }
     Ok(PyBytes::new(py, &out))
+}
+
+/// Encode a branch page without padding.
+#[pyfunction]
+pub fn branch_page<'py>(
+    py: Python<'py>,
+    page_id: u64,
+    keys: Items<'py>,
+    children: Vec<u64>,
+    overflow: u32,
+) -> PyResult<Bound<'py, PyBytes>> {
+    if children.len() != keys.len() {
+        return Err(PyValueError::new_err("each key needs one child"));
+    }
+    let mut out = page_header(page_id, BRANCH, &keys, overflow, 0)?;
+    let mut start = HEADER_BYTES + ELEMENT_BYTES * keys.len();
+    for (key, child) in keys.iter().zip(children) {
+        let key_bytes = key.as_bytes().len();
+        for number in [start - out.len(), key_bytes] {
+            out.extend(u32::try_from(number)?.to_le_bytes());
+        }
+        out.extend(child.to_le_bytes());
+        start += key_bytes;
+    }
+    for key in &keys {
+        out.extend_from_slice(key.as_bytes());
+    }
+    Ok(PyBytes::new(py, &out))
+}
+
+/// Begin a page, with room for all that follows.
+fn page_header(page_id: u64, kind: u16, keys: &Items<'_>, overflow: u32, value_bytes: usize) -> PyResult<Vec<u8>> {
+    let mut out = Vec::with_capacity(HEADER_BYTES + size(keys, ELEMENT_BYTES) + value_bytes);
+    out.extend(page_id.to_le_bytes());
+    out.extend(kind.to_le_bytes());
+    out.extend(u16::try_from(keys.len())?.to_le_bytes());
+    out.extend(overflow.to_le_bytes());
+    Ok(out)
 }
 
 fn size(items: &Items<'_>, extra_each: usize) -> usize {

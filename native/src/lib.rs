@@ -61,6 +61,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(decode::flat_messages, module)?)?;
     module.add_function(wrap_pyfunction!(encode::delimited, module)?)?;
     module.add_function(wrap_pyfunction!(encode::delimited_without, module)?)?;
+    module.add_function(wrap_pyfunction!(encode::branch_page, module)?)?;
     module.add_function(wrap_pyfunction!(encode::leaf_page, module)?)?;
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
@@ -74,6 +75,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(pem::plain_pem, module)?)?;
     module.add_function(wrap_pyfunction!(pages::find_many, module)?)?;
     module.add_function(wrap_pyfunction!(pages::is_plain_leaf, module)?)?;
+    module.add_function(wrap_pyfunction!(pages::branch_items, module)?)?;
     module.add_function(wrap_pyfunction!(pages::leaf_items, module)?)?;
     Ok(())
 }

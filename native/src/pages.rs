@@ -8,6 +8,7 @@
 //! * All keys take each step together, because the time goes to cache misses and these can overlap.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::{PyBufferError, PyValueError};
@@ -16,8 +17,9 @@ use pyo3::types::{PyBytes, PyList};
 
 pub const HEADER_BYTES: usize = 16;
 pub const ELEMENT_BYTES: usize = 16;
-const BRANCH: u16 = 1;
+pub const BRANCH: u16 = 1;
 pub const LEAF: u16 = 2;
+const TOO_MANY_ELEMENTS: &str = "the elements do not fit on the page";
 const DEPTH_MAX: usize = 64;
 const LINE_BYTES: usize = 64;
 /// How much of a page and of a value is loaded ahead. The processor follows longer runs by itself.
@@ -34,12 +36,23 @@ pub fn leaf_items<'py>(py: Python<'py>, bytes: &[u8], count: usize) -> PyResult<
     let room = count.min(bytes.len() / ELEMENT_BYTES);
     let mut items = (Vec::with_capacity(room), Vec::with_capacity(room), Vec::with_capacity(room));
     for at in 0..count {
-        let element = page.element(at).ok_or_else(|| PyValueError::new_err("the elements do not fit on the page"))?;
+        let element = page.element(at).ok_or_else(|| PyValueError::new_err(TOO_MANY_ELEMENTS))?;
         items.0.push(cut(element.key, element.value));
         items.1.push(cut(element.value, element.end));
         items.2.push(element.flags);
     }
     Ok(items)
+}
+
+/// Keys and children of a branch page. Keys that reach beyond the page are cut off.
+#[pyfunction]
+pub fn branch_items<'py>(py: Python<'py>, bytes: &[u8], count: usize) -> PyResult<(Items<'py>, Vec<u64>)> {
+    let page = Page { kind: BRANCH, count, bytes };
+    let item = |at| {
+        let key = page.separator_place(at)?;
+        Some((PyBytes::new(py, &bytes[key.start.min(bytes.len())..key.end.min(bytes.len())]), page.child(at)?))
+    };
+    (0..count).map(item).collect::<Option<_>>().ok_or_else(|| PyValueError::new_err(TOO_MANY_ELEMENTS))
 }
 
 /// Whether a leaf has no flags, all its items lie within it, and its keys are not empty and ascend within [low, high).
@@ -260,9 +273,13 @@ impl<'a> Page<'a> {
     }
 
     fn separator(&self, at: usize) -> Option<&'a [u8]> {
+        self.bytes.get(self.separator_place(at)?)
+    }
+
+    fn separator_place(&self, at: usize) -> Option<Range<usize>> {
         let element = HEADER_BYTES + ELEMENT_BYTES * at;
         let start = element + word(self.bytes, element)? as usize;
-        self.bytes.get(start..start + word(self.bytes, element + 4)? as usize)
+        Some(start..start + word(self.bytes, element + 4)? as usize)
     }
 
     fn child(&self, at: usize) -> Option<u64> {

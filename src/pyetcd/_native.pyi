@@ -7,21 +7,22 @@ return at once. `Channel` is for command-line programs, and blocks with the GIL 
 
 from array import array
 from collections.abc import Sequence
-from typing import Any, final
+from typing import Any, Final, final
 
-UNARY: int  # a whole unary request; answer with reply_many or finish_many
-OPEN: int  # a stream was opened (no payload)
-MESSAGE: int  # one message of an open stream
-HALF_CLOSE: int  # the peer has finished sending; this ends a dialled call, but not a served one
-CANCEL: int  # the client or the connection is gone; the call id is dead, whatever is still sent is dropped
-WRITABLE: int  # the backlog of a stream fell below Limits.stream_backlog_bytes again
-HTTP: int  # a plain HTTP request with its whole body (but see streamed_paths); answer with http_reply
-RESPONSE: int  # the answer to a request we dialled; ends the call unless it was dialled with stream=True
-FAILED: int  # a dialled call has failed and is dead; the payload is Go's error text
+# The kinds of events. Compiled modules copy these numbers, and a test compares them with the crate's.
+UNARY: Final = 0  # a whole unary request; answer with reply_many or finish_many
+OPEN: Final = 1  # a stream was opened (no payload)
+MESSAGE: Final = 2  # one message of an open stream
+HALF_CLOSE: Final = 3  # the peer has finished sending; this ends a dialled call, but not a served one
+CANCEL: Final = 4  # the client or the connection is gone; the call is dead, and later sends are dropped
+WRITABLE: Final = 5  # the backlog of a stream fell below Limits.stream_backlog_bytes again
+HTTP: Final = 6  # a plain HTTP request with its body (but see streamed_paths); answer with http_reply
+RESPONSE: Final = 7  # the answer to a request we dialled; ends the call unless it has stream=True
+FAILED: Final = 8  # a dialled call has failed and is dead; the payload is Go's error text
 # A connection was rejected, so there is no call. The payload has five fields joined by zero bytes: client
 # address, requested server name, the certificate's addresses and DNS names (both joined by commas), and
 # reason.
-REJECTED: int
+REJECTED: Final = 9
 
 Body = bytes | Sequence[bytes]  # parts are written one after the other, never joined in Python
 # kind, call, method, payload, meta
@@ -395,6 +396,12 @@ def leaf_page(
     page_id: int, keys: Sequence[bytes], values: Sequence[bytes], flags: Sequence[int] | None, overflow: int
 ) -> bytes:
     """Encode a leaf page without padding. If `flags` is None, all flags are 0."""
+
+def branch_page(page_id: int, keys: Sequence[bytes], children: Sequence[int], overflow: int) -> bytes:
+    """Encode a branch page without padding."""
+
+def branch_items(page: bytes, count: int) -> tuple[list[bytes], list[int]]:
+    """Decode keys and children, like `leaf_items`."""
 
 def leaf_items(page: bytes, count: int) -> tuple[list[bytes], list[bytes], list[int]]:
     """Decode keys, values and flags, cut off at the page's end. Raise ValueError if `count` exceeds it."""

@@ -123,3 +123,25 @@ def test_a_leaf_with_more_elements_than_room_is_refused() -> None:
     assert not is_plain_leaf(bytes(40), 2, b"", None)
     with pytest.raises(ValueError, match="do not fit"):
         leaf_items(bytes(40), 2)
+
+
+@settings(max_examples=500, deadline=None)
+@given(st.dictionaries(KEYS, st.integers(0, 2**64 - 1), min_size=1), st.data())
+def test_a_branch_is_encoded_and_decoded_as_its_elements_say(
+    items: dict[bytes, int], data: st.DataObject
+) -> None:
+    count = len(items)
+    branch = page.encode_branch(7, list(items), list(items.values()), 3)
+    assert page.header.unpack_from(branch) == (7, page.BRANCH, count, 3)
+    assert page.decode_branch(branch, count) == (list(items), list(items.values()))
+    at = data.draw(st.integers(page.HEADER_SIZE, page.HEADER_SIZE + page.ELEMENT_SIZE * count - 1))
+    branch = branch[:at] + data.draw(st.binary(min_size=1, max_size=1)) + branch[at + 1 :]
+    numbers = page.branch_elements(count).unpack_from(branch, page.HEADER_SIZE)
+    starts = [page.HEADER_SIZE + page.ELEMENT_SIZE * at + numbers[3 * at] for at in range(count)]
+    keys = [branch[start : start + size] for start, size in zip(starts, numbers[1::3], strict=True)]
+    assert page.decode_branch(branch, count) == (keys, list(numbers[2::3]))
+
+
+def test_a_branch_with_more_elements_than_room_is_refused() -> None:
+    with pytest.raises(ValueError, match="do not fit"):
+        page.decode_branch(bytes(40), 2)

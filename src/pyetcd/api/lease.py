@@ -5,7 +5,7 @@ Keep-alive streams are in `keep_alive`.
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from pyetcd._native import Meta, delimited
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
@@ -29,8 +29,8 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.proto.splice import field_varint
 
-GRANT = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
-REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
+GRANT: Final = InternalRaftRequest.LEASE_GRANT_FIELD_NUMBER
+REVOKE: Final = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
 
 SLICE = 1000  # keys or leases listed in one step: about 1 ms
 

@@ -9,7 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator
 from itertools import chain
-from typing import Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
+
+if TYPE_CHECKING:
+    from mypy_extensions import i64
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -18,10 +21,16 @@ Value = TypeVar("Value")
 SHARDS: Final = 61
 
 
+def part_of(key: object) -> int:
+    """The number of the part that holds `key`."""
+    number: i64 = hash(key)  # as an `int`, every second hash would be divided as a long number
+    return number % SHARDS
+
+
 class Shards(Generic[Key, Value]):
     """An unordered subset of the `dict` interface.
 
-    A key is stored in `parts[hash(key) % SHARDS]`. A caller that needs several lookups can select the part
+    A key is stored in `parts[part_of(key)]`. A caller that needs several lookups can select the part
     once.
     """
 
@@ -31,23 +40,23 @@ class Shards(Generic[Key, Value]):
         self.parts: list[dict[Key, Value]] = [{} for _ in range(SHARDS)]
 
     def get(self, key: Key) -> Value | None:
-        return self.parts[hash(key) % SHARDS].get(key)
+        return self.parts[part_of(key)].get(key)
 
     def pop(self, key: Key) -> Value | None:
         """Remove a key and return its value, or None if it is absent."""
-        return self.parts[hash(key) % SHARDS].pop(key, None)
+        return self.parts[part_of(key)].pop(key, None)
 
     def __getitem__(self, key: Key) -> Value:
-        return self.parts[hash(key) % SHARDS][key]
+        return self.parts[part_of(key)][key]
 
     def __setitem__(self, key: Key, value: Value) -> None:
-        self.parts[hash(key) % SHARDS][key] = value
+        self.parts[part_of(key)][key] = value
 
     def __delitem__(self, key: Key) -> None:
-        del self.parts[hash(key) % SHARDS][key]
+        del self.parts[part_of(key)][key]
 
     def __contains__(self, key: Key) -> bool:
-        return key in self.parts[hash(key) % SHARDS]
+        return key in self.parts[part_of(key)]
 
     def items(self) -> Iterator[tuple[Key, Value]]:
         return chain.from_iterable([part.items() for part in self.parts])

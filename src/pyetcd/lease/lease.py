@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Collection, Iterator
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from google.protobuf.message import DecodeError
 
@@ -18,9 +18,9 @@ from pyetcd.proto.lease_pb2 import Lease as Record
 from pyetcd.proto.splice import field_varint
 from pyetcd.storage.schema import lease_key
 
-NO_LEASE = 0
-MAX_TTL_SECONDS = 9_000_000_000  # etcd's MaxLeaseTTL: a larger TTL overflows its nanosecond count
-NOT_QUEUED = -1
+NO_LEASE: Final = 0
+MAX_TTL_SECONDS: Final = 9_000_000_000  # etcd's MaxLeaseTTL: a larger TTL overflows its nanosecond count
+NOT_QUEUED: Final = -1
 MANY_KEYS = 4096  # up to this many keys are sorted and deleted in one step of about 5 ms
 
 Keys: TypeAlias = dict[bytes, None] | KeyList

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from pyetcd import logs
 from pyetcd.auth.passwords import effective_cost
@@ -68,7 +69,7 @@ from pyetcd.raft import Message, Snapshot
 from pyetcd.storage.paging import Paging
 from pyetcd.storage.threads import in_thread
 
-MAX_INT64 = (1 << 63) - 1
+MAX_INT64: Final = (1 << 63) - 1
 
 _log = logs.get("member")
 _HEALTH = RangeRequest(limit=1, keys_only=True, serializable=True)
@@ -365,11 +366,11 @@ class Member:
 
     def header(self, revision: int) -> bytes:
         """The encoded header field of an answer."""
-        return self._headers(revision, self._position.term)
+        return self._headers.encode(revision, self._position.term)
 
     def encode(self, answer: Answer) -> bytes | Sequence[bytes]:
         """An answer with its header, in parts unless the header is all there is."""
-        header = self._headers(answer.revision, self._position.term)
+        header = self._headers.encode(answer.revision, self._position.term)
         return [header, *answer.body] if answer.body else header
 
     # Reads

@@ -6,14 +6,15 @@ Costs are etcd's estimates (storage/quota.go's constants), so that a member refu
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, PutRequest, RequestOp, TxnRequest
 from pyetcd.storage.backend import Backend
 
 DEFAULT_BYTES = 2 << 30
-LEASE_COST = 64
-KEY_COST = 256
+LEASE_COST: Final = 64
+KEY_COST: Final = 256
 
 
 def put_cost(request: PutRequest | PlainPut) -> int:

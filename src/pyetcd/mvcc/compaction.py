@@ -181,10 +181,7 @@ class Compactor:
             began = loop.time()
             rows = backend.scan(schema.KEY, at, end, limit)
             hasher.add(rows)
-            for bucket, record in rows:
-                if not reader.index.survives_compaction(key_of(record), parse_bucket_key(bucket), revision):
-                    backend.delete(schema.KEY, bucket)
-                    self.times.keys_removed += 1
+            self.times.keys_removed += self._remove_obsolete(rows, revision)
             paused += loop.time() - began
             if len(rows) < limit:
                 _note(self.times.pauses, paused)
@@ -202,6 +199,16 @@ class Compactor:
                 if backend.full:
                     with _Waiting(revision, lambda: ["the database to be written"]):
                         await backend.drained()
+
+    def _remove_obsolete(self, rows: list[tuple[bytes, bytes]], revision: int) -> int:
+        """Delete the rows that do not survive, and return their number."""
+        index, backend = self._reader.index, self._reader.backend
+        removed = 0
+        for bucket, record in rows:
+            if not index.survives_compaction(key_of(record), parse_bucket_key(bucket), revision):
+                backend.delete(schema.KEY, bucket)
+                removed += 1
+        return removed
 
     def _hasher(self, previous: int, revision: int) -> Job[Hasher]:
         """Create a hasher that reproduces the hash of etcd's compaction (see `hash`)."""

@@ -28,7 +28,7 @@ from collections.abc import Generator
 
 from pyetcd._native import sharded_values
 from pyetcd.containers.key_list import Block, KeyList
-from pyetcd.containers.shards import SHARDS, Shards
+from pyetcd.containers.shards import Shards, part_of
 from pyetcd.mvcc.births_and_deaths import BirthsAndDeaths
 from pyetcd.mvcc.past import WIDTH, Past, first, latest, place_of, push
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
@@ -55,7 +55,7 @@ class KeyIndex:
         `old` is the key's previous revision number, or 0 if the key did not exist.
         """
         self.top = revision
-        part = hash(key) % SHARDS
+        part = part_of(key)
         self.live.parts[part][key] = revision
         history = self.history.parts[part]
         if old:
@@ -76,7 +76,7 @@ class KeyIndex:
         return old
 
     def _bury(self, key: bytes, tombstone: int) -> int:
-        part = hash(key) % SHARDS
+        part = part_of(key)
         history = self.history.parts[part]
         old = self.live.parts[part].pop(key)
         push(history, key, old)

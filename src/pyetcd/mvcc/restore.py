@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from pyetcd import logs
 from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.containers.key_list import in_order
-from pyetcd.containers.shards import SHARDS, Shards
+from pyetcd.containers.shards import Shards, part_of
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.past import push
@@ -102,7 +102,7 @@ def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes
         record = rows[at][1]
         length = record[1] if len(record) > 1 else 0x80
         key = record[2 : 2 + length] if length < 0x80 and record[0] == 0x0A else key_of(record)
-        part = hash(key) % SHARDS
+        part = part_of(key)
         live = index.live.parts[part]
         old = live.get(key)
         if old is not None:

@@ -28,8 +28,8 @@ TOMBSTONE: Final = 1
 REVISION_BYTES: Final = 17
 _BUCKET_KEY: Final = Struct(">QBQ")
 _pack: Final = _BUCKET_KEY.pack
-_unpack_from: Final = _BUCKET_KEY.unpack_from
 _UNDERSCORE: Final = 0x5F
+_FIRST_PUT: Final = b"_" + bytes(8)
 
 
 class MalformedRevision(ValueError):
@@ -57,7 +57,10 @@ def whole_main(bound: int) -> int:
 
 def bucket_key(revision: int) -> bytes:
     """The key of this revision in the `key` bucket (0.3 us)."""
-    key = _pack(revision >> SHIFT, _UNDERSCORE, (revision & SUB_MASK) >> 1)
+    main, sub = revision >> SHIFT, (revision & SUB_MASK) >> 1
+    if not revision & SUB_MASK:  # most transactions are one put
+        return main.to_bytes(8, "big") + _FIRST_PUT
+    key = _pack(main, _UNDERSCORE, sub)
     return key + b"t" if revision & TOMBSTONE else key
 
 
@@ -81,10 +84,17 @@ def parse_bucket_key(key: bytes) -> int:
         mark = 0
     else:
         raise MalformedRevision(f"a revision key of {length} bytes: {key.hex()}")
-    fields: tuple[int, int, int] = _unpack_from(key)  # typed, so that the arithmetic is compiled
-    main, separator, sub = fields
-    if separator != _UNDERSCORE:
+    main, sub = big_endian(key, 0, 8), big_endian(key, 9, REVISION_BYTES)
+    if key[8] != _UNDERSCORE:
         raise MalformedRevision(f"no separator in revision key {key.hex()}")
     if main >> 63 or sub > MAX_SUB:
         raise MalformedRevision(f"revision out of range: main={main} sub={sub}")
     return main << SHIFT | sub << 1 | mark
+
+
+def big_endian(data: bytes, at: int, end: int) -> int:
+    """Decode `data[at:end]`. Compiled, this loop takes half the time of `int.from_bytes` with its slice."""
+    number = 0
+    for place in range(at, end):
+        number = number << 8 | data[place]
+    return number

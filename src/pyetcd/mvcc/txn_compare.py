@@ -6,11 +6,22 @@ server/etcdserver/txn/txn.go).
 
 from __future__ import annotations
 
+from typing import Final
+
 from pyetcd.proto.rpc_pb2 import Compare
 from pyetcd.proto.splice import view
 
-VERSION, CREATE, MOD, VALUE, LEASE = 0, 1, 2, 3, 4
-EQUAL, GREATER, LESS, NOT_EQUAL = 0, 1, 2, 3
+# Compare.target
+VERSION: Final = 0
+CREATE: Final = 1
+MOD: Final = 2
+VALUE: Final = 3
+LEASE: Final = 4
+# Compare.result
+EQUAL: Final = 0
+GREATER: Final = 1
+LESS: Final = 2
+NOT_EQUAL: Final = 3
 
 
 def satisfies(result: int, left: int | bytes, right: int | bytes) -> bool:

@@ -15,17 +15,17 @@ Rules that hold here:
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from pyetcd.mvcc.watch_group import Audience, Batch, Cohort, Group, Watcher
 from pyetcd.mvcc.watch_seams import Header, Wire
 from pyetcd.proto.splice import field_varint
 
-GATHER_MESSAGES = 256  # messages to single streams in one call of the wire
+GATHER_MESSAGES: Final = 256  # messages to single streams in one call of the wire
 GATHER_BYTES = 1 << 20
 # A client that never reads its responses is cut off at this multiple of the backlog limit.
-OVERRUN_FACTOR = 16
-TIMES_KEPT = 1000
+OVERRUN_FACTOR: Final = 16
+TIMES_KEPT: Final = 1000
 
 _FRAGMENT = b"\x38\x01"  # WatchResponse.fragment = true
 

@@ -78,12 +78,12 @@ class Writer:
         number = main << SHIFT | self._sub << 1
         old = self._index.live.get(key)
         if old is None:
-            record = first_record(key, self._varint(main), value, lease)
+            record = first_record(key, self._varint.encode(main), value, lease)
             old = 0
             old_lease = 0
         else:
             before = self._reader.record(old)
-            record = next_record(before, key, self._varint(main), value, lease)
+            record = next_record(before, key, self._varint.encode(main), value, lease)
             old_lease = self._leases.lease_of(key)
         self._index.put(key, number, old)
         self._append(bucket_key(number), record)

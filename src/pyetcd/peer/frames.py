@@ -29,14 +29,19 @@ class BadStream(Exception):
 
 def joined(parts: list[bytes], size: int) -> Body:
     """Prepare parts for the wire, joining them if that is cheaper."""
+    if len(parts) == 1:
+        return parts[0]
     return b"".join(parts) if size <= JOIN_BYTES_MAX else parts
 
 
 def encode_framed(message: Message) -> tuple[list[bytes], int]:
     """Return the parts of a length-prefixed message and their total size."""
     parts = encode_message_parts(message)
-    size = sum([len(part) for part in parts])
-    return [size.to_bytes(LENGTH_BYTES, "big"), *parts], LENGTH_BYTES + size
+    size = 0
+    for part in parts:
+        size += len(part)
+    parts[0] = size.to_bytes(LENGTH_BYTES, "big") + parts[0]
+    return parts, LENGTH_BYTES + size
 
 
 class Pieces:
@@ -51,6 +56,8 @@ class Pieces:
 
     def add(self, chunk: bytes) -> bytes | None:
         """Add a chunk. Return all buffered bytes, or None if there are still too few."""
+        if not self._have and len(chunk) >= self._need:
+            return chunk
         self._chunks.append(chunk)
         self._have += len(chunk)
         if self._have < self._need:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
 from pyetcd._native import FAILED, HALF_CLOSE, MESSAGE, RESPONSE
@@ -37,8 +37,7 @@ REFUSAL_BYTES_MAX: Final = 4096  # the most that is read of an error response
 _log = logs.get("peer")
 
 
-class Decoder(Protocol):
-    def feed(self, chunk: bytes) -> list[Message]: ...
+Decoder = MessageDecoder | MsgAppV2Decoder
 
 
 class IncomingStream:
@@ -71,10 +70,9 @@ class IncomingStream:
         self._timer = None
         self._dialled_at = link.loop.time()
         url, path = link.picker.pick(), self._path
-        _log.debug(
-            "dial stream reader",
-            {"from": hex_id(link.identity.local_id), "to": hex_id(link.id), "address": url.text + path},
-        )
+        if _log.enabled(logs.DEBUG):
+            ends = {"from": hex_id(link.identity.local_id), "to": hex_id(link.id)}
+            _log.debug("dial stream reader", {**ends, "address": url.text + path})
         attempt = self._attempt = _Attempt(self, url)
         attempt.call = link.wire.dial(
             url,

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
 from pyetcd._native import CANCEL
@@ -36,10 +36,7 @@ FAREWELL_BYTES_MAX: Final = 1 << 20  # with more unsent bytes, a stream is abort
 _log = logs.get("peer")
 
 
-class Encoder(Protocol):
-    @property
-    def heartbeat(self) -> bytes: ...
-    def encode(self, message: Message) -> tuple[Body, int]: ...
+Encoder = MessageEncoder | MsgAppV2Encoder
 
 
 class Outbox:
@@ -138,7 +135,6 @@ class OutgoingStream:
             return
         self._link.counters.sent_bytes += size
         self._queued += size
-        self._unsent_ends.append(self._queued)
         left = self._queued - unsent
         now = self._link.loop.time()
         if left > self._left or unsent <= size:
@@ -146,6 +142,8 @@ class OutgoingStream:
         self._left = left
         self._unsent_bytes = unsent
         ends = self._unsent_ends
+        if unsent:
+            ends.append(self._queued)
         while ends and ends[0] <= left:
             ends.popleft()
         if unsent - size > BACKLOG_BYTES_MAX or len(ends) > BACKLOG_MESSAGES_MAX:

@@ -243,13 +243,12 @@ class PeerWire:
         owner = self._owners.get(call)
         if owner is None:
             return
-        streams, _ = self._dialled.get(call, (None, ""))
-        if (
-            kind in (FAILED, CANCEL)
-            or (kind == RESPONSE and streams is False)
-            or (kind == HALF_CLOSE and streams is True)
-        ):
+        if kind in (FAILED, CANCEL):
             self.disown(call)
+        elif kind in (RESPONSE, HALF_CLOSE):
+            dialled = self._dialled.get(call)
+            if dialled is not None and kind == (HALF_CLOSE if dialled[0] else RESPONSE):
+                self.disown(call)
         owner.on_event(kind, payload)
 
     def _not_ready(self, call: int, request: HttpRequest, meta: Meta) -> None:

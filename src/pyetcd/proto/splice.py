@@ -55,7 +55,10 @@ class AscendingVarint:
         self._tail = b""
 
     def __call__(self, n: int) -> bytes:
-        """`n` is not negative."""
+        return self.encode(n)
+
+    def encode(self, n: int) -> bytes:
+        """`n` is not negative. Compiled code calls a method five times as fast as an object."""
         high = n >> 14
         if not high:
             return SMALL[n]
@@ -102,6 +105,9 @@ class ResponseHeaders:
         self._raft_term = -1
 
     def __call__(self, revision: int, raft_term: int) -> bytes:
+        return self.encode(revision, raft_term)
+
+    def encode(self, revision: int, raft_term: int) -> bytes:
         if revision <= 0:
             return response_header(self._cluster_id, self._member_id, revision, raft_term)
         if raft_term != self._raft_term:
@@ -200,11 +206,9 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
 
 def varint_end(data: bytes, at: int, end: int) -> int:
     """Return the end of the varint at `at`, or 0 if it runs past `end` or exceeds nine bytes."""
-    stop = min(end, at + 9)
-    while at < stop:
-        at += 1
-        if data[at - 1] < 0x80:
-            return at
+    for place in range(at, min(end, at + 9)):
+        if data[place] < 0x80:
+            return place + 1
     return 0
 
 

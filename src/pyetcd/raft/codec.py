@@ -9,7 +9,6 @@ Malformed input always raises `InvalidMessage`.
 
 from __future__ import annotations
 
-from functools import lru_cache
 from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -41,14 +40,20 @@ from pyetcd.raft.types import (
 IDS_CACHED: Final = 64
 
 _P = TypeVar("_P", bound=ProtobufMessage)
-_NUMBERS: Final = frozenset((1, 2, 3, 4, 5, 6, 8, 10, 11, 13))  # fields of Message that are numbers
 _TYPES: Final = list(MessageType)  # by number
 _ENTRY_TYPES: Final = list(EntryType)
-_TO: Final = 0x10  # fields 2 and 3 of Message, member IDs
+_TO: Final = 0x10  # tags of the fields of Message
 _FROM: Final = 0x18
-_CONTEXT: Final = 0x62  # field 12 of Message, bytes
-_ENTRIES: Final = 0x3A  # field 7 of Message, messages
-_TYPE: Final = 0x08  # fields of Entry
+_MESSAGE_TERM: Final = 0x20
+_LOG_TERM: Final = 0x28
+_MESSAGE_INDEX: Final = 0x30
+_ENTRIES: Final = 0x3A
+_COMMIT: Final = 0x40
+_REJECT: Final = 0x50
+_REJECT_HINT: Final = 0x58
+_CONTEXT: Final = 0x62
+_VOTE: Final = 0x68
+_TYPE: Final = 0x08  # tags of the fields of Entry; the first is also that of Message
 _TERM: Final = 0x10
 _INDEX: Final = 0x18
 _DATA: Final = 0x22
@@ -56,14 +61,26 @@ _MESSAGE_ENTRIES: Final = b"\x3a"  # field 7 of Message, length-delimited
 
 
 # Member IDs have 64 bits, and arithmetic on such numbers allocates at each step: 0.7 us for one ID.
-@lru_cache(IDS_CACHED)
+_encoded_ids: Final[dict[int, bytes]] = {}
+_decoded_ids: Final[dict[bytes, int]] = {}
+
+
 def _encode_id(id: int) -> bytes:
-    return varint(id)
+    encoded = _encoded_ids.get(id)
+    if encoded is None:
+        if len(_encoded_ids) >= IDS_CACHED:
+            _encoded_ids.clear()
+        encoded = _encoded_ids[id] = varint(id)
+    return encoded
 
 
-@lru_cache(IDS_CACHED)
 def _decode_id(encoded: bytes) -> int:
-    return varint_of(encoded, 0, len(encoded))
+    id = _decoded_ids.get(encoded)
+    if id is None:
+        if len(_decoded_ids) >= IDS_CACHED:
+            _decoded_ids.clear()
+        id = _decoded_ids[encoded] = varint_of(encoded, 0, len(encoded))
+    return id
 
 
 def entry_head(entry: Entry) -> bytes:
@@ -151,52 +168,64 @@ def _short_message(data: bytes) -> Message | None:
 
     Every batch and every round of reads brings several. Compiled, this takes a tenth of protobuf's time.
     """
-    numbers = [0] * 14
-    context = b""
-    entries: list[Entry] = []
-    at, end = 0, len(data)
-    while at < end:
-        tag = data[at]
-        behind = varint_end(data, at + 1, end)
-        if not behind:
-            # Half of all member IDs have the top bit set, which takes a tenth byte.
-            behind = at + 11
-            if tag not in (_TO, _FROM) or behind > end or data[behind - 1] != 1:
-                return None
-        number = _decode_id(data[at + 1 : behind]) if tag in (_TO, _FROM) else varint_of(data, at + 1, behind)
-        at = behind
-        if tag in (_CONTEXT, _ENTRIES):
-            at += number
-            if at > end:
-                return None
-            if tag == _CONTEXT:
-                context = data[behind:at]
-            else:
-                entry = _short_entry(data, behind, at)
-                if entry is None:
-                    return None
-                entries.append(entry)
-        elif tag & 7 or tag >> 3 not in _NUMBERS:
-            return None
-        else:
-            numbers[tag >> 3] = number
-    kind = numbers[1]
-    if kind >= len(_TYPES) or data[:1] != b"\x08":
+    at, end = 2, len(data)
+    if end < at or data[0] != _TYPE or data[1] >= len(_TYPES):
         return None
-    return Message(
-        _TYPES[kind],
-        to=numbers[2],
-        from_=numbers[3],
-        term=numbers[4],
-        log_term=numbers[5],
-        index=numbers[6],
-        entries=entries,
-        commit=numbers[8],
-        vote=numbers[13],
-        reject=numbers[10] != 0,
-        reject_hint=numbers[11],
-        context=context,
-    )
+    entries: list[Entry] = []
+    message = Message(_TYPES[data[1]], entries=entries)
+    while at + 1 < end:
+        tag, number = data[at], data[at + 1]
+        start, at = at + 1, at + 2
+        if number >= 0x80:
+            at = varint_end(data, start, end)
+            if tag not in (_TO, _FROM):
+                if not at:
+                    return None
+                number = varint_of(data, start, at)
+            else:
+                at = at or start + 10  # half of all member IDs have the top bit set, which takes a tenth byte
+                if at > end or (at == start + 10 and data[at - 1] != 1):
+                    return None
+                number = _decode_id(data[start:at])
+        if tag not in (_CONTEXT, _ENTRIES):
+            if not _set_number(message, tag, number):
+                return None
+            continue
+        start, at = at, at + number
+        if at > end:
+            return None
+        if tag == _CONTEXT:
+            message.context = data[start:at]
+        elif (entry := _short_entry(data, start, at)) is not None:
+            entries.append(entry)
+        else:
+            return None
+    return message if at == end else None
+
+
+def _set_number(message: Message, tag: int, number: int) -> bool:
+    """Return False if the tag is not that of a number."""
+    if tag == _TO:
+        message.to = number
+    elif tag == _FROM:
+        message.from_ = number
+    elif tag == _MESSAGE_TERM:
+        message.term = number
+    elif tag == _LOG_TERM:
+        message.log_term = number
+    elif tag == _MESSAGE_INDEX:
+        message.index = number
+    elif tag == _COMMIT:
+        message.commit = number
+    elif tag == _REJECT:
+        message.reject = number != 0
+    elif tag == _REJECT_HINT:
+        message.reject_hint = number
+    elif tag == _VOTE:
+        message.vote = number
+    else:
+        return False
+    return True
 
 
 def _short_entry(data: bytes, at: int, end: int) -> Entry | None:

@@ -11,21 +11,24 @@ opening, the seal shows that pyetcd wrote this meta page, and which state of the
 from __future__ import annotations
 
 import struct
+from typing import Final
 
 from pyetcd._native import crc32c, fnv64a
 from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.bolt import page
 
-MAGIC = 0xED0CDAED
-VERSION = 2
-NO_FREELIST = 0xFFFF_FFFF_FFFF_FFFF  # no stored freelist, as in etcd: a walk of the tree finds the free pages
+MAGIC: Final = 0xED0CDAED
+VERSION: Final = 2
+NO_FREELIST: Final = (
+    0xFFFF_FFFF_FFFF_FFFF  # no stored freelist, as in etcd: a walk of the tree finds the free pages
+)
 MIN_PAGE_SIZE = 1024
 MAX_PAGE_SIZE = 1 << 24  # bbolt looks for a second meta page up to here
 
-_fields = struct.Struct("<IIIIQQQQQ")
-_checksum = struct.Struct("<Q")
-_seal = struct.Struct("<8sQ")
-_SEAL_MAGIC = b"pyetcdS1"
+_fields: Final = struct.Struct("<IIIIQQQQQ")
+_checksum: Final = struct.Struct("<Q")
+_seal: Final = struct.Struct("<8sQ")
+_SEAL_MAGIC: Final = b"pyetcdS1"
 _META_AT = page.HEADER_SIZE
 _SEAL_AT = _META_AT + _fields.size + _checksum.size
 _SEAL_END = _SEAL_AT + _seal.size + 4

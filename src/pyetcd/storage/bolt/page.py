@@ -5,8 +5,7 @@ follow that belong to this one). Then `count` elements of 16 bytes, then keys an
 flags, pos, key length, value length; a branch element is pos, key length, child page (8). `pos` counts from
 the start of its own element.
 
-Hot code: the crate encodes and decodes leaves. A branch takes one `struct` call, which costs 0.35 us an item,
-against 1 us with a call per item.
+The crate does the work, a page at a time.
 """
 
 from __future__ import annotations
@@ -14,11 +13,9 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from functools import lru_cache
-from itertools import accumulate
-from operator import add
 from typing import Final
 
-from pyetcd._native import leaf_items, leaf_page
+from pyetcd._native import branch_items, branch_page, leaf_items, leaf_page
 
 BRANCH: Final = 0x01
 LEAF: Final = 0x02
@@ -56,12 +53,7 @@ def decode_leaf(page: bytes, count: int) -> tuple[list[bytes], list[bytes], Sequ
 
 def decode_branch(page: bytes, count: int) -> tuple[list[bytes], Sequence[int]]:
     """Separator keys and child pages of a branch page."""
-    ints: tuple[int, ...] = branch_elements(count).unpack_from(page, HEADER_SIZE)
-    keys: list[bytes] = []
-    for at in range(count):
-        start = HEADER_SIZE + ELEMENT_SIZE * at + ints[3 * at]
-        keys.append(page[start : start + ints[3 * at + 1]])
-    return keys, ints[2::3]
+    return branch_items(page, count)
 
 
 def encode_leaf(
@@ -73,12 +65,4 @@ def encode_leaf(
 
 def encode_branch(page_id: int, keys: Sequence[bytes], children: Sequence[int], overflow: int) -> bytes:
     """A branch page, not yet padded to whole pages."""
-    count = len(keys)
-    key_sizes = list(map(len, keys))
-    starts = accumulate(key_sizes, initial=ELEMENT_SIZE * count)
-    ints = [0] * (3 * count)
-    ints[0::3] = map(add, starts, range(0, -ELEMENT_SIZE * count, -ELEMENT_SIZE))
-    ints[1::3] = key_sizes
-    ints[2::3] = children
-    head = header.pack(page_id, BRANCH, count, overflow) + branch_elements(count).pack(*ints)
-    return head + b"".join(keys)
+    return branch_page(page_id, keys, children, overflow)

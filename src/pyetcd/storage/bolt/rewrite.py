@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Generator, Sequence
-from typing import Protocol
+from typing import Final, Protocol
 
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import DatabaseCorrupt
@@ -25,8 +25,8 @@ from pyetcd.storage.bolt.tree import MAX_DEPTH, Pages
 
 Steps = Generator[None, None, None]
 
-SPLIT_FILL = 0.5  # of nodes that change anywhere
-APPEND_FILL = 0.9  # of nodes that only grow at their end, as etcd sets it for the bucket `key`
+SPLIT_FILL: Final = 0.5  # of nodes that change anywhere
+APPEND_FILL: Final = 0.9  # of nodes that only grow at their end, as etcd sets it for the bucket `key`
 
 
 class Sink(Protocol):
@@ -123,16 +123,19 @@ def merge_leaf(
     new_values: list[bytes] = []
     new_flags: list[int] | None = None if old_flags is None else []
     shrunk = False
-    at = 0
+    at, count = 0, len(keys)
     for number in range(len(changed)):
         key, value = changed[number], changes[number]
-        place = bisect_left(keys, key, at)
-        new_keys += keys[at:place]
-        new_values += values[at:place]
-        if new_flags is not None and old_flags is not None:
-            new_flags += old_flags[at:place]
-        at = place
-        if place < len(keys) and keys[place] == key:
+        is_there = at < count and keys[at] == key  # a compaction removes runs of neighbours
+        if not is_there:
+            place = bisect_left(keys, key, at)
+            new_keys += keys[at:place]
+            new_values += values[at:place]
+            if new_flags is not None and old_flags is not None:
+                new_flags += old_flags[at:place]
+            at = place
+            is_there = at < count and keys[at] == key
+        if is_there:
             at += 1
             shrunk = shrunk or value is None
         if value is not None:

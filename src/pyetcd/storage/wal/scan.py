@@ -13,7 +13,7 @@ import re
 from array import array
 from collections.abc import Callable
 from itertools import pairwise
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 from pyetcd._native import crc32c
 from pyetcd.cold_dataclass import cold_dataclass
@@ -42,12 +42,14 @@ from pyetcd.storage.wal.frames import (
 from pyetcd.storage.wal.segments import Segment
 
 WINDOW_BYTES = 4 << 20
-_LAST = [bytes((i, 0x1A)) for i in range(16)]
-_ENTRY_HEAD = b"\x08\x02\x10"
-_FRAME_BYTES_MIN = 24  # the bytes that `read_frame` reads, rounded up to a frame
-_TOP_BYTE = [0] + [0x80 | 8 - rest for rest in range(1, 8)]  # of a frame's word, by its length modulo 8
+_LAST: Final = [bytes((i, 0x1A)) for i in range(16)]
+_ENTRY_HEAD: Final = b"\x08\x02\x10"
+_FRAME_BYTES_MIN: Final = 24  # the bytes that `read_frame` reads, rounded up to a frame
+_TOP_BYTE: Final = [0] + [
+    0x80 | 8 - rest for rest in range(1, 8)
+]  # of a frame's word, by its length modulo 8
 _VARINT = rb"[\x80-\xff]{0,9}[\0-\x7f]"
-_STATE = re.compile(rb"\x08(?!\0)%b\x10%b\x18%b" % (_VARINT, _VARINT, _VARINT), re.DOTALL)
+_STATE: Final = re.compile(rb"\x08(?!\0)%b\x10%b\x18%b" % (_VARINT, _VARINT, _VARINT), re.DOTALL)
 
 E = TypeVar("E")
 # Constructs the caller's entry from (term, index, type, data, size). `size` is the length of the encoding, or
