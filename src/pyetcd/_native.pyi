@@ -54,6 +54,8 @@ class Meta:
         certificate_names: Sequence[str] = ...,
     ) -> None:
         """`headers` has lower-case names and latin-1 values. Raise ValueError for an invalid header."""
+    def header(self, name: str) -> str | None:
+        """The first value of a header, by its lower-case name. This is much cheaper than `headers`."""
     @property
     def token(self) -> str | None:
         """The `token` metadata value, else `authorization`, or None."""

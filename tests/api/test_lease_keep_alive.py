@@ -419,7 +419,7 @@ def test_a_cancelled_stream_is_forgotten_whatever_it_waited_for() -> None:
 
 def test_a_stream_that_wants_a_leader_ends_without_one() -> None:
     line = primary()
-    meta = cast(Meta, SimpleNamespace(headers=[("hasleader", "true")]))
+    meta = Meta(peer="", authority="", headers=[("hasleader", "true")])
     line.leadership.admit(CALL, meta, line.stream.end)
     raft = cast(Any, line.leadership)._raft
     raft.leader = 0

@@ -13,6 +13,7 @@ from pyetcd.mvcc import checks, deletion, ranges, reader, sorting, stream, txn, 
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.past import revisions_of
+from pyetcd.mvcc.record import without_value
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.errors import EtcdError
@@ -165,6 +166,12 @@ class Pair:
             key: revisions_of(past) for key, past in restored.history.items()
         }
         assert list(have.keys) == sorted(have.live)
+        assert all(key in have.live or key in have.history for key in have.origins.listed)
+        keys = list(have.keys)
+        bare = [without_value(record) for record in self.store._reader.records(have.now(keys))]
+        for index in (have, restored):
+            for known, stored in zip(index.without_values(keys, have.now(keys)), bare, strict=True):
+                assert known in (None, stored)
         assert list(have.dead) == sorted(key for key in have.history if key not in have.live)
 
     async def close(self) -> None:

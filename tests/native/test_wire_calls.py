@@ -201,6 +201,7 @@ def test_meta_carries_token_timeout_peer_and_headers(harness, channel):
     assert first.peer.startswith("127.0.0.1:")
     assert first.authority == f"127.0.0.1:{harness.port}"
     assert ("hasleader", "true") in first.headers
+    assert (first.header("hasleader"), first.header("absent")) == ("true", None)
     assert list(first.certificate_names) == []
     assert second is not None
     assert (second.token, second.timeout_seconds) == ("other", None)

@@ -343,6 +343,10 @@ IMAGINED = (
         ),
         schedule="read_at_the_compacted_revision",
     ),
+    _defect(
+        "a read without values takes a key for new once a compaction has dropped its history",
+        ("mvcc/index.py", "if self.history.pop(key) is not None:", "if self.history.pop(key) and False:"),
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

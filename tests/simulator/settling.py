@@ -98,6 +98,8 @@ class Settling:
         leases.check(run.holders, run.watchers)
         self._check_given_up(operations)
         _equal("hash", {machine.name: self._hash(machine, last) for machine in cluster.machines})
+        for machine in cluster.machines:
+            self._check_keys_only(machine, last)
         self._check_databases()
         if "archive" in cluster.settings:
             self._check_archive(last)
@@ -164,6 +166,24 @@ class Settling:
         for operation in operations:
             if operation.never_left and operation.value and operation.value in written:
                 raise Violation(f"it was given up before it left, and was done all the same: {operation}")
+
+    def _check_keys_only(self, machine: Machine, revision: int) -> None:
+        """Check that the index, which answers a read without values, agrees with the records."""
+
+        async def read(keys_only: bool) -> RangeResponse:
+            request = RangeRequest(key=b"\0", range_end=b"\0", revision=revision, keys_only=keys_only)
+            path = "/etcdserverpb.KV/Range"
+            return await unary(
+                self._around, machine.client_address, path, request, RangeResponse, LEADER_SECONDS
+            )
+
+        what = f"a read of all keys at {machine.name}"
+        whole, bare = self._ask(partial(read, False), what).kvs, self._ask(partial(read, True), what).kvs
+        for kv in whole:
+            kv.value = b""
+        if whole != bare:
+            odd = [kv for kv in bare if kv not in whole]
+            raise Violation(f"{machine.name} has other keys without values than with them: {odd[:3]}")
 
     def _check_databases(self) -> None:
         """Check that the members converge in all buckets: keys, leases, members, users and alarms."""

@@ -168,6 +168,10 @@ impl Meta {
         Ok(Self { description: Arc::new(Description::new(peer, authority, &kept)), timeout_seconds })
     }
 
+    fn header(&self, name: &str) -> Option<String> {
+        self.description.find(name)
+    }
+
     /// The `token` metadata value, else `authorization`, or None.
     #[getter]
     fn token(&self) -> Option<String> {

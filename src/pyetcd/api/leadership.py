@@ -44,21 +44,18 @@ End = Callable[[EtcdError], None]
 
 def requires_leader(meta: Meta) -> bool:
     """Whether the first `hasleader` value is `true`."""
-    for name, value in meta.headers:
-        if name == REQUIRE_LEADER[0]:
-            return value == REQUIRE_LEADER[1]
-    return False
+    return meta.header(REQUIRE_LEADER[0]) == REQUIRE_LEADER[1]
 
 
 def has_odd_version(meta: Meta) -> bool:
     """Whether the client's first API version is invalid UTF-8."""
-    for name, value in meta.headers:
-        if name == VERSION:
-            try:
-                value.encode("latin-1").decode()
-            except UnicodeDecodeError:
-                return True
-            return False
+    value = meta.header(VERSION)
+    if value is None or value.isascii():
+        return False
+    try:
+        value.encode("latin-1").decode()
+    except UnicodeDecodeError:
+        return True
     return False
 
 

@@ -73,6 +73,6 @@ class Identity:
         if not self._trusts_certificates:
             return None
         names = meta.certificate_names
-        if not names or any(name == GATEWAY for name, _ in meta.headers):
+        if not names or meta.header(GATEWAY) is not None:
             return None
         return Caller(names[0], self._auth.revision)

@@ -205,7 +205,10 @@ class Compactor:
         index, backend = self._reader.index, self._reader.backend
         removed = 0
         for bucket, record in rows:
-            if not index.survives_compaction(key_of(record), parse_bucket_key(bucket), revision):
+            key, number = key_of(record), parse_bucket_key(bucket)
+            if index.survives_compaction(key, number, revision):
+                index.survived(key, number, record)
+            else:
                 backend.delete(schema.KEY, bucket)
                 removed += 1
         return removed

@@ -3,7 +3,7 @@
 The index stores little. Sizes are bytes per key at a million keys, without the key itself:
 
 * `live` maps each existing key to its latest revision number (74 B). A key has one entry however often it is
-  updated. Create revision and version come from the stored record.
+  updated. Create revision and version come from the stored record, or from `origins`.
 * `keys` holds the live keys in order (8 B). A range is a slice, and a count is a difference of two positions.
 * `history` holds older revisions, only for keys that have any since the last compaction (see `past`). The
   last revision of a dead key is its tombstone.
@@ -30,6 +30,7 @@ from pyetcd._native import sharded_values
 from pyetcd.containers.key_list import Block, KeyList
 from pyetcd.containers.shards import Shards, part_of
 from pyetcd.mvcc.births_and_deaths import BirthsAndDeaths
+from pyetcd.mvcc.origins import UNKNOWN, Origins
 from pyetcd.mvcc.past import WIDTH, Past, first, latest, place_of, push
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 
@@ -37,11 +38,12 @@ from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 class KeyIndex:
     """The index of one store. Its callers, not its methods, check for pending deletions."""
 
-    __slots__ = ("births_and_deaths", "dead", "history", "keys", "live", "top")
+    __slots__ = ("births_and_deaths", "dead", "history", "keys", "live", "origins", "top")
 
     def __init__(self, top: int = 0) -> None:
         self.live: Shards[bytes, int] = Shards()
         self.history: Shards[bytes, Past] = Shards()
+        self.origins = Origins()
         self.keys = KeyList()
         self.dead = KeyList()
         self.births_and_deaths = BirthsAndDeaths(top)
@@ -49,7 +51,7 @@ class KeyIndex:
 
     # Writing
 
-    def put(self, key: bytes, revision: int, old: int) -> None:
+    def put(self, key: bytes, revision: int, old: int, lease: int = 0) -> None:
         """Record a put (0.4 us, or 1.5 us for a new key).
 
         `old` is the key's previous revision number, or 0 if the key did not exist.
@@ -63,6 +65,8 @@ class KeyIndex:
             return
         if history and key in history:
             self.dead.remove(key)
+        elif lease:
+            self.origins.listed[key] = UNKNOWN
         self.keys.add(key)
         self.births_and_deaths.add(revision, key)
 
@@ -106,6 +110,14 @@ class KeyIndex:
     def now(self, keys: list[bytes]) -> list[int]:
         """The revision numbers of live keys."""
         return sharded_values(self.live.parts, keys)
+
+    def without_values(self, keys: list[bytes], revisions: list[int]) -> list[bytes | None]:
+        """Encode rows of `walk` for a keys-only read. None stands for a record that must be read."""
+        origins, history = self.origins, self.history
+        return [
+            None if key in history else origins.without_value(key, revisions[at])
+            for at, key in enumerate(keys)
+        ]
 
     def walk(
         self, start: bytes, end: bytes | None, bound: int, limit: int
@@ -180,7 +192,8 @@ class KeyIndex:
         bound = bound_of(compact_revision)
         live = self.live.get(key)
         if live is not None and live <= bound:
-            self.history.pop(key)
+            if self.history.pop(key) is not None:
+                self.origins.listed[key] = UNKNOWN
             return number == live
         before = self.history.get(key)
         if before is None:
@@ -195,24 +208,33 @@ class KeyIndex:
             return False
         return kept == number
 
+    def survived(self, key: bytes, number: int, record: bytes) -> None:
+        """Take in a record that a compaction keeps."""
+        if self.origins.listed.get(key) == UNKNOWN and self.live.get(key) == number:
+            self.origins.learn(key, number, record)
+
     def _forget_first(self, key: bytes) -> None:
         before = self.history[key]
         if isinstance(before, bytearray) and len(before) > WIDTH:
             del before[:WIDTH]
             return
         del self.history[key]
-        if key not in self.live:
+        if key in self.live:
+            self.origins.listed[key] = UNKNOWN
+        else:
+            self.origins.listed.pop(key)
             self.dead.remove(key)
 
     def drop(self) -> Generator[None, None, None]:
         """Return a job that empties the index in slices. The index must have no readers left."""
-        return _dropped(self.keys, self.dead, self.live, self.history)
+        return _dropped(self.keys, self.dead, self.live, self.history, self.origins)
 
 
 def _dropped(
-    keys: KeyList, dead: KeyList, live: Shards[bytes, int], history: Shards[bytes, Past]
+    keys: KeyList, dead: KeyList, live: Shards[bytes, int], history: Shards[bytes, Past], origins: Origins
 ) -> Generator[None, None, None]:
     yield from keys.drop()
     yield from dead.drop()
     yield from live.drop()
     yield from history.drop()
+    yield from origins.listed.drop()

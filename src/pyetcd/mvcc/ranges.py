@@ -137,9 +137,14 @@ class Ranges:
         parts: Parts = []
         last = start
         found = 0
-        for keys, revisions in reader.rows(start, end, bound, wanted):
+        keys_only = request.keys_only
+        for keys, revisions in reader.rows(start, end, bound, wanted, pages_in=not keys_only):
             if keys:
-                parts += kvs(request, reader.records(revisions))
+                if keys_only:
+                    records = yield from reader.without_values(keys, revisions)
+                else:
+                    records = reader.records(revisions)
+                parts += kvs(request, records)
                 found += len(keys)
                 last = keys[-1]
             if found < wanted:

@@ -107,6 +107,15 @@ class Reader:
             found[at] = record
         return found  # type: ignore[return-value]
 
+    def without_values(self, keys: list[bytes], revisions: list[int]) -> Job[list[bytes]]:
+        """Like `records`, for a keys-only read. Those that the index can answer for have no value."""
+        found = self.index.without_values(keys, revisions)
+        missing = [revisions[at] for at, record in enumerate(found) if record is None]
+        while missing and not self.has(missing):
+            yield
+        read = iter(self.records(missing))
+        return [next(read) if record is None else record for record in found]
+
     def known_count(self, start: bytes, end: bytes | None, bound: int) -> int | None:
         """Count the keys in [start, end) at `bound`. Return None if that needs a walk."""
         if bound >= self.index.top:
@@ -146,12 +155,12 @@ class Reader:
         return count
 
     def rows(
-        self, start: bytes, end: bytes | None, bound: int, limit: int = MAX_ROWS
+        self, start: bytes, end: bytes | None, bound: int, limit: int = MAX_ROWS, *, pages_in: bool = True
     ) -> Iterator[tuple[list[bytes], list[int]]]:
         """Yield the first `limit` keys of [start, end) at `bound`, with their revision numbers, in slices.
 
-        A slice may be empty. Its records can be read without waiting for the disk. The consumer may allow
-        writes between two slices.
+        A slice may be empty. With `pages_in`, its records can be read without waiting for the disk. The
+        consumer may allow writes between two slices.
         """
         index, deletions = self.index, self.deletions
         at: bytes | None = start
@@ -166,6 +175,6 @@ class Reader:
             if len(keys) > limit:
                 del keys[limit:], revisions[limit:]
             limit -= len(keys)
-            while not self.has(revisions):
+            while pages_in and not self.has(revisions):
                 yield [], []
             yield keys, revisions

@@ -21,6 +21,7 @@ from pyetcd.containers.key_list import in_order
 from pyetcd.containers.shards import Shards, part_of
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.index import KeyIndex
+from pyetcd.mvcc.origins import is_first
 from pyetcd.mvcc.past import push
 from pyetcd.mvcc.record import key_of
 from pyetcd.mvcc.revision import (
@@ -118,6 +119,8 @@ def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes
             # `etcdutl snapshot restore --bump-revision` writes one to raise the revision.
             if record and (record[-2] >= 0x80 or record[-2] == 0x30):
                 lease = view(record).lease
+            if old is None and (lease or not is_first(key, number, record)):
+                index.origins.learn(key, number, record)
         if lease:
             leases.parts[part][key] = lease
         elif old is not None and leases.parts[part]:

@@ -85,7 +85,7 @@ class Writer:
             before = self._reader.record(old)
             record = next_record(before, key, self._varint.encode(main), value, lease)
             old_lease = self._leases.lease_of(key)
-        self._index.put(key, number, old)
+        self._index.put(key, number, old, lease)
         self._append(bucket_key(number), record)
         self._cache.put(number, record)
         if old_lease != lease:

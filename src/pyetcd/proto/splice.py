@@ -36,13 +36,9 @@ def varint(n: int) -> bytes:
         return SMALL[n]
     if 0 < n < 0x10000000:
         return MORE[n & 0x3FFF] + SMALL[n >> 14]
-    n &= _U64
-    parts = []
-    while n > 0x3FFF:
-        parts.append(MORE[n & 0x3FFF])
-        n >>= 14
-    parts.append(SMALL[n])
-    return b"".join(parts)
+    high = n >> 28 & 0xF_FFFF_FFFF  # split first, because compiled code is quick only below 2**62
+    low = n & 0xFFFFFFF
+    return MORE[low & 0x3FFF] + MORE[low >> 14] + varint(high) if high else varint(low)
 
 
 class AscendingVarint:

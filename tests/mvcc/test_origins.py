@@ -1,0 +1,97 @@
+"""A keys-only read takes from the index what it can, and always gives the answer that the records would."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Sequence
+
+import pytest
+from mvcc_fakes import Background, Book, MemoryBackend
+
+from pyetcd.mvcc.answer import Answer, finish
+from pyetcd.mvcc.compaction import CompactionConfig
+from pyetcd.mvcc.record_cache import RecordCache
+from pyetcd.mvcc.restore import restore
+from pyetcd.mvcc.store import Store
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+
+LEASE = 7
+
+
+class CountingBackend(MemoryBackend):
+    reads = 0
+
+    def get_many(self, bucket: bytes, keys: Sequence[bytes]) -> list[bytes | None]:
+        self.reads += len(keys)
+        return super().get_many(bucket, keys)
+
+
+def started(backend: MemoryBackend, book: Book) -> Store:
+    return Store(backend, book, Background(), finish(restore(backend)), CompactionConfig(2, 0.0))
+
+
+def everything(store: Store, keys_only: bool, revision: int = 0) -> RangeResponse:
+    answer = store.range(RangeRequest(key=b"\0", range_end=b"\0", keys_only=keys_only, revision=revision))
+    assert isinstance(answer, Answer)
+    return RangeResponse.FromString(b"".join(answer.body))
+
+
+def check(store: Store, revision: int = 0) -> None:
+    whole = everything(store, False, revision)
+    for kv in whole.kvs:
+        kv.value = b""
+    assert everything(store, True, revision) == whole
+
+
+def test_only_keys_with_a_history_or_a_lease_need_their_records() -> None:
+    def reads(store: Store) -> int:
+        check(store)
+        store._reader.cache = RecordCache()
+        before = backend.reads
+        everything(store, True)
+        return backend.reads - before
+
+    async def run() -> None:
+        store = started(backend, book)
+        for key in (b"once", b"twice", b"twice", b"reborn"):
+            store.put_simple(key, b"value")
+        store.put_simple(b"leased", b"value", LEASE)
+        store.delete_range(DeleteRangeRequest(key=b"reborn"))
+        store.put_simple(b"reborn", b"value")
+        assert reads(store) == 3
+        store.compact(store.revision)
+        await store.compacted()
+        for each in (store, started(backend, book)):
+            assert reads(each) == 1
+            assert sorted(each._reader.index.origins.listed) == [b"leased", b"twice"]
+        await store.close()
+
+    backend, book = CountingBackend(), Book(LEASE)
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_answer_is_right_in_the_middle_of_compactions_and_after_starts(seed: int) -> None:
+    async def run() -> None:
+        chance, backend, book = random.Random(seed), MemoryBackend(), Book(LEASE)
+        store = started(backend, book)
+        for _ in range(400):
+            key, step = b"%d" % chance.randrange(12), chance.random()
+            if step < 0.3:
+                store.put_simple(key, b"value", chance.choice((0, 0, LEASE)))
+            elif step < 0.42:
+                store.delete_range(DeleteRangeRequest(key=key))
+            elif step < 0.5 and store.revision > max(store.compact_revision, 1):
+                store.compact(chance.randint(max(store.compact_revision, 0) + 1, store.revision))
+            elif step < 0.98:
+                await asyncio.sleep(0)
+            else:
+                await store.close()
+                store = started(backend, book)
+                store.resume_compaction()
+            check(store)
+            check(store, chance.randint(max(store.compact_revision, 1), store.revision))
+        await store.close()
+
+    asyncio.run(run())
