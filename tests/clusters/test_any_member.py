@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import grpc
 import pytest
@@ -35,6 +37,16 @@ def test_a_lease_is_granted_by_one_member_kept_alive_by_others_and_ends_on_all(l
             assert time_to_live(member.client, lease).TTL == -1
             assert keep_alive(member.client, lease) == 0
     led.same_hashes()
+
+
+def test_renewals_that_a_follower_gathers_each_get_their_own_answer(led: Cluster) -> None:
+    """A pyetcd leader takes them in one request, and a Go leader one by one."""
+    leader = led.leader()
+    ttls = {grant(leader.client, 600 + number): 600 + number for number in range(16)} | {404: 0}
+    with ThreadPoolExecutor(len(ttls)) as pool:
+        for follower in led.others(leader) * 3:
+            told = pool.map(partial(keep_alive, follower.client), ttls)
+            assert dict(zip(ttls, told, strict=True)) == ttls, follower
 
 
 def test_a_lease_lives_on_under_a_new_leader_and_ends_there(led: Cluster) -> None:
