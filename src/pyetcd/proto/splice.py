@@ -32,10 +32,8 @@ MORE: Final = [low + high for high in _ONE_OF_MORE for low in _ONE_OF_MORE]
 
 def varint(n: int) -> bytes:
     """The varint of an int64 or uint64; negative numbers as their two's complement."""
-    if 0 <= n < 0x4000:
-        return SMALL[n]
-    if 0 < n < 0x10000000:
-        return MORE[n & 0x3FFF] + SMALL[n >> 14]
+    if n < 0x10000000 and n >= 0:  # in this order, a 64-bit ID is compared only once
+        return SMALL[n] if n < 0x4000 else MORE[n & 0x3FFF] + SMALL[n >> 14]
     high = n >> 28 & 0xF_FFFF_FFFF  # split first, because compiled code is quick only below 2**62
     low = n & 0xFFFFFFF
     return MORE[low & 0x3FFF] + MORE[low >> 14] + varint(high) if high else varint(low)
