@@ -7,6 +7,7 @@ of the process that is running at that moment.
 from __future__ import annotations
 
 import gc
+import os
 import random
 import sys
 import time as real_time
@@ -37,6 +38,7 @@ from simulator.surroundings import RUNNING, current
 from simulator.threads import Appender, Threads
 from simulator.wire import Server, Wake
 
+CORES = 2  # on every machine, because it decides how many passwords are hashed at once
 LAG_SECONDS = 2.0  # interval of the loop lag timer, which also gathers metrics
 SEGMENT_BYTES = 64 << 10  # small, because a start reads a whole log segment
 
@@ -76,6 +78,7 @@ class _Sockets(Sockets):
 def install(level: str = "warn") -> None:
     """Patch the production modules. Call once per Python process, before creating any member."""
     limits.lower()
+    os.cpu_count = lambda: CORES
     run.OsFiles = lambda: current().files  # type: ignore[attr-defined, assignment]
     run.ThreadPoolExecutor = lambda *_: Threads(current())  # type: ignore[attr-defined, assignment]
     run.Appender = lambda wake: Appender(current(), wake)  # type: ignore[attr-defined, assignment]

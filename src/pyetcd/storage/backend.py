@@ -31,7 +31,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import Executor
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyetcd.storage.bolt import Commit, Database, Pin
 from pyetcd.storage.bolt.page import MAX_KEY_SIZE, MAX_VALUE_SIZE
@@ -50,9 +50,7 @@ FULL_BYTES = 4 * COMMIT_BYTES
 PAUSED_FULL_BYTES = 16 * FULL_BYTES  # the bound while commits are paused
 SLICE_SECONDS = 0.001  # of building pages, between turns of the loop
 ROWS_PORTION = 2048  # rows of a `Rows` built in one step of about 2 ms
-WRITE_BEHIND_BYTES: Final = (
-    4 << 20
-)  # built pages go to the executor at this size, which bounds a commit's memory
+WRITE_BEHIND_BYTES = 4 << 20  # built pages go to the executor at this size, which bounds a commit's memory
 
 Pinned = Pin
 
