@@ -19,9 +19,7 @@ from pyetcd.storage.bolt import page
 
 MAGIC: Final = 0xED0CDAED
 VERSION: Final = 2
-NO_FREELIST: Final = (
-    0xFFFF_FFFF_FFFF_FFFF  # no stored freelist, as in etcd: a walk of the tree finds the free pages
-)
+NO_FREELIST: Final = 0xFFFF_FFFF_FFFF_FFFF  # as in etcd: a walk of the tree finds the free pages
 MIN_PAGE_SIZE = 1024
 MAX_PAGE_SIZE = 1 << 24  # bbolt looks for a second meta page up to here
 

@@ -19,6 +19,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from pyetcd._native import Map, crc32c, find_many
@@ -34,21 +35,21 @@ _BRANCH_BYTE: Final = bytes((page.BRANCH,))
 _header: Final = page.header.unpack_from
 
 
+@dataclass(frozen=True, slots=True)
 class Leaf:
     """The content of a bucket small enough to lie in its parent's leaf."""
 
-    def __init__(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
-        self.keys: Final = keys
-        self.values: Final = values
+    keys: Sequence[bytes]
+    values: Sequence[bytes]
 
 
+@dataclass(frozen=True, slots=True)
 class Bucket:
     """One bucket of one state. If `root` is 0, its content is in `inline`."""
 
-    def __init__(self, root: int, sequence: int, inline: Leaf | None = None) -> None:
-        self.root: Final = root
-        self.sequence: Final = sequence
-        self.inline: Final = inline
+    root: int
+    sequence: int
+    inline: Leaf | None = None
 
 
 EMPTY_BUCKET: Final = Bucket(0, 0, Leaf((), ()))
