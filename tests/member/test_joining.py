@@ -20,6 +20,7 @@ from pyetcd.cluster.urls import Url, parse_urls
 from pyetcd.member import initial as initial_module
 from pyetcd.member.config import DiscoveryConfig, ServerConfig, TlsConfig
 from pyetcd.member.joining import find_cluster, find_initial
+from pyetcd.member.opening import CannotOpen
 from pyetcd.peer.wire import Unreachable
 
 NAMES = ("a", "b", "c")
@@ -365,6 +366,45 @@ def test_a_member_whose_join_was_cut_short_asks_again(tmp_path: Path) -> None:
     late = bare(settings, None)  # and needs nobody, if its log is to be believed
     assert (late.opened.member_id, late.opened.cluster_id) == (1, CLUSTER_ID)
     late.stop()
+
+
+class EndsAtUnlink(UnsyncedFiles):
+    """The process ends instead of its unlink number `at`, counted from 0."""
+
+    def __init__(self, at: int) -> None:
+        self._left = at
+
+    def unlink(self, path: str) -> None:
+        if path.endswith(("db", ".sum", ".wal")):
+            self._left -= 1
+            if self._left == -1:
+                raise InterruptedError
+        super().unlink(path)
+
+
+@pytest.mark.parametrize("ends_at", [None, 0, 1, 2])
+def test_a_join_that_was_cut_short_under_a_stale_id_takes_the_new_one(
+    tmp_path: Path, ends_at: int | None
+) -> None:
+    """The first peer that was asked had not applied the removal and the addition yet."""
+    settings, running = joining(tmp_path), Running()
+    bare(settings, find(settings, running.wire())).stop()
+    running.members[0] = Member(7, (URLS["a"],))
+    if ends_at is not None:
+        with pytest.raises(InterruptedError):
+            bare(settings, find(settings, running.wire()), EndsAtUnlink(ends_at))
+    for beginning in (find(settings, running.wire()), None):
+        late = bare(settings, beginning)
+        assert (late.opened.member_id, late.opened.cluster_id) == (7, CLUSTER_ID)
+        late.stop()
+
+
+def test_a_join_that_was_cut_short_is_not_continued_in_another_cluster(tmp_path: Path) -> None:
+    settings, running = joining(tmp_path), Running()
+    bare(settings, find(settings, running.wire())).stop()
+    running.members[0], running.cluster_id = Member(7, (URLS["a"],)), "abc"
+    with pytest.raises(CannotOpen, match="never got further"):
+        bare(settings, find(settings, running.wire()))
 
 
 def test_a_member_whose_log_has_begun_asks_nobody(tmp_path: Path) -> None:

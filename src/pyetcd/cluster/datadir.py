@@ -171,6 +171,21 @@ def place_received(files: Files, place: DataDir, received: str) -> None:
     files.fsync_dir(place.snap)
 
 
+def discard_unused(files: Files, place: DataDir) -> None:
+    """Durably remove a log without a hard state, and its database.
+
+    The database goes first, because a start refuses one without a log.
+    """
+    for path in (place.database + ".sum", place.database):
+        if files.exists(path):
+            files.unlink(path)
+    files.fsync_dir(place.snap)
+    for name in files.listdir(place.wal):
+        if name.endswith(".wal"):
+            files.unlink(f"{place.wal}/{name}")
+    files.fsync_dir(place.wal)
+
+
 def _touch(files: Files, path: str, what: str) -> None:
     try:
         if not files.exists(path):

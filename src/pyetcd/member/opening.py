@@ -9,7 +9,8 @@ Rules that hold here:
   refused. A log without a database is replayed, provided it reaches back to the first entry.
 * A member has begun once its first hard state is durable. A crash during the very first start leaves a log
   without one. That log is begun again with the same configuration. A member that joins a running cluster
-  begins with no entries, because the leader sends them all.
+  begins with no entries, because the leader sends them all. If that cluster now names another ID for it, its
+  log has promised nothing and is replaced. A peer that lags behind may have named the ID of a removed member.
 * A directory marked as having lost acknowledged entries is refused, except with `--force-new-cluster`.
 * If the log depends on a database received from a leader that has not been installed yet, that database is
   verified before it replaces the current one.
@@ -41,6 +42,7 @@ from pyetcd.cluster.datadir import (
     Found,
     check_database,
     check_memory,
+    discard_unused,
     note,
     place_received,
     prepare,
@@ -120,6 +122,10 @@ class Opened(NamedTuple):
         self.wal.close()
 
 
+class _Discarded(Exception):
+    """The log and the database held nothing, and are gone."""
+
+
 def open_member(
     config: ServerConfig,
     files: Files,
@@ -180,9 +186,12 @@ class _Opening:
         backend = self._defragmented(self._found_database(found))
         try:
             return self._continue(found, backend)
+        except _Discarded:
+            backend.discard()
         except BaseException:
             backend.discard()
             raise
+        return self.anew()
 
     def _found_database(self, found: Found) -> Backend:
         """Open the database. If the log depends on one received from a leader, install that first."""
@@ -402,6 +411,11 @@ class _Opening:
             return Beginning(NewCluster(cluster.cluster_id, ()), cluster.local_id, is_new=False)
         beginning = self._beginning()
         id, cluster_id = beginning.local_id, beginning.cluster.id
+        if id != cluster.local_id and cluster_id == cluster.cluster_id and not beginning.is_new:
+            fields = {"local-member-id": f"{id:x}", "former-member-id": f"{cluster.local_id:x}"}
+            _log.warn("replacing an unused log that was begun under another member ID", fields)
+            discard_unused(self.files, self.place)  # now, while the log and the database are locked
+            raise _Discarded
         if (id, cluster_id) != (cluster.local_id, cluster.cluster_id):
             theirs = f"member {cluster.local_id:x} of cluster {cluster.cluster_id:x}"
             raise CannotOpen(
