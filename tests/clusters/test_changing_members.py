@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable
 
 import grpc
@@ -73,6 +74,20 @@ def test_a_removed_member_that_was_down_is_told_when_it_comes_back(mixture: str,
     lost.kill()
     cluster.retried(lambda: cluster.leader().client.member_remove(id))
     cluster.begin_restart(lost)
+    lost.wait_end()
+    assert lost.output.has("the member has been permanently removed from the cluster")
+
+
+def test_a_removed_member_is_told_so_when_it_comes_back_without_its_data(mixture: str, start: Start) -> None:
+    cluster = start(mixture, 3)
+    lost, initial = cluster.follower(), cluster.initial()
+    id = cluster.id_of(lost)
+    lost.kill()
+    cluster.retried(lambda: cluster.leader().client.member_remove(id))
+    for other in cluster.others(lost):
+        other.client.put(b"it has applied the removal", b"")
+    shutil.rmtree(lost.data)
+    lost.begin(initial, "new")
     lost.wait_end()
     assert lost.output.has("the member has been permanently removed from the cluster")
 

@@ -98,6 +98,21 @@ def test_a_member_that_has_served_before_does_not_begin_anew(tmp_path: Path) -> 
         find(config(tmp_path), running.wire())
 
 
+def test_a_founder_that_was_removed_does_not_take_itself_for_new(tmp_path: Path) -> None:
+    """It may have lost what it acknowledged, and could elect a member that does not know of the removal."""
+    founded = find(config(tmp_path), silent())
+    assert founded is not None
+    behind, running = Running(), Running()
+    behind.members[0] = new_member("a", [URLS["a"]], "etcd-cluster")
+    del running.members[0]
+    wire = Wire(lambda url, request: (behind if url.text == URLS["b"] else running)._answer(url, request))
+    for cluster_id, is_unanswered in ((founded.cluster.id, True), (CLUSTER_ID, False)):
+        behind.cluster_id = running.cluster_id = f"{cluster_id:x}"
+        found = find(config(tmp_path), wire)
+        assert found is not None
+        assert found.is_unanswered == is_unanswered
+
+
 def test_a_first_answer_that_is_none_is_passed_over(tmp_path: Path) -> None:
     running = Running()
     running.members[0] = new_member("a", [URLS["a"]], "etcd-cluster").with_attributes("a", ["http://c"])
@@ -214,6 +229,17 @@ def test_a_member_that_has_served_does_not_join_without_its_data(tmp_path: Path)
     wire = Wire(lambda url, request: (behind if url.text == URLS["b"] else running)._answer(url, request))
     with pytest.raises(BadCluster, match=r"member 1 has served in this cluster before.* member remove 1\)"):
         find(joining(tmp_path), wire)
+
+
+def test_a_member_that_has_served_is_refused_though_only_the_first_answer_says_so(tmp_path: Path) -> None:
+    answers = [Running(), Running()]
+    answers[0].members[0] = answers[0].members[0].with_attributes("a", ["http://c"])
+
+    def answer(url: Url, request: Request) -> Answer | Exception:
+        return (answers.pop(0) if len(answers) > 1 else answers[0])._answer(url, request)
+
+    with pytest.raises(BadCluster, match="member 1 has served in this cluster before"):
+        find(joining(tmp_path), Wire(answer))
 
 
 def test_the_order_of_flags_does_not_matter_and_names_are_resolved(

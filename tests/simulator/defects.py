@@ -191,8 +191,8 @@ ONCE_THERE = (  # faults that pyetcd has had
         "a member that has lost its disk votes",
         (
             "member/joining.py",
-            "return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS)",
-            "return False",
+            "await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS, founded)",
+            "False",
         ),
         schedule="member_without_its_disk",
     ),

@@ -169,13 +169,16 @@ class Operator:
         await self._delete(member)
         # A compaction keeps the tombstones of its own revision, so another revision must follow them.
         probe, path = DeleteRangeRequest(key=PROBE), "/etcdserverpb.KV/DeleteRange"
-        await unary(self._around, member.client_address, path, probe, DeleteRangeResponse, 3.0)
+        deleted = await unary(self._around, member.client_address, path, probe, DeleteRangeResponse, 3.0)
         await asyncio.sleep(1.0)
+        is_seen = all(watcher.last >= deleted.header.revision for watcher in self._watchers)
         await self._compact(member, 0)
         await asyncio.sleep(1.0)
         for each in self._members:
             await self._defragment(each)
         await self._disarm(member)
+        if not is_seen:
+            raise CallFailed(UNKNOWN, "a watcher was behind, so the deleted keys are not compacted yet")
 
     async def _disarm(self, member: Machine) -> None:
         ask = partial(unary, self._around, member.client_address, MAINTENANCE + "Alarm")

@@ -155,7 +155,7 @@ class _Joining:
         cluster = new_cluster(texts(initial.urls), initial.token)
         local = cluster.named(config.name)
         others = _remote_urls(cluster.members, local)
-        has_served = await self._has_served(local, others)
+        has_served = await self._has_served(local, others, cluster.id)
         if has_served:
             raise BadCluster(f"member {local.hex_id} has already been bootstrapped{self._remedy(local)}")
         if discovers(config):
@@ -196,10 +196,12 @@ class _Joining:
             raise BadCluster(f"discovery cluster {cluster_text(urls)} has duplicate url")
         return urls
 
-    async def _has_served(self, local: Member, others: Iterable[str]) -> bool | None:
+    async def _has_served(
+        self, local: Member, others: Iterable[str], founded: int | None = None
+    ) -> bool | None:
         """Return whether the peers know that this member has served before, which means that its data is
-        lost. Return None if nobody answers."""
-        return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS)
+        lost. Return None if nobody can tell."""
+        return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS, founded)
 
     def _remedy(self, local: Member) -> str:
         return (
@@ -223,7 +225,9 @@ class _Joining:
         except EtcdError:
             raise BadCluster("membership: too many learner members in cluster") from None
         cluster = NewCluster(info.id, members)
-        if await self._has_served(local, _remote_urls(members, local)):
+        # The first answer counts too, because its sender may be gone by the time of the second question.
+        is_published = any(member.id == local.id and member.client_urls for member in info.members)
+        if is_published or await self._has_served(local, _remote_urls(members, local)):
             raise BadCluster(f"member {local.hex_id} has served in this cluster before{self._remedy(local)}")
         return Beginning(cluster, local.id, is_new=False, remotes=sorted(info.members, key=_id))
 

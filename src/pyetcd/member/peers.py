@@ -315,7 +315,7 @@ class Peers:
         while True:
             members = {member.id: member for member in (*first, *self._cluster.list()) if member.id != local}
             urls = [url for member in members.values() for url in _urls(member)]
-            known = await self._calls.is_known(urls, local, INTRODUCTION_SECONDS)
+            known = await self._calls.is_known(urls, local, INTRODUCTION_SECONDS, self._cluster.cluster_id)
             if known is not None:
                 self._end_if(self._amnesia.told(known))
                 return

@@ -162,19 +162,30 @@ class Calls:
         members = _members(_json(response.body, ANSWER_BYTES_MAX))
         return ClusterInfo(_cluster_id(response), members)
 
-    async def is_known(self, urls: Iterable[Url], member_id: int, timeout_seconds: float) -> bool | None:
+    async def is_known(
+        self, urls: Iterable[Url], member_id: int, timeout_seconds: float, founded: int | None = None
+    ) -> bool | None:
         """Ask all URLs at once whether `member_id` has ever served clients. Return True if any says so, and
-        None if none responds."""
+        None if none responds.
 
-        async def ask(url: Url) -> bool | None:
+        `founded` is the ID of the cluster that started with this member. If that cluster has served and no
+        longer lists the member, it cannot tell, and the result is None too.
+        """
+
+        async def ask(url: Url) -> ClusterInfo | None:
             try:
-                told = await self.members(url, timeout_seconds)
+                return await self.members(url, timeout_seconds)
             except CallFailed:
                 return None
-            return any(member.id == member_id and member.client_urls for member in told.members)
 
-        answers = {answer for answer in await asyncio.gather(*map(ask, urls)) if answer is not None}
-        return True in answers if answers else None
+        def has_removed_it(told: ClusterInfo) -> bool:
+            has_served = any(member.client_urls for member in told.members)
+            return told.id == founded and has_served and all(each.id != member_id for each in told.members)
+
+        answers = [told for told in await asyncio.gather(*map(ask, urls)) if told is not None]
+        if any(member.id == member_id and member.client_urls for told in answers for member in told.members):
+            return True
+        return None if not answers or any(map(has_removed_it, answers)) else False
 
     async def version(self, url: Url, timeout_seconds: float) -> Versions:
         """Fetch a member's versions. Raises CallFailed."""
