@@ -164,6 +164,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="write_that_was_given_up",
     ),
     _defect(
+        "news of a leader overtakes a cancellation that has arrived",
+        ("member/member.py", "self._pause_guard.leader_found()", "pass"),
+        schedule="given_up_as_the_leader_returns",
+    ),
+    _defect(
         "a lock belongs to a client that was told it has it not",
         (
             "api/lock_places.py",

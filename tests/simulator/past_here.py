@@ -252,6 +252,24 @@ async def write_that_was_given_up(stage: Stage) -> None:
         assert found.value == b"new"
 
 
+async def given_up_as_the_leader_returns(stage: Stage) -> None:
+    """A busy member that finds both news of a leader and a cancellation drops the abandoned write."""
+    leader = await stage.leader()
+    follower = stage.others(leader)[0]
+    for _ in range(15):
+        links = stage.cut_off(follower)
+        await stage.until(lambda: follower.member is not None and not follower.member.leader, "it follows")
+        writing = asyncio.ensure_future(stage.put(follower, b"key", b"old", 3.0))
+        await asyncio.sleep(0.5)
+        assert follower.around is not None
+        follower.around.loop.hold_up(0.13)
+        stage.cluster.network.mend(links)
+        await asyncio.sleep(0.12)
+        writing.cancel()
+        await asyncio.sleep(1.0)
+        assert await stage.get(leader, b"key") is None
+
+
 async def write_that_was_given_up_in_silence(stage: Stage) -> None:
     """An abandoned write is dropped even if the cancellation is lost, because the member has its deadline."""
     leader = await stage.leader()
@@ -508,6 +526,7 @@ SCHEDULES = (
     Schedule(old_leader_with_a_follower, size=5),
     Schedule(write_that_was_given_up),
     Schedule(write_that_was_given_up_in_silence),
+    Schedule(given_up_as_the_leader_returns),
     Schedule(lock_that_was_given_up),
     Schedule(
         lock_that_was_given_up_before_a_snapshot,

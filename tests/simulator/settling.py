@@ -35,6 +35,7 @@ LEADER_SECONDS = 5.0
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
+LATE_ERROR_SECONDS = 5.0  # after healing, a slow disk may still report an earlier failure for this long
 FORESEEN = frozenset(
     (
         "discovery failed",  # a start on a disk that is full, or was emptied
@@ -57,6 +58,7 @@ class Settling:
         self.world = run.world
         self.cluster = run.cluster
         self._around = run.around
+        self._healed_at = run.world.now
 
     def _ask(self, work: Callable[[], Coroutine[Any, Any, T]], what: str) -> T:
         """Retry `work`, and raise Violation if it still fails after `SETTLE_SECONDS`. A single attempt may
@@ -214,10 +216,12 @@ class Settling:
         """
         refused: set[int] = set()
         for now, name, level, line in self.cluster.lines:
-            if level < logs.ERROR or any(text in line for text in OF_DISKS):
+            if level < logs.ERROR:
                 continue
             fields = json.loads(line)
             is_expected = fields["msg"] in FORESEEN
+            if any(text in line for text in OF_DISKS):
+                is_expected = now < self._healed_at + LATE_ERROR_SECONDS
             if fields["msg"] == REFUSED_CHANGE:
                 refused.add(fields["index"])
                 is_expected = len(refused) <= sum(sent < now for sent in self._run.replacing.unanswered)

@@ -512,6 +512,20 @@ def test_a_full_disk_is_said_and_final() -> None:
     wal.close()
 
 
+def test_a_disk_that_was_full_for_a_while_does_not_end_the_log_later() -> None:
+    files = FullDisk()
+    wal = Wal.create(files, "/wal", METADATA, DirectAppender(files), segment_bytes=SMALL)
+    for index in (1, 3, 5):
+        files.full = True
+        wal.save(None, [entry(1, index, b"x" * 9000)], True)
+        wal.completed()  # ends the cut, and fails to prepare the next segment
+        files.full = False
+        wal.save(None, [entry(1, index + 1, b"x" * 9000)], True)
+        wal.completed()
+    wal.close()
+    assert len(files.listdir("/wal")) == 7
+
+
 class Recorded(DirectAppender):
     """Keeps where what was written."""
 

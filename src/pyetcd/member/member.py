@@ -253,6 +253,7 @@ class Member:
             self.background,
             loop,
         )
+        self.consensus.on_leader_found = self._leader_found
         self.leases = Leases(
             config,
             self.state.lessor,
@@ -453,6 +454,11 @@ class Member:
 
     def _forward(self, message: Message) -> None:
         self.writes.forward(message)
+
+    def _leader_found(self) -> None:
+        self.writes.end_late()
+        if self.consensus.waiting_bytes:
+            self._pause_guard.leader_found()
 
     def _defers_proposals(self) -> bool:
         return self._pause_guard.is_needed() or self.writes.waits_for_backend

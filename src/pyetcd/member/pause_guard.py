@@ -3,6 +3,9 @@
 A paused process wakes up to requests that their clients have since cancelled. The cancellations are in its
 sockets behind the requests, and another thread reads them. No client request is proposed until there has been
 time to receive them.
+
+Proposals that have waited for a leader get a short delay too, because the news of the leader may be handled
+before a cancellation that arrived earlier.
 """
 
 from __future__ import annotations
@@ -38,6 +41,11 @@ class PauseGuard:
         if self._timer is None and self.is_needed():
             self._timer = self._loop.call_later(LISTEN_SECONDS, self._hear_the_last)
         self._ticked_at = self._loop.time()
+
+    def leader_found(self) -> None:
+        """Delay the waiting proposals until pending input is handled."""
+        if self._timer is None:
+            self._hear_the_last()
 
     def stop(self) -> None:
         if self._timer is not None:

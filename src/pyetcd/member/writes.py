@@ -89,7 +89,6 @@ class Writes:
         self._before_others = _RAFT.LEASE_REVOKE_FIELD_NUMBER if config.feature("PriorityRequest") else 0
         waiters.on_failed = self._proposal_failed
         quota.on_exceeded = self._raise_no_space
-        consensus.on_leader_found = self.end_late
 
     def propose(
         self,

@@ -119,6 +119,7 @@ class Wal:
         self._cut: _Cut | None = None
         self._tmp_count = 0
         self._next: Future[tuple[str, int]] | None = None
+        self._is_second_try = False
         self.bytes_written = 0
 
     # Creating and opening
@@ -378,7 +379,7 @@ class Wal:
     def _begin_cut(self) -> None:
         assert self._next is not None
         tmp, fd = self._next.result()
-        self._next = None
+        self._next, self._is_second_try = None, False
         old = self._segments[-1]
         new = Segment(
             f"{self._directory}/{seg.segment_name(old.sequence + 1, self._last_index + 1)}",
@@ -414,8 +415,13 @@ class Wal:
     def _next_is_ready(self) -> bool:
         """Return whether the next file is ready for a cut.
 
-        Until it is, the current segment keeps growing. Raise OSError if the disk is full.
+        Until it is, the current segment keeps growing. Raise OSError if the disk is full. The file was
+        prepared long ago, so a failure counts only after a second try.
         """
+        has_failed = self._next is not None and self._next.done() and self._next.exception() is not None
+        if has_failed and not self._is_second_try:
+            self._is_second_try = True
+            self._prepare_next()
         if self._next is None or not self._next.done():
             return False
         self._next.result()
