@@ -7,8 +7,8 @@ acknowledged nothing. Rules that hold here:
 
 * A member that starts with an empty directory asks the others whether it has served before. `joining` asks
   before anything is written. If nobody answered, that is recorded in the data directory, and the member keeps
-  asking. It neither sends nor accepts raft messages until it has an answer. A peer that has removed it no
-  longer knows; that peer ends it by refusing its streams.
+  asking. It neither sends nor accepts raft messages until it has an answer. A peer that has removed it
+  cannot tell. That peer refuses its streams, and the member then exits as a removed one.
 * A heartbeat's commit index never exceeds what this member has acknowledged to that leader, so an index
   beyond the log indicates a loss. One message is not proof, but from the first one on the member neither
   votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,

@@ -35,10 +35,14 @@ class PauseGuard:
 
     def is_needed(self) -> bool:
         """Return whether proposals must wait. This works even before the first tick after a pause."""
-        return self._timer is not None or self._loop.time() - self._ticked_at >= self._still_seconds
+        return self._timer is not None or self._has_paused()
+
+    def _has_paused(self) -> bool:
+        return self._loop.time() - self._ticked_at >= self._still_seconds
 
     def ticked(self) -> None:
-        if self._timer is None and self.is_needed():
+        if self._has_paused():
+            self.stop()  # a running delay may end sooner
             self._timer = self._loop.call_later(LISTEN_SECONDS, self._hear_the_last)
         self._ticked_at = self._loop.time()
 

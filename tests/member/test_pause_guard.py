@@ -1,0 +1,29 @@
+"""Proposals wait for cancellations: briefly for a new leader, and longer after a pause."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from virtual_time import run
+
+from pyetcd.member.pause_guard import LISTEN_SECONDS, STILL_SECONDS, TURN_SECONDS, PauseGuard
+
+
+@pytest.mark.parametrize(("idle", "delay"), [(0.0, 0.0), (STILL_SECONDS, LISTEN_SECONDS)])
+def test_a_new_leader_does_not_shorten_the_delay_after_a_pause(idle: float, delay: float) -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        ends: list[float] = []
+        guard = PauseGuard(loop, 0.1, lambda: ends.append(loop.time()))
+        guard.ticked()
+        await asyncio.sleep(idle + 0.01)
+        began = loop.time()
+        guard.leader_found()
+        guard.ticked()
+        assert guard.is_needed()
+        await asyncio.sleep(0.2)
+        assert not guard.is_needed()
+        assert ends == [pytest.approx(began + delay + TURN_SECONDS, abs=TURN_SECONDS / 2)]
+
+    run(main())
