@@ -354,13 +354,13 @@ def test_a_large_commit_is_built_in_short_slices(tmp_path: Path) -> None:
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)
         loop = asyncio.get_running_loop()
         backend.pause_commits()
-        for n in range(2, 30_002):
+        for n in range(2, 120_002):
             backend.append(rev(n), b"v" * 100)
         backend.resume_commits()
         await backend.commit()
         assert backend.commits == 1
         backend.pause_commits()
-        for n in range(2, 29_000):
+        for n in range(2, 119_000):
             backend.delete(KEY, rev(n))
         backend.resume_commits()
         turns: list[float] = []
@@ -380,7 +380,7 @@ def test_a_large_commit_is_built_in_short_slices(tmp_path: Path) -> None:
         assert len(turns) > 20, "others had their turns in between"
         assert turns[len(turns) * 9 // 10] < 0.05
         assert backend.commits == 2
-        assert len(backend.scan(KEY, b"")) == 30_002 - 29_000
+        assert len(backend.scan(KEY, b"")) == 120_002 - 119_000
         assert backend.size_in_use_bytes < backend.size_bytes / 5
         await backend.close()
 
