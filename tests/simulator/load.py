@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import cache, lru_cache, partial
 
 import history
 from history import Changes, KeyState, Kind, Outcome
@@ -46,7 +46,7 @@ SILENCE_SECONDS = 5.0  # then a watcher reconnects, as after a failed keep-alive
 @mypyc_attr(native_class=False)
 @dataclass(slots=True)
 class Operation(history.Operation):
-    """`never_left` marks a request abandoned at a member that had no leader for its whole duration."""
+    """`never_left` marks a request abandoned at a member that had no leader until it learned of that."""
 
     never_left: bool = False
 
@@ -107,8 +107,10 @@ class Client:
             if not may_have_happened(error):
                 operation.returned = now.now
                 operation.outcome = Outcome.FAILED
-            elif alone is not None and alone == _without_leader(member):
-                operation.never_left = True
+            elif alone is not None and error.call is None:
+                _judge(operation, member, alone)
+            elif alone is not None and error.call is not None:  # a cut link may hold the cancellation back
+                error.call.on_member_told = partial(_judge, operation, member, alone)
             return operation.outcome
         operation.returned = now.now
         operation.outcome = Outcome.OK
@@ -117,6 +119,11 @@ class Client:
         elif kind is not Kind.READ_ALL:
             self._known[key] = operation.found[0].modified if operation.found else 0
         return operation.outcome
+
+
+def _judge(operation: Operation, member: Machine, alone: object) -> None:
+    """Call this when the member learns that the client has left."""
+    operation.never_left = alone == _without_leader(member)
 
 
 def _without_leader(machine: Machine) -> object:

@@ -6,6 +6,7 @@ of the process that is running at that moment.
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import os
 import random
@@ -136,9 +137,12 @@ def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
 
 
 def prepare() -> None:
-    """Turn automatic garbage collection off. Call once, after all imports."""
+    """Turn automatic garbage collection and the list of tasks off. Call once, after all imports."""
     for name in ("pyetcd.archive.archiver", "encodings.idna"):  # else each worker would import them again
         import_module(name)
+    for name in ("_all_tasks", "_scheduled_tasks"):  # by Python's version; no simulated code lists tasks
+        if (tasks := vars(asyncio.tasks).get(name)) is not None:
+            tasks.add = lambda task: None
     sys.unraisablehook = lambda info: None
     warnings.filterwarnings("ignore", "coroutine '.*' was never awaited")  # its process had died before
     gc.collect()

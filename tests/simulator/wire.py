@@ -478,6 +478,7 @@ class GrpcCall(Connection):
         self._served = 0
         self.is_over = False
         self.was_answered = False  # the server has replied, even if the reply was lost
+        self.on_member_told: Callable[[], None] | None = None  # that the client has left
         self.to_server(len(payload or b"") + 100, "open", payload)
 
     # The client
@@ -503,8 +504,7 @@ class GrpcCall(Connection):
         self.down.break_off()
         server = self._server
         if server is not None and self._served in server._calls:
-            server.over(self._served)
-            server.tell(CANCEL, self._served)
+            self._tell_cancel(server)
         self.returned("end", (UNAVAILABLE, "error reading from server: connection reset by peer"))
 
     def returned(self, what: str, data: Any) -> None:
@@ -524,8 +524,7 @@ class GrpcCall(Connection):
         if server is None or self._served not in server._calls:
             return
         if what == "cancel":
-            server.over(self._served)
-            server.tell(CANCEL, self._served)
+            self._tell_cancel(server)
         else:
             server.tell(MESSAGE if what == "message" else HALF_CLOSE, self._served, payload=payload)
 
@@ -546,8 +545,13 @@ class GrpcCall(Connection):
     def _timed_out(self, server: Server) -> None:
         """Cancel the call at its deadline, as the wire does even without a word from the client."""
         if self._served in server._calls:
-            server.over(self._served)
-            server.tell(CANCEL, self._served)
+            self._tell_cancel(server)
+
+    def _tell_cancel(self, server: Server) -> None:
+        server.over(self._served)
+        server.tell(CANCEL, self._served)
+        if self.on_member_told is not None:
+            self.on_member_told()
 
     def reply(self, body: bytes) -> None:
         self.was_answered = True
