@@ -10,7 +10,7 @@ SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 STATE = {"proto", "storage", "mvcc", "lease", "auth", "cluster", "raft"}
 TOOLS = {"archive", "client", "decoding", "explore", "ui"}
 MAY_IMPORT: dict[str, set[str]] = {
-    "proto": set(),
+    "proto": {"compiler_hints"},
     "version": set(),
     "logs": set(),
     "containers": {"_native"},
@@ -41,8 +41,10 @@ MAY_IMPORT: dict[str, set[str]] = {
     "loop": set(),
     "former_names": set(),
     "cold_dataclass": set(),
+    "compiler_hints": set(),
 }
-LEAVES = {"version", "logs", "former_names", "cold_dataclass"}  # known to everyone but to each other
+# Known to everyone but to each other.
+LEAVES = {"version", "logs", "former_names", "cold_dataclass", "compiler_hints"}
 
 
 def room_of(path: Path) -> str:

@@ -20,6 +20,7 @@ from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.change import Change
 from pyetcd.mvcc.restore import restore
+from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainUpdate
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
     Compare,
@@ -157,6 +158,22 @@ def test_an_entry_waits_for_what_it_reads_and_those_after_it_wait_too(filled: Pa
             assert not second.done()
             assert (await given(disk, first)).revision + 1 == (await given(disk, second)).revision
             assert b"second" in b"".join((await read(member, RangeRequest(key=b"a"))).body)
+
+    asyncio.run(run())
+
+
+def test_plain_requests_wait_only_for_a_record_that_is_not_cached(filled: Path) -> None:
+    def would_wait(member: Member, name: bytes) -> set[bool]:
+        put = PlainPut(name, b"x", 0)
+        writes = {member.store.waits_for(request) for request in (put, PlainUpdate(1, put, True))}
+        return writes | {not isinstance(member.store.range(PlainGet(name, False)), Answer)}
+
+    async def run() -> None:
+        async with cold(filled) as (member, disk, _):
+            assert would_wait(member, b"absent") == {False}
+            assert would_wait(member, key(3)) == {True}
+            await given(disk, asyncio.create_task(read(member, RangeRequest(key=key(3)))))
+            assert would_wait(member, key(3)) == {False}
 
     asyncio.run(run())
 

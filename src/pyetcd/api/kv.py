@@ -16,6 +16,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.range_stream import RangeStream
 from pyetcd.auth.caller import NOBODY, Caller
+from pyetcd.compiler_hints import mypyc_attr
 from pyetcd.member.member import Member
 from pyetcd.member.quota import KEY_COST, cost_of, put_cost, txn_cost
 from pyetcd.member.requests import Done
@@ -35,6 +36,7 @@ COMPACTION: Final = InternalRaftRequest.COMPACTION_FIELD_NUMBER
 OVERHEAD_BYTES_MAX: Final = strict.SHORTEST - 1
 
 
+@mypyc_attr(free_list_len=1)
 class Read:
     """One Range or read-only Txn under way. It may wait, then reads, and ends in `_succeed` or `_fail`."""
 

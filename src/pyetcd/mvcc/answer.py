@@ -14,11 +14,14 @@ from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
+from pyetcd.compiler_hints import mypyc_attr
+
 Result = TypeVar("Result")
 
 Job: TypeAlias = Generator[None, None, Result]
 
 
+@mypyc_attr(acyclic=True, free_list_len=1)
 class Answer:
     """A response: `revision` goes into the header, and `body` holds all other fields as encoded parts."""
 

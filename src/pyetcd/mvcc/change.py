@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
+from pyetcd.compiler_hints import mypyc_attr
+
 UNKNOWN: Final = -1
 
 
+@mypyc_attr(acyclic=True, free_list_len=1)
 class Change:
     """One key put or deleted in main revision `revision`.
 

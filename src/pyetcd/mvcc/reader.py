@@ -81,7 +81,7 @@ class Reader:
             return True
         cached = self.cache.get_many(list(revisions))
         wanted = [revision for at, revision in enumerate(revisions) if cached[at] is None]
-        return paging.has(schema.KEY, bucket_keys(wanted))
+        return not wanted or paging.has(schema.KEY, bucket_keys(wanted))
 
     def has_after(self, start: bytes, rows: int) -> bool:
         """As `has`, for a scan of the bucket `key`."""

@@ -37,6 +37,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.proto.splice import view
+from pyetcd.storage.backend import Backend as DiskBackend
 
 NOTHING: Final[Sequence[bytes]] = ()  # an answer with nothing but its header
 
@@ -70,7 +71,7 @@ class Store:
 
         `background` runs the jobs that settle deletions and free memory.
         """
-        self._backend = backend
+        self._backend: DiskBackend | Backend = backend
         self._leases = leases
         self._background = background
         self._compaction = compaction
@@ -164,7 +165,17 @@ class Store:
         """Return whether executing this request now would wait for the disk. If so, retry soon."""
         if self._backend.paging is None:
             return False
+        if isinstance(request, PlainPut) and self._is_cached(request.key):
+            return False
+        if isinstance(request, PlainUpdate) and self._is_cached(request.put.key):
+            return False
         return not self._reader.has(needs(self._reader, request, self._writer.bound))
+
+    def _is_cached(self, key: bytes) -> bool:
+        """Whether the latest state of `key` is known without the database. One evicted page is enough to
+        turn paging on, so the frequent requests take this shortcut."""
+        revision = self._live.get(key)
+        return revision is None or self._reader.cache.get(revision) is not None
 
     def _once_there(self, request: RangeRequest | TxnRequest) -> Job[Answer]:
         """Answer a read once its records are paged in."""
@@ -178,7 +189,9 @@ class Store:
     def range(self, request: RangeRequest | PlainGet) -> Work:
         """Answer a RangeRequest. Raises COMPACTED or FUTURE_REVISION."""
         if isinstance(request, PlainGet):
-            return self.get(request.key) if self._backend.paging is None else self.range(request.message())
+            if self._backend.paging is None or self._is_cached(request.key):
+                return self.get(request.key)
+            return self.range(request.message())
         if self.waits_for(request):
             return self._once_there(request)
         if not request.range_end and request.revision <= 0 and not _has_options(request):

@@ -21,6 +21,7 @@ from pyetcd.mvcc.record import deleted_kv, first_record, next_record, tombstone_
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bucket_key
 from pyetcd.mvcc.seams import Backend, LeaseBook
 from pyetcd.proto.splice import AscendingVarint
+from pyetcd.storage.backend import Backend as DiskBackend
 
 AT_ONCE_KEYS = 384  # up to this many keys are deleted in one step of about 2 ms
 
@@ -51,8 +52,7 @@ class Writer:
         self._reader = reader
         self._cache = reader.cache
         self._deletions = deletions
-        self._backend = backend
-        self._append = backend.append
+        self._backend: DiskBackend | Backend = backend
         self._leases = leases
 
     def go_on_from(self, before: Writer) -> None:
@@ -86,7 +86,7 @@ class Writer:
             record = next_record(before, key, self._varint.encode(main), value, lease)
             old_lease = self._leases.lease_of(key)
         self._index.put(key, number, old, lease)
-        self._append(bucket_key(number), record)
+        self._backend.append(bucket_key(number), record)
         self._cache.put(number, record)
         if old_lease != lease:
             if old_lease:
@@ -156,7 +156,7 @@ class Writer:
         tombstone = self._next_tombstone()
         old = self._index.delete(key, tombstone)
         record = tombstone_record(key)
-        self._append(bucket_key(tombstone), record)
+        self._backend.append(bucket_key(tombstone), record)
         lease = self._leases.lease_of(key)
         if lease:
             self._leases.detach(lease, key)

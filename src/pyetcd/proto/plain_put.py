@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 
 from google.protobuf.message import Message
 
+from pyetcd.compiler_hints import mypyc_attr
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RangeRequest, RequestOp, TxnRequest
 from pyetcd.proto.splice import varint_end, varint_of
 
@@ -44,6 +45,7 @@ _NONE: Final = -1
 PLAIN_PUTS_MAX: Final = 4096  # bounds the work on a request that is refused for its length afterwards
 
 
+@mypyc_attr(acyclic=True, free_list_len=1)
 class PlainPut:
     """A PutRequest that has only a key, a value and a lease."""
 
@@ -58,6 +60,7 @@ class PlainPut:
         return PutRequest(key=self.key, value=self.value, lease=self.lease)
 
 
+@mypyc_attr(acyclic=True, free_list_len=1)
 class PlainGet:
     """A RangeRequest for the latest state of one key."""
 
@@ -71,6 +74,7 @@ class PlainGet:
         return RangeRequest(key=self.key, serializable=self.serializable)
 
 
+@mypyc_attr(acyclic=True, free_list_len=1)
 class PlainUpdate:
     """A TxnRequest that puts a key if it has `mod_revision`. With `else_get`, it reads the key otherwise."""
 

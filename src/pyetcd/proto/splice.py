@@ -91,12 +91,14 @@ def response_header(cluster_id: int, member_id: int, revision: int, raft_term: i
 class ResponseHeaders:
     """`response_header` for one member: only the revision differs from answer to answer (0.5 us)."""
 
-    __slots__ = ("_cluster_id", "_heads", "_member_id", "_raft_term", "_tail")
+    __slots__ = ("_cluster_id", "_heads", "_last", "_member_id", "_raft_term", "_revision", "_tail")
 
     def __init__(self, cluster_id: int, member_id: int) -> None:
         self._cluster_id = cluster_id
         self._member_id = member_id
         self._raft_term = -1
+        self._revision = 0  # of `_last`, which reads and lease requests repeat until the next write
+        self._last = b""
 
     def __call__(self, revision: int, raft_term: int) -> bytes:
         return self.encode(revision, raft_term)
@@ -106,8 +108,12 @@ class ResponseHeaders:
             return response_header(self._cluster_id, self._member_id, revision, raft_term)
         if raft_term != self._raft_term:
             self._begin_term(raft_term)
+        elif revision == self._revision:
+            return self._last
         number = varint(revision)
-        return b"%b%b%b" % (self._heads[len(number)], number, self._tail)
+        self._revision = revision
+        self._last = b"%b%b%b" % (self._heads[len(number)], number, self._tail)
+        return self._last
 
     def _begin_term(self, raft_term: int) -> None:
         self._raft_term = raft_term

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 
 from pyetcd.raft.errors import Compacted, InvariantBroken, StorageError, Unavailable
 from pyetcd.raft.logger import Logger
-from pyetcd.raft.storage import Storage
+from pyetcd.raft.storage import MemoryStorage, Storage
 from pyetcd.raft.types import NO_LIMIT, Entry, Snapshot, encoded_size, limit_size
 from pyetcd.raft.unstable import Unstable
 
@@ -34,7 +34,7 @@ class RaftLog:
     )
 
     def __init__(self, storage: Storage, logger: Logger, max_applying: int = NO_LIMIT) -> None:
-        self.storage = storage
+        self.storage: MemoryStorage | Storage = storage
         self.unstable = Unstable(storage.last_index() + 1, logger)
         self.committed = self.applying = self.applied = storage.first_index() - 1
         self._logger = logger

@@ -33,7 +33,12 @@ def committed(voters: Majority, acknowledged: Mapping[int, int]) -> int:
         for only in voters:
             return acknowledged.get(only, 0)
         return EVERYTHING
-    indexes = sorted([acknowledged.get(id, 0) for id in voters])
+    return held_by_majority([acknowledged.get(id, 0) for id in voters])
+
+
+def held_by_majority(indexes: list[int]) -> int:
+    """Sort the last indexes of all voters, and return the highest that more than half have reached."""
+    indexes.sort()
     return indexes[(len(indexes) - 1) // 2]
 
 

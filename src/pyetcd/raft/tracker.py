@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from pyetcd.raft.inflights import Inflights
 from pyetcd.raft.progress import Progress
-from pyetcd.raft.quorum import Joint, Vote, described
+from pyetcd.raft.quorum import Joint, Vote, described, held_by_majority
 from pyetcd.raft.types import ConfState
 
 
@@ -80,9 +80,8 @@ class Tracker:
         """The highest index that a quorum holds."""
         progress = self.progress
         voters = self.config.voters
-        if voters.is_singleton():  # no mapping to build: the hot path of a single member
-            for only in voters.incoming:
-                return progress[only].match
+        if voters.incoming and not voters.is_joint():  # the usual case needs no mapping
+            return held_by_majority([progress[id].match for id in voters.incoming])
         return voters.committed({id: progress[id].match for id in voters.ids()})
 
     def quorum_active(self) -> bool:

@@ -18,6 +18,7 @@ from enum import IntEnum
 from typing import Final
 
 from pyetcd.cold_dataclass import cold_dataclass
+from pyetcd.compiler_hints import mypyc_attr
 
 NONE: Final = 0
 NO_LIMIT: Final = 2**64 - 1
@@ -74,6 +75,7 @@ def varint_size(value: int) -> int:
     return (value.bit_length() + 6) // 7 or 1
 
 
+@mypyc_attr(acyclic=True)
 class Entry:
     """One record of the log: `data` as proposed, at `index`, first appended by the leader of `term`.
 
