@@ -213,6 +213,7 @@ fn run(shared: &Shared) {
         let bytes: usize = writes.iter().map(|write| write.data.len()).sum();
         drop(writes);
         let mut queue = shared.lock();
+        let was_full = queue.bytes > QUEUE_BYTES_MAX;
         queue.bytes -= bytes;
         remember(&mut queue.sync_seconds, times.syncs);
         remember(&mut queue.write_seconds, times.writes);
@@ -222,7 +223,9 @@ fn run(shared: &Shared) {
             Ok(()) => {}
         }
         drop(queue);
-        shared.room.notify_all();
+        if was_full {
+            shared.room.notify_all();
+        }
         shared.bell.ring();
     }
 }

@@ -251,6 +251,9 @@ class Server:
         """Queue one message on each stream; returns each stream's unsent bytes (-1: the call is dead)."""
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
         """Like `send_many`, for one message whose memory all the streams share."""
+    def hold(self) -> None:
+        """Stop waking the wire's threads for a few commands, because more will follow before `release`."""
+    def release(self) -> None: ...
     def http_reply(
         self, call: int, status: int, headers: Sequence[tuple[str, str]], body: Body, end: bool = ...
     ) -> None:

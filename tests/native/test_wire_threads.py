@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 import ssl
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -140,3 +141,34 @@ def test_the_limit_on_connections_holds_for_all_threads_together(connect: Connec
 def test_the_number_of_threads_is_checked(threads: int) -> None:
     with pytest.raises(ValueError, match="threads must be between 1 and 4"):
         Server(Wake(), [], Limits(), threads=threads)
+
+
+def held_calls(harness: Harness, raws: list[Raw], each: int = 1) -> list[int]:
+    """Begin calls that only the test answers, and hold the wire."""
+    for raw in raws:
+        for number in range(each):
+            raw.request(3 + 2 * number, path="/test.Echo/Hold")
+    calls = [event.call for event in harness.wait("UNARY", len(raws) * (1 + each))[len(raws) :]]
+    harness.server.hold()
+    return calls
+
+
+def test_held_answers_leave_on_release(harness: Harness, connect: Connect) -> None:
+    raws = connect(harness.port)
+    harness.server.reply_many([(call, b"late") for call in held_calls(harness, raws)])
+    assert not select.select([raw.socket for raw in raws], [], [], 0.2)[0]
+    harness.server.release()
+    assert [raw.until(DATA, 3).payload for raw in raws] == [message(b"late")] * CONNECTIONS
+
+
+def test_many_answers_leave_although_they_are_held(harness: Harness, connect: Connect) -> None:
+    raws = connect(harness.port, 1)
+    harness.server.reply_many([(call, b"late") for call in held_calls(harness, raws, 300)])
+    assert raws[0].until(DATA, 3).payload == message(b"late")
+
+
+def test_a_held_wire_shuts_down(harness: Harness, connect: Connect) -> None:
+    connect(harness.port, 1)
+    harness.server.hold()
+    harness.server.shutdown(0)
+    assert harness.server.connections() == 0

@@ -201,6 +201,11 @@ class Server:
         whole = joined(body)
         return self.send_many([(call, whole) for call in calls])
 
+    def hold(self) -> None:
+        """There is no thread to wake."""
+
+    def release(self) -> None: ...
+
     def http_reply(self, call: int, status: int, headers: Headers, body: Body, end: bool = True) -> None:
         connection = self._calls.get(call)
         if isinstance(connection, Exchange):

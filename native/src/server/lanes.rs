@@ -108,6 +108,7 @@ impl Lanes {
             return;
         }
         self.queues().for_each(|queues| queues.command(Command::Shutdown { grace }));
+        self.queues().for_each(Queues::release);
         for thread in threads {
             // A panic of the wire's thread has been printed; there is nothing left to stop.
             let _ = thread.join();

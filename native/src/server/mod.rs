@@ -320,6 +320,15 @@ impl Server {
         Ok(unsent)
     }
 
+    /// Stop waking the wire's threads for a few commands, because more will follow before `release`.
+    fn hold(&self) {
+        self.lanes.queues().for_each(Queues::hold);
+    }
+
+    fn release(&self) {
+        self.lanes.queues().for_each(Queues::release);
+    }
+
     /// Answer a plain HTTP request. With end=False the body goes on: send_many writes raw parts, finish_many ends it.
     #[pyo3(signature = (call, status, headers, body, end = true))]
     fn http_reply(

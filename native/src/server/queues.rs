@@ -3,6 +3,7 @@
 //! Rules that hold here:
 //! * Python is woken once per poll batch: events raise a flag, and the bell is rung when the wire's thread is about to
 //!   sleep (or after `RING_AFTER` events, should it never get to sleep). A wake-up per request costs a third more.
+//! * Commands wake the wire's thread once per batch. Between `hold` and `release`, several calls form one batch.
 //! * Undrained events are bounded in number and bytes: at the bound, connections stop reading. The last event of a call
 //!   is always accepted, since each call has only one.
 
@@ -34,6 +35,8 @@ pub const FAILED: u8 = 8;
 pub const REJECTED: u8 = 9;
 
 const RING_AFTER: usize = 128;
+/// So many held commands are worth a wake-up: the wire then works beside the loop.
+const HELD_MAX: usize = 256;
 /// Payload bytes of undrained events beyond which reading stops.
 const PENDING_BYTES_MAX: usize = 64 << 20;
 
@@ -105,6 +108,14 @@ impl Events {
     }
 }
 
+#[derive(Default)]
+struct Commands {
+    queue: Vec<Command>,
+    is_held: bool,
+    /// The wire's thread has been woken for what is in the queue.
+    is_announced: bool,
+}
+
 pub struct Queues {
     bell: Arc<Bell>,
     events: Mutex<Events>,
@@ -114,7 +125,7 @@ pub struct Queues {
     backlog_bytes_max: usize,
     /// A connection has stopped reading and must be woken after a drain.
     starved: AtomicBool,
-    commands: Mutex<Vec<Command>>,
+    commands: Mutex<Commands>,
     pub pump: AtomicWaker,
     pub connections: AtomicUsize,
     /// After `SayGoodbye`: see `Wire::is_settled`.
@@ -140,6 +151,10 @@ impl Queues {
 
     fn events(&self) -> MutexGuard<'_, Events> {
         self.events.lock().expect("nobody panics while holding the events")
+    }
+
+    fn commands(&self) -> MutexGuard<'_, Commands> {
+        self.commands.lock().expect("nobody panics while holding the commands")
     }
 
     // The wire's side.
@@ -197,7 +212,9 @@ impl Queues {
     }
 
     pub fn take_commands(&self) -> Vec<Command> {
-        std::mem::take(&mut *self.commands.lock().expect("nobody panics while holding the commands"))
+        let mut commands = self.commands();
+        commands.is_announced = false;
+        std::mem::take(&mut commands.queue)
     }
 
     // The loop's side.
@@ -234,15 +251,30 @@ impl Queues {
         if more.is_empty() {
             return;
         }
-        let mut commands = self.commands.lock().expect("nobody panics while holding the commands");
-        let asleep = commands.is_empty();
-        if asleep {
-            *commands = more;
+        let mut commands = self.commands();
+        if commands.queue.is_empty() {
+            commands.queue = more;
         } else {
-            commands.extend(more);
+            commands.queue.extend(more);
         }
-        drop(commands);
-        if asleep {
+        self.announce(commands);
+    }
+
+    pub fn hold(&self) {
+        self.commands().is_held = true;
+    }
+
+    pub fn release(&self) {
+        let mut commands = self.commands();
+        commands.is_held = false;
+        self.announce(commands);
+    }
+
+    fn announce(&self, mut commands: MutexGuard<'_, Commands>) {
+        let least = if commands.is_held { HELD_MAX } else { 1 };
+        if commands.queue.len() >= least && !commands.is_announced {
+            commands.is_announced = true;
+            drop(commands);
             self.pump.wake();
         }
     }

@@ -109,10 +109,18 @@ class Outbox:
         self.on_stream_end: OnStreamEnd | None = None
         self._loop = loop
         self._ends: list[tuple[int, int, str]] = []
+        self._callbacks: list[Callable[[], object]] = []
         self._scheduled = False  # a flush is due, by callback or at the end of the turn
 
     def begin_turn(self) -> None:
         self._scheduled = True
+        self.server.begin_turn()
+
+    def call_soon(self, callback: Callable[[], object], /) -> None:
+        """Call `callback` at the start of the next flush, so that what it sends leaves with the responses."""
+        self._callbacks.append(callback)
+        if not self._scheduled:
+            self._schedule()
 
     def reply(self, call: int, body: Body) -> None:
         """Finish a unary call with a response."""
@@ -152,6 +160,12 @@ class Outbox:
 
     def flush(self) -> None:
         self._scheduled = False
+        if self._callbacks:
+            callbacks, self._callbacks = self._callbacks, []
+            for callback in callbacks:
+                callback()
+        if self._ends:
+            self.server.hold()
         if self.replies:
             replies, self.replies = self.replies, []
             for event, at, seconds in self._server.reply_many(replies):
@@ -160,6 +174,7 @@ class Outbox:
             ends, self._ends = self._ends, []
             for event, at, seconds in self._server.finish_many(ends):
                 self.on_slow(event, None, seconds, ends[at][1], ends[at][2])
+        self.server.end_turn()
 
 
 class Dispatcher:

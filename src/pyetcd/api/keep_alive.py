@@ -10,7 +10,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import Any, Final, Protocol
 
 from google.protobuf.message import DecodeError
 
@@ -18,10 +19,9 @@ from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.leadership import Leadership
-from pyetcd.api.local_calls import Wire
 from pyetcd.api.watch import MALFORMED
-from pyetcd.lease.deadlines import Loop
 from pyetcd.member.member import Member
+from pyetcd.member.renewals import Renewals
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNKNOWN, EtcdError
 from pyetcd.proto.plain_put import plain_lease_id
@@ -32,13 +32,27 @@ BACKLOG_BYTES = 1 << 20  # unsent answers beyond which a stream renews nothing m
 WAITING_MAX = 16_384  # renewals asked for on one stream while it is held up
 OVERRUN = "etcdserver: too many requests on a keep-alive stream whose answers are not read"
 
+_DONE: Final = EtcdError(OK, "")  # only read, never raised
+
 _log = logs.get("api")
+
+
+class Wire(Protocol):
+    def send_many(self, messages: Sequence[tuple[int, bytes]]) -> list[int]: ...
+
+
+class Scheduler(Protocol):
+    def call_soon(self, callback: Callable[[], object], /) -> object: ...
+
+
+class Finisher(Protocol):
+    def finish(self, call: int, code: int, message: str) -> None: ...
 
 
 class Answers:
     """Collects a turn's keep-alive responses and sends them in one call to the wire."""
 
-    def __init__(self, server: Wire, loop: Loop) -> None:
+    def __init__(self, server: Wire, loop: Scheduler) -> None:
         self._server = server
         self._loop = loop
         self._streams: list[KeepAlive] = []
@@ -83,8 +97,8 @@ class KeepAlive:
 
     def __init__(
         self,
-        member: Member,
-        outbox: Outbox,
+        member: Member | Any,
+        outbox: Outbox | Finisher,
         answers: Answers,
         leadership: Leadership,
         call: int,
@@ -94,7 +108,7 @@ class KeepAlive:
         self._meta = meta
         self.is_full = False  # the client does not read
         self._member = member
-        self._renewals = member.renewals
+        self._renewals: Renewals = member.renewals
         self._outbox = outbox
         self._answers = answers
         self._leadership = leadership
@@ -123,7 +137,7 @@ class KeepAlive:
             self.end(EtcdError(RESOURCE_EXHAUSTED, OVERRUN))
 
     def on_half_close(self) -> None:
-        self._end_behind(EtcdError(OK, ""))
+        self._end_behind(_DONE)
 
     def on_cancel(self) -> None:
         self._is_open = False
@@ -183,7 +197,7 @@ class KeepAlive:
         if not self._is_open:
             return
         header = self._member.header(self._member.store.revision)
-        self._answers.add(self, header + field_varint(2, lease_id) + field_varint(3, ttl_seconds))
+        self._answers.add(self, b"%b%b%b" % (header, field_varint(2, lease_id), field_varint(3, ttl_seconds)))
         self._is_held = False
         if self._waiting or self._end is not None:
             self._go_on()

@@ -12,7 +12,6 @@ from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.keep_alive import Answers, KeepAlive
 from pyetcd.api.leadership import Leadership
 from pyetcd.auth.caller import Caller
-from pyetcd.lease.deadlines import Loop
 from pyetcd.lease.lease import NO_LEASE, Lease
 from pyetcd.member.member import Member
 from pyetcd.member.quota import LEASE_COST
@@ -40,11 +39,12 @@ Work: TypeAlias = Answer | Generator[None, None, Answer]
 class Leases:
     """etcdserverpb.Lease."""
 
-    def __init__(self, member: Member, outbox: Outbox, leadership: Leadership, loop: Loop) -> None:
+    def __init__(self, member: Member, outbox: Outbox, leadership: Leadership, loop: object = None) -> None:
+        """`loop` is unused. Earlier releases required it."""
         self._member = member
         self._leases = member.leases
         self._outbox = outbox
-        self._answers = Answers(outbox.server, loop)
+        self._answers = Answers(outbox.server, outbox)
         self._leadership = leadership
         self._done: Done[int] = self._finish
         self.unary: Mapping[str, Unary] = {

@@ -129,14 +129,35 @@ def _size(body: Body) -> int:
 
 
 class Wire:
-    """Sends stream messages to the native wire, or to the `Caller` of a local call."""
+    """Sends stream messages to the native wire, or to the `Caller` of a local call.
+
+    The messages of a turn wake the wire's threads only at its end, together with its responses.
+    """
 
     def __init__(self, server: Server, local: LocalCalls) -> None:
         self._server = server
         self._local = local
+        self._is_in_turn = False
+        self._holds = False
+
+    def begin_turn(self) -> None:
+        self._is_in_turn = True
+
+    def hold(self) -> None:
+        """Let the wire's threads sleep until `end_turn`. Outside a turn this does nothing."""
+        if self._is_in_turn and not self._holds:
+            self._holds = True
+            self._server.hold()
+
+    def end_turn(self) -> None:
+        self._is_in_turn = False
+        if self._holds:
+            self._holds = False
+            self._server.release()
 
     def send_many(self, messages: Sequence[tuple[int, Body]]) -> list[int]:
         """As `Server.send_many`."""
+        self.hold()
         local = self._local
         if not local:
             return self._server.send_many(messages)
@@ -148,6 +169,7 @@ class Wire:
 
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
         """As `Server.send_fanout`."""
+        self.hold()
         local = self._local
         if not local:
             return self._server.send_fanout(calls, body)

@@ -148,7 +148,7 @@ class ClientServer:
         return [
             KV(member, outbox),
             Watch(self.hub, leadership, outbox.finish, may_watch),
-            Leases(member, outbox, leadership, loop),
+            Leases(member, outbox, leadership),
             Cluster(member, unix),
             Maintenance(member, outbox, self._health),
             Auth(member, passwords, remembered),

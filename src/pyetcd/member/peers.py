@@ -34,6 +34,7 @@ from pyetcd.cluster.urls import Url, UrlError, parse_urls
 from pyetcd.member.amnesia import Amnesia
 from pyetcd.member.snapshot_in import Incoming
 from pyetcd.member.snapshot_out import SnapshotSender
+from pyetcd.member.thinning import Thinning
 from pyetcd.peer.calls import CallFailed, Calls
 from pyetcd.peer.seams import Refused, SnapshotSink
 from pyetcd.proto.raft_pb2 import ConfChange
@@ -99,6 +100,7 @@ class Peers:
         self._on_removed = on_removed
         self._on_failure = on_failure
         self._amnesia = amnesia
+        self._thinning = Thinning()
         self._vouched: dict[int, Member] = {}  # members that the applied log does not list yet
         self._connected: set[int] = set()
         self._asked_at = -INTRODUCTION_SECONDS
@@ -160,40 +162,18 @@ class Peers:
     # Outgoing messages
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Send raft's messages, dropping redundant ones. Each member gets only the last acknowledgement and
-        the last heartbeat, and no empty append that another append follows."""
+        """Send raft's messages, except the redundant ones."""
         if self._amnesia.is_in_doubt:
             messages = [message for message in messages if not self._amnesia.holds_back(message)]
         removed = self._cluster.removed
-        if len(messages) == 1 and messages[0].type is not MessageType.MsgSnap:
-            if messages[0].to not in removed:
-                self._transport.send(messages)
-            return
-        answered: set[int] = set()
-        heard: set[int] = set()
-        appended: set[int] = set()
         out: list[Message] = []
-        for message in reversed(messages):
-            type = message.type
+        for message in self._thinning.needed(messages):
             if message.to in removed:
                 continue
-            if type is MessageType.MsgAppResp:
-                if message.to in answered:
-                    continue
-                answered.add(message.to)
-            elif type is MessageType.MsgApp:
-                if not message.entries and message.to in appended:
-                    continue
-                appended.add(message.to)
-            elif type is MessageType.MsgHeartbeat:
-                if message.to in heard:
-                    continue
-                heard.add(message.to)
-            elif type is MessageType.MsgSnap:
+            if message.type is MessageType.MsgSnap:
                 self._outgoing.send(message)
-                continue
-            out.append(message)
-        out.reverse()
+            else:
+                out.append(message)
         if out:
             self._transport.send(out)
 

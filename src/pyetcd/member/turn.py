@@ -21,6 +21,7 @@ from pyetcd.member.consensus import Consensus
 from pyetcd.member.reads import Reads
 from pyetcd.member.request_times import RequestTimes
 from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.peer.stream_out import Outbox as PeerOutbox
 
 
 class Outbox(Protocol):
@@ -44,16 +45,18 @@ class Turn:
         self._loop = loop
         self._reads = reads
         self._consensus = consensus
-        self._peers = peers
+        self._peers: PeerOutbox | Outbox = peers
         self._times = times
         self._is_due = False
         self.watches: WatchHub | None = None
         self.answers: Outbox | None = None
 
     def run(self, handle_events: Callable[[], None] | None = None) -> None:
-        # 1. Answers and peer messages gather from here on.
+        # 1. Answers, watch events and peer messages gather from here on.
         if self.answers is not None:
             self.answers.begin_turn()
+        if self.watches is not None:
+            self.watches.begin_turn()
         self._peers.begin_turn()
         # 2. Handlers queue proposals and reads, or answer at once.
         if handle_events is not None:
@@ -66,7 +69,7 @@ class Turn:
         self._peers.flush()
         self._times.settle()
         if self.watches is not None:
-            self.watches.flush()
+            self.watches.end_turn()
         if self.answers is not None:
             self.answers.flush()
 

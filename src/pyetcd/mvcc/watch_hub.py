@@ -78,6 +78,7 @@ class WatchHub:
         self._progress = Progress(self._sender, history, loop, chance, progress_seconds, self.flush)
         self._closing: deque[WatchStream] = deque()
         self._flush_scheduled = False
+        self._is_in_turn = False  # then `end_turn` flushes
         self.streams = 0
         self.watchers = 0
         self._stalled = 0
@@ -263,8 +264,15 @@ class WatchHub:
         self._catch_up.restart()
         self._activate(self._revision + 1)
 
+    def begin_turn(self) -> None:
+        self._is_in_turn = True
+
+    def end_turn(self) -> None:
+        self._is_in_turn = False
+        self.flush()
+
     def flush(self) -> None:
-        """Send the buffered messages. This runs at the end of a turn, and soon after any change."""
+        """Send the buffered messages. This runs at the end of a turn, and soon after a change outside one."""
         if self._live.dirty:
             self._sender.send(self._live, self._stall)
         elif self._sender.has_controls:
@@ -276,7 +284,7 @@ class WatchHub:
             self.flush()
 
     def _schedule_flush(self) -> None:
-        if not self._flush_scheduled:
+        if not self._flush_scheduled and not self._is_in_turn:
             self._flush_scheduled = True
             self._loop.call_soon(self._scheduled_flush)
 
