@@ -114,3 +114,16 @@ sys.stdout.write(python_message.GeneratedProtocolMessageType.__name__)
 """
     lines = python(tmp_path, setting + program)
     assert (lines[:2], lines[-1]) == (["cache/file", "False"], "GeneratedProtocolMessageType")
+
+
+def test_the_loops_load_without_ssl_and_others_can_still_use_it(tmp_path: Path) -> None:
+    setting = "from pyetcd.cli import fast_start; fast_start.CACHE = 'cache/file'\n"
+    python(tmp_path, setting + "fast_start.write_cache('cache/file')")
+    program = """
+fast_start.prepare()
+import asyncio, pyetcd.cli.etcd.run, pyetcd.loop
+print(pyetcd.loop.run(asyncio.to_thread(lambda: 'ssl' in sys.modules)))
+import ssl
+print(ssl.create_default_context().check_hostname)
+"""
+    assert python(tmp_path, setting + program) == ["False", "True"]

@@ -36,7 +36,16 @@ OPTIONAL = {
     "pyetcd.member.discovery",
     "pyetcd.proxy",
 }
-COSTLY = {"decimal", "email", "importlib.metadata", "multiprocessing", "pathlib", "shutil", "tracemalloc"}
+COSTLY = {
+    "decimal",
+    "email",
+    "google.protobuf.descriptor_pb2",
+    "importlib.metadata",
+    "multiprocessing",
+    "pathlib",
+    "shutil",
+    "tracemalloc",
+}
 LIBRARIES = {"bcrypt", "google", "sortedcontainers", "uvloop"}
 OWN_MODULES_MAX = 350  # each takes about 0.2 ms
 HOT_DATACLASSES = {

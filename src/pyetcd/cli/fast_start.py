@@ -20,7 +20,8 @@ PURE_PROTOBUF = "google.protobuf.internal.python_message"
 def prepare() -> None:
     gc.set_threshold(100_000)  # `host` resets it once the member is loaded
     use_huge_pages()
-    start_cache.use(CACHE)
+    if start_cache.use(CACHE):  # its writer has shown that these versions of the libraries need no `ssl`
+        _import_loops_without_ssl()
     _postpone(PURE_PROTOBUF)
 
 
@@ -28,11 +29,29 @@ def write_cache(path: str = CACHE) -> None:
     """Write the cache for this installation. `make setup`, `make run` and the tarball's build call this."""
 
     def load() -> None:
+        _import_loops_without_ssl()
         _postpone(PURE_PROTOBUF)
         for name in MEMBER:
             __import__(f"pyetcd.{name}")
 
     start_cache.write(path, load)
+
+
+def _import_loops_without_ssl() -> None:
+    """Import asyncio and uvloop without their TLS, because the wire has its own. Others may import `ssl`."""
+
+    class Absent:
+        def __getattr__(self, name: str) -> int:
+            return 0
+
+    modules: dict[str, object] = sys.modules  # type: ignore[assignment]
+    if "ssl" in modules:
+        return
+    modules["ssl"] = None  # asyncio supports a Python that lacks it
+    __import__("asyncio")
+    modules["ssl"] = Absent()  # uvloop only copies some of its names
+    __import__("uvloop")
+    del modules["ssl"]
 
 
 def _postpone(name: str) -> None:

@@ -8,6 +8,7 @@ the log after the last snapshot has entries that the older version does not unde
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import cache
 from typing import Final, Protocol
 
 from google.protobuf.descriptor import FieldDescriptor
@@ -15,17 +16,14 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd import logs
 from pyetcd.cluster.versions import STORAGE_FIRST, STORAGE_LAST, Version
-from pyetcd.proto.pool import Described, option
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.version_pb2 import etcd_version_field, etcd_version_msg
+from pyetcd.proto.version_marks import VERSIONS
 from pyetcd.storage.schema import META, STORAGE_VERSION
 
 # Raft's entry types for configuration changes, and the version that introduced each.
 CONF_CHANGES: Final = {1: Version(3, 0), 2: Version(3, 4)}
 
 _log = logs.get("cluster")
-
-_known: dict[str, Version | None] = {}  # keyed by full name; there are only a few hundred
 
 
 class CannotMigrate(Exception):
@@ -126,23 +124,17 @@ def _versions_in_entry(entry: LogEntry) -> Iterable[Version]:
 
 def _versions_in(message: Message) -> list[Version]:
     """Return the versions that introduced a message, its set fields and its nested messages."""
-    named = [_begun(message.DESCRIPTOR, etcd_version_msg)]
+    named = [_begun(message.DESCRIPTOR.full_name)]
     found: list[Version] = []
     for field, value in message.ListFields():
-        named.append(_begun(field, etcd_version_field))
+        named.append(_begun(field.full_name))
         if field.type == FieldDescriptor.TYPE_MESSAGE:
             for each in value if isinstance(value, Iterable) else [value]:
                 found += _versions_in(each)
     return found + [version for version in named if version is not None]
 
 
-def _begun(what: Described, extension: FieldDescriptor) -> Version | None:
-    """Return the version that introduced a message or field, if the `.proto` files give one.
-
-    The result is cached, because asking protobuf takes 20 times as long.
-    """
-    name = what.full_name
-    if name not in _known:
-        text = option(what, extension)
-        _known[name] = Version.parse(f"{text}.0") if text else None
-    return _known[name]
+@cache
+def _begun(name: str) -> Version | None:
+    """Return the version that introduced a message or field, if the `.proto` files give one."""
+    return Version.parse(f"{VERSIONS[name]}.0") if name in VERSIONS else None

@@ -73,5 +73,6 @@ class Shards(Generic[Key, Value]):
     def drop(self) -> Generator[None, None, None]:
         """Remove all entries, one part per step."""
         for part in self.parts:
-            part.clear()
-            yield
+            if part:
+                part.clear()
+                yield
