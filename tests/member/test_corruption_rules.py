@@ -37,6 +37,7 @@ class Compared:
         self.compactions = [KeyValueHash(5, 1, 4), KeyValueHash(6, 4, 8)]
         self.of_compactions: Mapping[int, Sequence[Told]] = {}
         self.by_time: Sequence[tuple[float, Sequence[Told]]] = ()  # until when, and what the others tell then
+        self.hash_seconds = 0.0  # for each member
         self.alarms: list[int] = []
         self.asked: list[int] = []
         self.asked_of_own: list[int] = []
@@ -54,6 +55,7 @@ class Compared:
 
     async def hash_kv_of_own(self, revision: int) -> KeyValueHash:
         self.asked_of_own.append(revision)
+        await asyncio.sleep(self.hash_seconds)
         if self.failures:
             raise self.failures.pop(0)
         return self.own.pop(0) if len(self.own) > 1 else self.own[0]
@@ -67,6 +69,7 @@ class Compared:
         answer = self.others[id] if answers is None else answers[id - 2]
         if isinstance(answer, Exception):
             raise answer
+        await asyncio.sleep(self.hash_seconds)
         return answer
 
     def initially(self) -> None:
@@ -99,6 +102,19 @@ def test_a_start_goes_on_and_says_whether_anybody_was_compared(
     Compared(*others).initially()
     logged = capfd.readouterr().err
     assert [each for each in (PASSED, LATE) if each in logged] == [word] * bool(word)
+
+
+@pytest.mark.parametrize(("other", "seconds"), [(told(7), 0.5), (CallFailed("refused"), 0.0)])
+def test_a_start_hashes_beside_its_peers_and_not_at_all_without_them(other: Told, seconds: float) -> None:
+    compared = Compared(other)
+    compared.hash_seconds = 0.5
+
+    async def timed() -> float:
+        began = asyncio.get_running_loop().time()
+        await compared.corruption.check_initially(1.0)
+        return asyncio.get_running_loop().time() - began
+
+    assert run(timed()) == pytest.approx(seconds, abs=0.05)
 
 
 def test_who_found_nobody_at_its_start_is_compared_later() -> None:

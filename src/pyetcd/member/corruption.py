@@ -39,6 +39,7 @@ from pyetcd.storage.bolt import DatabaseError
 
 UNREADABLE = (DatabaseError, BackendFailed, OSError)  # errors from reading this member's own data
 AGAIN_SECONDS = 1.0  # delay before a mismatch is checked again
+REFUSAL_SECONDS = 0.02  # peers that have not refused by then are hashing, so a starting member does too
 LATE_SECONDS = 30.0  # retry interval if the initial check found no peer to compare with
 
 _log = logs.get("member")
@@ -139,11 +140,16 @@ class Corruption:
 
     async def _agrees_now(self, timeout_seconds: float) -> bool | None:
         revision = self._revision()  # fixed once, because entries keep being applied
-        answers = await self._ask_all(revision, timeout_seconds)
+        asking = asyncio.create_task(self._ask_all(revision, timeout_seconds))
         own = None
-        if any(answer.hash is not None for answer in answers):
-            with suppress(errors.COMPACTED):  # compacted meanwhile, so nothing is left to compare
-                own = await self._hash_kv(revision)
+        try:
+            await asyncio.wait([asking], timeout=None if self._is_late else REFUSAL_SECONDS)
+            if not asking.done() or any(answer.hash is not None for answer in asking.result()):
+                with suppress(errors.COMPACTED):  # compacted meanwhile, so nothing is left to compare
+                    own = await self._hash_kv(revision)
+            answers = await asking
+        finally:
+            asking.cancel()
         found = [self._agrees_with(own, answer) for answer in answers]
         return False if False in found else True if True in found else None
 

@@ -256,6 +256,7 @@ class Writes:
         payload = request.SerializeToString()
         told = ""
         while True:
+            asked = self._clock()
             try:
                 await self.request(_RAFT.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER, payload, request)
                 return
@@ -265,7 +266,7 @@ class Writes:
                     told = error.message
                     _log.warn("failed to publish local member to cluster through raft", {"error": told})
             # A refusal may be immediate, and only other turns of the loop can remove its cause.
-            await asyncio.sleep(PUBLISH_RETRY_SECONDS)
+            await asyncio.sleep(max(asked + PUBLISH_RETRY_SECONDS - self._clock(), 0.0))
 
     async def send_alarm(self, alarm: AlarmRequest) -> None:
         await self.request(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm)
