@@ -12,7 +12,7 @@ from collections.abc import Iterable
 import grpc
 
 from bench.process import Threads
-from bench.programs import REPOSITORY, Programs
+from bench.programs import Programs
 from bench.servers import (
     GO,
     POLL_SECONDS,
@@ -50,7 +50,7 @@ class Member(Server):
 
     def _command(self) -> list[str]:
         client = f"http://{self.endpoint}"
-        executable = self._programs.etcd if self.kind == GO else REPOSITORY / ".venv" / "bin" / "etcd"
+        executable = self._programs.etcd if self.kind == GO else self._programs.pyetcd / "etcd"
         return [
             str(executable),
             f"--name={self.name}",
@@ -94,6 +94,9 @@ class Cluster:
 
     def cpu_seconds(self) -> float:
         return sum(member.cpu_seconds() for member in self.members)
+
+    def kernel_seconds(self) -> float:
+        return sum(member.kernel_seconds() for member in self.members)
 
     def thread_seconds(self) -> Threads:
         return {thread: used for member in self.members for thread, used in member.thread_seconds().items()}

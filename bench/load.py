@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
-from bench.process import Threads, busiest
+from bench.process import Threads, busiest, cpu_seconds
 from bench.programs import Programs
 
 
@@ -24,6 +24,7 @@ class System(Protocol):
         """Return the CPU time that all its processes have used so far."""
         ...
 
+    def kernel_seconds(self) -> float: ...
     def thread_seconds(self) -> Threads: ...
 
 
@@ -44,6 +45,8 @@ class Sample:
     extra: float
     max_us: float = 0.0
     busiest_seconds: dict[str, float] = field(default_factory=dict)  # by thread name
+    kernel_seconds: float = 0.0  # the system time within `cpu_seconds`
+    load_seconds: float = 0.0  # the load generator's own CPU time
 
     @property
     def throughput(self) -> float:
@@ -70,6 +73,8 @@ def run(
     for name, value in options.items():
         command += [f"-{name.replace('_', '-')}", f"{value:g}" if isinstance(value, float) else str(value)]
     marks: dict[str, float] = {}
+    kernel: dict[str, float] = {}
+    load: dict[str, float] = {}
     threads: dict[str, Threads] = {}
     result = ""
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
@@ -79,6 +84,7 @@ def run(
             word = line.strip()
             if word in ("begin", "end"):
                 marks[word], threads[word] = server.cpu_seconds(), server.thread_seconds()
+                kernel[word], load[word] = server.kernel_seconds(), cpu_seconds(process.pid)
             elif word == "held":
                 on_held()
             else:
@@ -87,7 +93,12 @@ def run(
     if process.returncode != 0 or not result:
         raise LoadFailed(f"{workload} against {server.kind}: {complaint or process.returncode}")
     sample = parse_result(result, marks["end"] - marks["begin"])
-    return replace(sample, busiest_seconds=busiest(threads["begin"], threads["end"]))
+    return replace(
+        sample,
+        busiest_seconds=busiest(threads["begin"], threads["end"]),
+        kernel_seconds=kernel["end"] - kernel["begin"],
+        load_seconds=load["end"] - load["begin"],
+    )
 
 
 def parse_result(line: str, cpu: float) -> Sample:

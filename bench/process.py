@@ -27,6 +27,11 @@ def cpu_seconds(pid: int) -> float:
     return parse_cpu_ticks(Path(f"/proc/{pid}/stat").read_text()) / _TICKS_PER_SECOND
 
 
+def kernel_seconds(pid: int) -> float:
+    """The system time within `cpu_seconds`."""
+    return parse_ticks(Path(f"/proc/{pid}/stat").read_text())[1] / _TICKS_PER_SECOND
+
+
 def thread_seconds(pid: int) -> Threads:
     """Return the user and system time of each thread so far."""
     found: Threads = {}
@@ -74,9 +79,13 @@ def anonymous_bytes(pid: int) -> int:
 
 
 def parse_cpu_ticks(stat: str) -> int:
-    """utime + stime of a /proc/PID/stat line. The name in it may hold blanks and parentheses itself."""
+    return sum(parse_ticks(stat))
+
+
+def parse_ticks(stat: str) -> tuple[int, int]:
+    """utime and stime of a /proc/PID/stat line. The name in it may hold blanks and parentheses itself."""
     fields = stat[stat.rindex(")") + 2 :].split()
-    return int(fields[11]) + int(fields[12])
+    return int(fields[11]), int(fields[12])
 
 
 def parse_anonymous_bytes(status: str) -> int:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from bench.results import Comparison, Run, Verdict, judge_all
 from bench.servers import GO, PYETCD
-from bench.workloads import CPU, LABELS, LOOP, P50, P99, TARGETS, THROUGHPUT, WIRE
+from bench.workloads import CPU, KERNEL, LABELS, LOAD, LOOP, P50, P99, TARGETS, THROUGHPUT, WIRE
 
 FULL_KEYS = 1_000_000
 
@@ -56,6 +56,7 @@ def as_markdown(run: Run, picture: str) -> str:
     threaded = [one for one in repeated if LOOP in one.figures[PYETCD]]
     if threaded:
         lines += ["## Threads of pyetcd", "", *_threads(threaded), ""]
+        lines += ["## Shares of the cores", "", *_shares(threaded, machine.cores), ""]
     other = [
         (one, metric) for one in run.comparisons for metric in one.metrics if metric not in _OPERATION_METRICS
     ]
@@ -123,6 +124,23 @@ def _threads(comparisons: Sequence[Comparison]) -> list[str]:
     for one in comparisons:
         loop, wire = figure(one.median(PYETCD, LOOP)), figure(one.median(PYETCD, WIRE))
         lines.append(f"| {one.title} | {loop} | {wire} |")
+    return lines
+
+
+def _shares(comparisons: Sequence[Comparison], cores: int) -> list[str]:
+    lines = [
+        "µs per operation against pyetcd, over all cores. Idle cores wait for the disk or for a wake-up. The "
+        "last two columns give the best ratios that pyetcd could reach if its own code took no time.",
+        "",
+        "| workload | own code | kernel | load generator | idle | throughput at most | CPU at least |",
+        "| --- " + "| ---: " * 6 + "|",
+    ]
+    for one in comparisons:
+        cpu, kernel, load = (one.median(PYETCD, metric) for metric in (CPU, KERNEL, LOAD))
+        idle = cores * 1e6 / one.median(PYETCD, THROUGHPUT) - cpu - load
+        cells = [figure(max(part, 0.0)) for part in (cpu - kernel, kernel, load, idle)]
+        least = kernel / go if (go := one.median(GO, CPU)) else math.inf
+        lines.append(f"| {one.title} | {' | '.join(cells)} | {one.ceiling(cores):.2f}× | {least:.2f}× |")
     return lines
 
 

@@ -11,7 +11,7 @@ from bench.load import Sample
 from bench.machine import Machine
 from bench.process import MAIN_THREAD, WIRE_THREAD
 from bench.servers import GO, KINDS, PYETCD
-from bench.workloads import CPU, HIGHER_IS_BETTER, LOOP, P50, P99, THROUGHPUT, WIRE, Target
+from bench.workloads import CPU, HIGHER_IS_BETTER, KERNEL, LOAD, LOOP, P50, P99, THROUGHPUT, WIRE, Target
 
 Figures = dict[str, list[float]]
 """Metric → one value a round."""
@@ -37,6 +37,8 @@ class Comparison:
         if WIRE_THREAD in sample.busiest_seconds and sample.ops:
             for metric, name in ((LOOP, MAIN_THREAD), (WIRE, WIRE_THREAD)):
                 self.note(kind, metric, sample.busiest_seconds[name] / sample.ops * 1e6)
+            self.note(kind, KERNEL, sample.kernel_seconds / sample.ops * 1e6)
+            self.note(kind, LOAD, sample.load_seconds / sample.ops * 1e6)
         if sample.p50_us:
             self.note(kind, P50, sample.p50_us)
             self.note(kind, P99, sample.p99_us)
@@ -53,6 +55,18 @@ class Comparison:
         """pyetcd's median divided by Go's; infinite if Go's is 0."""
         go = self.median(GO, metric)
         return self.median(PYETCD, metric) / go if go else float("inf")
+
+    def ceiling(self, cores: int) -> float:
+        """The highest throughput ratio that pyetcd could reach if its own code took no time.
+
+        An operation would then be shorter by at most that time. The kernel and the load generator would still
+        need their share of the cores.
+        """
+        kernel = self.median(PYETCD, KERNEL)
+        own = self.median(PYETCD, CPU) - kernel
+        shortened = 1e6 / self.median(PYETCD, THROUGHPUT) - own
+        least = max(shortened, (kernel + self.median(PYETCD, LOAD)) / cores)
+        return 1e6 / least / self.median(GO, THROUGHPUT) if least > 0 else float("inf")
 
     @property
     def noise(self) -> float | None:

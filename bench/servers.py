@@ -17,7 +17,7 @@ import time
 from contextlib import nullcontext
 from pathlib import Path
 
-from bench.process import Threads, cpu_seconds, thread_seconds, throttled
+from bench.process import Threads, cpu_seconds, kernel_seconds, thread_seconds, throttled
 from bench.programs import Programs
 
 QUOTA_BYTES = 8 << 30
@@ -57,6 +57,9 @@ class Server:
 
     def cpu_seconds(self) -> float:
         return cpu_seconds(self.pid)
+
+    def kernel_seconds(self) -> float:
+        return kernel_seconds(self.pid)
 
     def thread_seconds(self) -> Threads:
         return thread_seconds(self.pid)

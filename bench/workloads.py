@@ -16,6 +16,7 @@ THROUGHPUT, P50, P99, CPU = "throughput", "p50_us", "p99_us", "cpu_us"
 MEMORY, RESTART, LATE, ELECTION = "memory_mib", "restart_s", "late_s", "election_s"
 START, DURATION, WORK, SLOWEST = "start_s", "duration_s", "cpu_s", "slowest_ms"
 LOOP, WIRE = "loop_us", "wire_us"  # CPU per operation in these threads; only pyetcd has them
+KERNEL, LOAD = "kernel_us", "load_us"  # per operation: pyetcd's system time, and the load generator's CPU
 HIGHER_IS_BETTER = frozenset({THROUGHPUT})
 
 LABELS = {

@@ -138,6 +138,22 @@ def test_the_report_shows_the_busiest_loop_and_wire() -> None:
     assert "| put, 64 clients | 5.00 | 2.50 |" in as_markdown(a_run(comparison), "x.png")
 
 
+@pytest.mark.parametrize(
+    ("load_seconds", "row"),
+    [
+        (0.2, "| put | 200 | 100 | 100 | 600 | 3.33× | 0.10× |"),  # 500 µs shrink to 300
+        (1.4, "| put | 200 | 100 | 700 | 0.00 | 2.50× | 0.10× |"),  # 800 µs remain for two cores
+    ],
+)
+def test_the_report_bounds_what_faster_code_could_gain(load_seconds: float, row: str) -> None:
+    comparison = Comparison("put-1", "put")
+    comparison.note_sample(GO, sample(1000, 1.0, 1.0))
+    threads = {MAIN_THREAD: 0.4, WIRE_THREAD: 0.2}
+    shares = {"busiest_seconds": threads, "kernel_seconds": 0.2, "load_seconds": load_seconds}
+    comparison.note_sample(PYETCD, replace(sample(2000, 1.0, 0.6), **shares))
+    assert row in as_markdown(a_run(comparison), "picture.png").splitlines()
+
+
 def test_the_report_counts_operations_that_failed() -> None:
     comparison = puts()
     comparison.note_sample(PYETCD, sample(10, 1.0, 0.1, errors=7))
