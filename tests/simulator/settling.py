@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from simulator.run import Run
 
 LEADER_SECONDS = 5.0
+STOP_SECONDS = 10.0  # a leader tries for 7 s to hand over
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
@@ -76,6 +77,9 @@ class Settling:
 
     def check(self) -> None:
         run, cluster = self._run, self.cluster
+        # A member that is still obeying a SIGTERM is a fault that has not ended. The quorum may need it.
+        if not cluster.until(self._have_stopped, STOP_SECONDS):
+            raise Violation(f"{STOP_SECONDS} s after all is sound a member has not obeyed its SIGTERM")
         if not cluster.until(self._has_leader, LEADER_SECONDS):
             raise Violation(f"{LEADER_SECONDS} s after all is sound nobody leads")
         self._ask(run.operator.call_off, "the end of a downgrade")
@@ -126,6 +130,9 @@ class Settling:
         for *_, line in self.cluster.lines:
             if b"failed to archive" in line and not any(text in line for text in (*OF_DISKS, b"abandoned")):
                 raise Violation(f"the archive has failed: {line.decode()}")
+
+    def _have_stopped(self) -> bool:
+        return not any(machine.is_up and machine.is_ending for machine in self.cluster.machines)
 
     def _has_leader(self) -> bool:
         """Whether a majority follows the same running member."""
