@@ -18,6 +18,7 @@ from bench.workloads import (
     SLOW_START,
     SLOW_START_TITLE,
     START,
+    STARTS_PER_ROUND,
     TOGETHER,
     TOGETHER_TITLE,
 )
@@ -33,7 +34,7 @@ def throttled(settings: Settings) -> Comparison:
 
 def _alone(settings: Settings, comparison: Comparison, cores: float | None) -> Comparison:
     for number in range(1, settings.rounds + 1):
-        for kind in KINDS:
+        for kind in KINDS * STARTS_PER_ROUND:
             server = Server(kind, settings.programs)
             try:
                 _note(settings, comparison, number, kind, server.start(cores))

@@ -124,6 +124,7 @@ FIRST_START = "start"
 FIRST_START_TITLE = "one member in an empty directory"
 SLOW_START = "start-throttled"
 SLOW_START_TITLE = "one member in an empty directory, at a tenth of a core"
+STARTS_PER_ROUND = 12  # Go waits for a random election timeout, so it takes many
 
 LARGE = {
     "memory-fresh": "memory of an empty member",
