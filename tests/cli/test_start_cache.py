@@ -77,6 +77,12 @@ except KeyError:
     assert "    raise KeyError('in the part')" in lines
 
 
+def test_a_module_that_puts_another_in_its_place_is_cached_too(folder: Path) -> None:
+    (folder / "packages/sample/alias.py").write_text("import sys\nsys.modules[__name__] = sys.modules['os']")
+    python(folder, "start_cache.write('cache/file', lambda: __import__('sample.alias'))")
+    assert python(folder, USE + "from sample import alias; print(alias.__name__, opened)")[-1] == "os []"
+
+
 def cut_short(folder: Path) -> None:
     cache = folder / "cache" / "file"
     cache.write_bytes(cache.read_bytes()[:-100])

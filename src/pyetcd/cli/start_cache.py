@@ -13,7 +13,13 @@ import marshal
 import mmap
 import os
 import sys
-from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader, SourcelessFileLoader
+from importlib.machinery import (
+    ExtensionFileLoader,
+    ModuleSpec,
+    PathFinder,
+    SourceFileLoader,
+    SourcelessFileLoader,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -60,7 +66,10 @@ def write(path: str, load: Callable[[], object]) -> None:
     stamps: dict[str, tuple[int, int]] = {}
     for name in sorted(sys.modules.keys() - before):
         spec = getattr(sys.modules[name], "__spec__", None)
-        if spec is None or spec.name != name:
+        if spec is not None and spec.name != name:  # it has put another module in its place
+            package = sys.modules.get(name.rpartition(".")[0])
+            spec = PathFinder.find_spec(name, getattr(package, "__path__", []))
+        if spec is None:
             continue
         if isinstance(spec.loader, SourceFileLoader | SourcelessFileLoader | ExtensionFileLoader):
             if HAS_SOURCES:  # a new native module, which hides its source, changes the folder
