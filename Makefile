@@ -12,10 +12,10 @@ PYTHON := $(shell find src/pyetcd -name '*.py')
 BYTECODE = $(PY) -m compileall -q src/pyetcd && $(PY) -Ic 'from pyetcd.cli.fast_start import write_cache; write_cache()'
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-proof lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-coverage simulate-proof lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
 
 run:  ## serve etcd on port 2379 (data in ./default.etcd), set up in a hurry where `make setup` has not run
 	@scripts/setup --quick
@@ -60,6 +60,9 @@ fuzz: setup  ## feed changed bytes to all that faces the network, SECONDS long
 simulate: SECONDS = 60
 simulate: simulator  ## simulate clusters with faults in virtual time, SECONDS long
 	$(PY) tests/simulator $(SECONDS) $(ARGS)
+
+simulate-coverage: $(STAMP)  ## list the branches that random runs do not take in SECONDS
+	$(PY) tests/simulator/coverage_report.py $(SECONDS) $(ARGS)
 
 simulate-proof: simulator  ## put known defects into a copy of the code: the simulator must find each
 	$(PY) tests/simulator/proof.py $(ARGS)
