@@ -22,6 +22,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.cli.etcdctl.metrics": ("pyetcd.explore.metrics", {}),
     "pyetcd.member.elsewhere": ("pyetcd.member.leader_leases", {"Elsewhere": "LeaderLeases"}),
     "pyetcd.member.late": ("pyetcd.member.token_waits", {"LateTokens": "TokenWaits"}),
+    "pyetcd.member.receipts": ("pyetcd.member.inquiries", {"Receipts": "Inquiries"}),
     "pyetcd.member.serving": ("pyetcd.member.peer_service", {"Serving": "PeerService"}),
     "pyetcd.member.snapshots": ("pyetcd.member.retention", {}),
     "pyetcd.mvcc.membership": ("pyetcd.mvcc.births_and_deaths", {"Membership": "BirthsAndDeaths"}),

@@ -10,9 +10,6 @@ from cluster_load import Load
 from conftest import ROUNDS, Start
 from programs import GO, OURS
 
-from pyetcd.api.lock_queue import created_at, first_in
-from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest, TxnResponse
-
 both_ways = pytest.mark.parametrize(
     ("some", "other"), [(GO, OURS), (OURS, GO)], ids=["ours joins", "go joins"]
 )
@@ -84,10 +81,6 @@ def test_a_follower_of_the_other_kind_far_behind_is_caught_up_by_a_snapshot(
         load.wait_writes(20)
         lease = grant(leader.client, 600)
         behind.kill()
-        take = TxnRequest(compare=[created_at(b"lock/1", 0)])  # our snapshot carries its receipt
-        take.success.add().request_put.MergeFrom(PutRequest(key=b"lock/1", lease=lease))
-        take.success.add().request_range.MergeFrom(first_in(b"lock/"))
-        assert cluster.members[2].client.ask("KV/Txn", take, TxnResponse).succeeded
         for number in range(500):
             leader.client.put(b"many/%d" % (number % 50), b"%d" % number, lease if number % 7 == 0 else 0)
         cluster.restart(behind)

@@ -1,5 +1,4 @@
-"""A client whose lock or campaign request failed keeps no place in the queue, and removes no other
-client's."""
+"""A member releases the place of a caller who has left, but never where a retry may have won it."""
 
 from __future__ import annotations
 
@@ -10,12 +9,21 @@ from pathlib import Path
 import pytest
 from google.protobuf.message import Message
 from virtual_time import run
-from whole_members import Served, Three, three_members, until
+from whole_members import Served, Three, delete, put, three_members, until
 
+from pyetcd.api.local_client import LocalClient
+from pyetcd.api.lock_queue import created_at, only_if
 from pyetcd.proto.election_pb2 import CampaignRequest, CampaignResponse
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse, UnlockRequest, UnlockResponse
-from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseGrantResponse
+from pyetcd.proto.rpc_pb2 import (
+    LeaseGrantRequest,
+    LeaseGrantResponse,
+    PutRequest,
+    RequestOp,
+    TxnRequest,
+    TxnResponse,
+)
 
 LOCK = "/v3lockpb.Lock/Lock"
 CAMPAIGN = "/v3electionpb.Election/Campaign"
@@ -41,6 +49,24 @@ async def line(three: Three) -> list[bytes]:
     """The keys in it, once nothing moves any more."""
     await asyncio.sleep(2)
     return [kv.key for kv in (await three.leader()).content()]
+
+
+def begin(served: Served, path: str, request: Message) -> int:
+    call = served.clients.begin(path, request)
+    served.clients.turn()
+    return call
+
+
+def give_up(served: Served, call: int) -> None:
+    served.clients.give_up(call)
+    served.clients.turn()
+
+
+async def retry_as_etcd_does(served: Served, finds: bool = True) -> None:
+    """Ask for the place of lease 7 with a transaction that leaves an existing key alone."""
+    create = RequestOp(request_put=PutRequest(key=b"l/7", value=b"v", lease=7))
+    take = only_if(created_at(b"l/7", 0), create)
+    assert (await served.clients.ask("/etcdserverpb.KV/Txn", take, TxnResponse)).succeeded != finds
 
 
 def others(three: Three, *members: Served) -> list[Served]:
@@ -69,45 +95,150 @@ def test_a_place_asked_for_without_a_leader_and_given_up_is_never_taken(
 
 
 @SERVICES
-@pytest.mark.parametrize(
-    ("seconds", "says_so"),
-    [(2, True), (20, True), (20, False)],
-    ids=["cancelled", "cancelled long ago", "told of a timeout"],
-)
-def test_a_place_whose_request_was_out_of_reach_is_given_back(
-    tmp_path: Path,
-    path: str,
-    request_of: RequestOf,
-    response: type[Message],
-    seconds: float,
-    says_so: bool,
+@pytest.mark.parametrize("has_predecessor", [False, True], ids=["first at once", "first by then"])
+def test_a_retry_that_wins_without_writing_keeps_its_key(
+    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message], has_predecessor: bool
 ) -> None:
-    """It is in the log of a leader that has lost the others, and is committed once they are back."""
+    """The member that was asked first hears nothing of the others meanwhile."""
 
     async def work() -> None:
         async with three_members(tmp_path) as three:
             await grant(three)
             leader = await three.leader()
-            three.network.isolated.update(each.member.id for each in three.members)
-            call = leader.clients.begin(path, request_of(7))
-            leader.clients.turn()
-            last = leader.member.consensus.node.last_index
-            if says_so:
-                await asyncio.sleep(0.5)
-                leader.clients.give_up(call)
-                leader.clients.turn()
-            else:
-                with pytest.raises(EtcdError, match="request timed out"):
-                    await leader.clients.answer(call, response)
-            await asyncio.sleep(seconds)
-            # Of these two only the one whose log has the request can lead.
-            three.network.isolated.remove(leader.member.id)
-            three.network.isolated.pop()
-            while leader.member.applied_index <= last:
-                await asyncio.sleep(0.01)
+            slow = others(three, leader)[0]
+            if has_predecessor:
+                await leader.clients.ask(path, request_of(8), response)
+            call = begin(slow, path, request_of(7))
+            node = leader.member.consensus.node
+            last = node.last_index
+            await (line(three) if has_predecessor else until(lambda: node.last_index > last, pause_seconds=0))
+            three.network.isolated.add(slow.member.id)
+            await delete(leader.member, b"l/8")
+            await retry_as_etcd_does(leader)
+            three.network.heal()
+            give_up(slow, call)
             await three.heal()
-            assert await line(three) == []
-            assert leader.member.store.revision == 3, "it had been there"
+            assert await line(three) == [b"l/7"]
+
+    run(work())
+
+
+@SERVICES
+def test_a_place_stays_if_it_becomes_first_while_its_release_is_on_the_way(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str, request_of: RequestOf, response: type[Message]
+) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path) as three:
+            await grant(three)
+            leader = await three.leader()
+            await leader.clients.ask(path, request_of(8), response)
+            call = begin(leader, path, request_of(7))
+            await line(three)
+            txn = LocalClient.txn
+
+            async def overtaken(client: LocalClient, request: TxnRequest) -> TxnResponse:
+                await delete(leader.member, b"l/8")
+                await retry_as_etcd_does(leader)
+                return await txn(client, request)
+
+            monkeypatch.setattr(LocalClient, "txn", overtaken)
+            give_up(leader, call)
+            assert await line(three) == [b"l/7"]
+
+    run(work())
+
+
+@SERVICES
+@pytest.mark.parametrize("writes", [0, 60], ids=["seen in the log", "skipped by a snapshot"])
+def test_a_retry_that_waits_without_writing_keeps_its_key(
+    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message], writes: int
+) -> None:
+    """etcd's Campaign would go on to lead without a key."""
+
+    async def work() -> None:
+        async with three_members(tmp_path, snapshot_count=20, snapshot_catchup_entries=5) as three:
+            await grant(three)
+            leader = await three.leader()
+            slow = others(three, leader)[0]
+            await leader.clients.ask(path, request_of(8), response)
+            call = begin(slow, path, request_of(7))
+            await line(three)
+            three.network.isolated.add(slow.member.id)
+            await retry_as_etcd_does(leader)
+            for _ in range(writes):
+                await put(leader.member, b"l/8", b"")
+            await asyncio.sleep(0.5)
+            three.network.heal()
+            give_up(slow, call)
+            await three.heal()
+            assert await line(three) == [b"l/7", b"l/8"]
+
+    run(work())
+
+
+def test_a_candidate_that_comes_late_leaves_the_place_to_the_one_that_waits_there(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path) as three:
+            await grant(three)
+            leader = await three.leader()
+            await leader.clients.ask(CAMPAIGN, CampaignRequest(name=b"l", lease=8), CampaignResponse)
+            await retry_as_etcd_does(leader, finds=False)
+            call = begin(leader, CAMPAIGN, CampaignRequest(name=b"l", lease=7, value=b"v"))
+            await line(three)
+            give_up(leader, call)
+            assert await line(three) == [b"l/7", b"l/8"]
+
+    run(work())
+
+
+@SERVICES
+def test_who_has_lost_its_key_while_waiting_does_not_win(
+    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
+) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path) as three:
+            await grant(three)
+            leader = await three.leader()
+            await leader.clients.ask(path, request_of(8), response)
+            call = begin(leader, path, request_of(7))
+            for key in await line(three):
+                await delete(leader.member, key)
+            with pytest.raises(EtcdError, match=r"session is expired|not leader"):
+                await leader.clients.answer(call, response)
+
+    run(work())
+
+
+@SERVICES
+@pytest.mark.parametrize("pause_seconds", [0, 0.0005, 0.001, 0.002, 0.004, 0.1])
+@pytest.mark.parametrize("stays", [True, False], ids=["wins", "gives up too"])
+def test_a_retry_at_the_same_member_takes_the_place_over(
+    tmp_path: Path,
+    path: str,
+    request_of: RequestOf,
+    response: type[Message],
+    pause_seconds: float,
+    stays: bool,
+) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path) as three:
+            await grant(three)
+            leader = await three.leader()
+            asked = others(three, leader)[0]
+            await leader.clients.ask(path, request_of(8), response)
+            call = begin(asked, path, request_of(7))
+            await line(three)
+            give_up(asked, call)
+            await asyncio.sleep(pause_seconds)
+            call = begin(asked, path, request_of(7))
+            assert await line(three) == [b"l/7", b"l/8"]
+            if stays:
+                await delete(leader.member, b"l/8")
+                await asked.clients.answer(call, response)
+            else:
+                give_up(asked, call)
+            assert await line(three) == [b"l/7" if stays else b"l/8"]
+            assert not asked.member.inquiries.counts
 
     run(work())
 
@@ -193,6 +324,7 @@ def test_the_next_in_line_gets_the_lock_of_one_that_has_given_up_waiting(tmp_pat
             await asyncio.sleep(1)
             two.clients.give_up(gives_up)
             two.clients.turn()
+            assert b"l/7" not in await line(three)
             await one.clients.ask("/v3lockpb.Lock/Unlock", UnlockRequest(key=held.key), UnlockResponse)
             assert (await three_.clients.answer(waits, LockResponse)).key == b"l/8"
 

@@ -17,7 +17,6 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.member import retention, snapshot_out
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
-from pyetcd.member.receipts import Receipts
 from pyetcd.member.snapshot_in import Incoming
 from pyetcd.peer.seams import Refused
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
@@ -123,7 +122,7 @@ def test_a_file_is_not_closed_under_a_write_whose_sender_has_gone(tmp_path: Path
         files, place = Gated(), DataDir(str(tmp_path))
         (tmp_path / "member" / "snap").mkdir(parents=True)
         with ThreadPoolExecutor(4) as executor:
-            incoming = Incoming(files, place, executor, Receipts())
+            incoming = Incoming(files, place, executor)
             files.stops = lambda what: what.startswith("write")
             sink = incoming.receive(snapshot(7))
             writing = asyncio.ensure_future(sink.write(b"x"))

@@ -169,25 +169,6 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="given_up_as_the_leader_returns",
     ),
     _defect(
-        "a lock belongs to a client that was told it has it not",
-        (
-            "api/lock_places.py",
-            "if taken.succeeded:\n            self._give_back(wish, taken.header.revision)",
-            "pass",
-        ),
-        (
-            "api/lock_places.py",
-            "if not stays and self._told.get(key) != created:",
-            "if False:",
-        ),
-        schedule="lock_that_was_given_up",
-    ),
-    _defect(
-        "a snapshot hides from a member that it has taken a lock for a client that left",
-        ("member/snapshot_out.py", "message.context = self._receipts.encode()", "pass"),
-        schedule="lock_that_was_given_up_before_a_snapshot",
-    ),
-    _defect(
         "the loop waits for the file that it logs to",
         ("cli/etcd/run.py", "    undo.enter_context(logs.aside())\n", ""),
         schedule="slow_file_of_the_log",

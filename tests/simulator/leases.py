@@ -3,7 +3,6 @@
 * A lease does not expire early: its key lives for at least the returned TTL after the renewal was sent.
 * A lock has one holder at a time. A client holds it from the response until it unlocks, or until its lease
   may have expired.
-* A client whose Lock call failed does not block others, even if it keeps its lease alive.
 """
 
 from __future__ import annotations
@@ -28,7 +27,6 @@ from simulator.client import CallFailed, Stream, unary
 from simulator.load import Watcher
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
-from simulator.wire import GrpcCall
 
 LOCK = b"the lock"
 CLOCK_ERROR = 0.01  # tolerated drift between the clocks of clients and members, in percent
@@ -43,20 +41,6 @@ class Held:
     until: float
 
 
-@dataclass(frozen=True, slots=True)
-class Loser:
-    """A client that gave up waiting for the lock but kept its lease."""
-
-    held: Held
-    member: Machine
-    asked: Surroundings  # the member process that it called
-    call: GrpcCall
-
-    def counts(self) -> bool:
-        """Whether the member must clean up: it has neither restarted nor granted the lock."""
-        return self.member.around is self.asked and not self.call.was_answered
-
-
 class Holder:
     """Takes leases, keeps them for a while, and asks for the lock with some."""
 
@@ -68,7 +52,6 @@ class Holder:
         self._count = 0
         self.keys: dict[bytes, Held] = {}  # keys attached to leases
         self.locked: list[tuple[float, float]] = []  # from when to when this client surely held the lock
-        self._losers: list[Loser] = []
         self.is_stopped = False
 
     def _now(self) -> float:
@@ -85,14 +68,6 @@ class Holder:
             except CallFailed:
                 pause = 0.5 * self._random.random()
             await asyncio.sleep(pause)
-
-    async def keep_losers(self) -> None:
-        """Keep renewing the leases of clients that did not get the lock, until the run ends."""
-        while True:
-            self._losers = [loser for loser in self._losers if loser.counts()]
-            for loser in self._losers:
-                await self._renew(loser.held)
-            await asyncio.sleep(0.9)
 
     async def _once(self) -> None:
         ttl = self._random.choice((2, 3, 5))
@@ -122,14 +97,7 @@ class Holder:
     async def _lock(self, held: Held) -> None:
         request = LockRequest(name=LOCK, lease=held.id)
         timeout = self._random.choice((0.5, 2.0, 8.0))
-        member = self._random.choice(self._members)
-        asked, path = member.around, "/v3lockpb.Lock/Lock"
-        try:
-            answer = await unary(self._around, member.client_address, path, request, LockResponse, timeout)
-        except CallFailed as error:
-            if asked is not None and error.call is not None and not self._losers:
-                self._losers.append(Loser(held, member, asked, error.call))
-            raise
+        answer = await unary(self._around, self._any(), "/v3lockpb.Lock/Lock", request, LockResponse, timeout)
         begun = self._now()
         await asyncio.sleep(self._random.random())
         ended = min(self._now(), held.until)

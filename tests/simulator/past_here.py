@@ -289,95 +289,6 @@ async def write_that_was_given_up_in_silence(stage: Stage) -> None:
         assert await stage.get(leader, b"key") is None
 
 
-async def lock_that_was_given_up(stage: Stage) -> None:
-    """An abandoned Lock call leaves the lock free although its lease lives on, whether its proposal or only
-    the leader's response was held up."""
-    leader = await stage.leader()
-    follower = stage.others(leader)[0]
-    network = stage.cluster.network
-    for links in (
-        [(leader.name, follower.name)],
-        [(follower.name, leader.name), (leader.name, follower.name)],
-    ):
-        path = "/etcdserverpb.Lease/LeaseGrant"
-        lease = (await stage.ask(leader, path, LeaseGrantRequest(TTL=600), LeaseGrantResponse)).ID
-        network.cut(links)
-        lock, path = LockRequest(name=b"lock", lease=lease), "/v3lockpb.Lock/Lock"
-        assert await failure_of(stage.ask(follower, path, lock, LockResponse, 0.7))
-        network.mend(links)
-        await asyncio.sleep(3.0)
-        held = await stage.ask(leader, path, LockRequest(name=b"lock"), LockResponse)
-        await stage.delete(leader, held.key)
-
-
-async def lock_that_was_given_up_before_a_snapshot(stage: Stage) -> None:
-    """A member that skips an abandoned Lock call's entry by a snapshot releases the key that the call created
-    or rewrote. It leaves a key alone that the client has created through another member."""
-    leader = await stage.leader()
-    follower = stage.others(leader)[0]
-    path, grant = "/v3lockpb.Lock/Lock", LeaseGrantRequest(TTL=600)
-    lease = (await stage.ask(leader, "/etcdserverpb.Lease/LeaseGrant", grant, LeaseGrantResponse)).ID
-    lock, key = LockRequest(name=b"lock", lease=lease), b"lock/%x" % lease
-    deaf = [(leader.name, follower.name)]
-
-    async def catch_up() -> None:
-        for _ in range(60):
-            await stage.put(leader, b"key")
-        await asyncio.sleep(0.3)
-        stage.heal(follower, deaf)
-        await asyncio.sleep(3.0)
-
-    async def give_up() -> None:
-        stage.cluster.network.cut(deaf)
-        assert await failure_of(stage.ask(follower, path, lock, LockResponse, 0.3))
-        assert await stage.get(leader, key) is not None
-
-    await give_up()
-    await catch_up()
-    assert await stage.get(leader, key) is None, "the created key stays"
-
-    await give_up()
-    for _ in range(60):
-        await stage.put(leader, b"key")
-    await asyncio.sleep(1.0)
-    links = stage.cut_off(follower)
-    for machine in stage.others(follower):
-        machine.lose_power()
-        stage.start_again(machine)
-    leader = await stage.leader(*stage.others(follower))
-    await stage.serves()
-    stage.heal(follower, [*deaf, *links])
-    await asyncio.sleep(5.0)
-    assert await stage.get(leader, key) is None, "the receipt is lost in a restart"
-    leader = await stage.leader()
-    follower = stage.others(leader)[0]
-    deaf = [(leader.name, follower.name)]
-
-    await stage.ask(leader, path, lock, LockResponse)
-    await give_up()
-    await catch_up()
-    assert await stage.get(leader, key) is not None, "the holder has lost its key"
-
-    for is_first in (True, False):
-        if not is_first:
-            await stage.delete(leader, key)
-            await stage.ask(leader, path, LockRequest(name=b"lock"), LockResponse)
-        created = await stage.put(leader, key)
-        assert follower.member is not None
-        await asyncio.sleep(0.3)
-        asking = asyncio.ensure_future(failure_of(stage.ask(follower, path, lock, LockResponse, 0.3)))
-        applied = follower.member.applied_index
-        while follower.member.applied_index == applied:  # until the call has found the key
-            await asyncio.sleep(0.00002)
-        stage.cluster.network.cut(deaf)
-        assert await asking
-        rewritten = await stage.get(leader, key)
-        assert rewritten is not None
-        assert rewritten.mod_revision > created
-        await catch_up()
-        assert (await stage.get(leader, key) is not None) == is_first
-
-
 async def lock_that_was_given_up_while_a_role_changed(stage: Stage) -> None:
     """The member releases an abandoned place even if the caller's auth revision has become outdated."""
     await stage.enable_users(b"own")
@@ -399,6 +310,7 @@ async def lock_that_was_given_up_while_a_role_changed(stage: Stage) -> None:
         revoke = AuthRoleRevokePermissionRequest(role="some", key=b"key")
         path = "/etcdserverpb.Auth/RoleRevokePermission"
         await stage.ask(leader, path, revoke, AuthRoleRevokePermissionResponse)
+    await asyncio.sleep(3.0)  # a place that has become first is not released
     await stage.delete(leader, held.key)
     await stage.ask(leader, lock, LockRequest(name=b"lock"), LockResponse)
 
@@ -527,11 +439,6 @@ SCHEDULES = (
     Schedule(write_that_was_given_up),
     Schedule(write_that_was_given_up_in_silence),
     Schedule(given_up_as_the_leader_returns),
-    Schedule(lock_that_was_given_up),
-    Schedule(
-        lock_that_was_given_up_before_a_snapshot,
-        settings={"snapshot_count": 20, "snapshot_catchup_entries": 5},
-    ),
     Schedule(lock_that_was_given_up_while_a_role_changed, settings={"bcrypt_cost": 4}),
     Schedule(power_cuts_in_a_write, size=1),
     Schedule(slow_file_of_the_log),

@@ -106,7 +106,6 @@ class Run:
             world.advance(world.now + self._quiet_seconds)
             working.pop()
         working += [self.begin(each.run) for each in busy]
-        working += [self.begin(holder.keep_losers) for holder in self.holders]
         world.advance(world.now + self._seconds - self._quiet_seconds)
         for [task] in working:
             if task.done():

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Body
@@ -61,18 +60,22 @@ class LocalClient:
         """The encoded header field of an answer."""
         return self._member.header(revision)
 
-    async def txn(
-        self, request: TxnRequest, unheard: Callable[[TxnResponse], None] | None = None
-    ) -> TxnResponse:
-        """Run a transaction. The response header holds only the revision. If the response arrives after the
-        caller was cancelled or timed out, it is passed to `unheard`. It lacks its `responses` if it comes
-        from a receipt (`member/receipts.py`)."""
+    @property
+    def inquiries(self) -> dict[bytes, int]:
+        """See `member/inquiries.py`."""
+        return self._member.inquiries.counts
+
+    def has_lease(self, lease: int) -> bool:
+        """Whether the lease exists in what this member has applied."""
+        return self._member.leases.lessor.exists(lease)
+
+    async def txn(self, request: TxnRequest) -> TxnResponse:
+        """Run a transaction. The response header holds only the revision."""
         member = self._member
         checks.check_txn(request, member.config.max_txn_ops)
         cost = txn_cost(request) if member.quota.is_nearly_full() else 0
-        late = None if unheard is None else lambda answer: unheard(_txn_response(answer))
         payload = request.SerializeToString()
-        return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
+        return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta))
 
     async def delete(self, key: bytes) -> int:
         """Delete a key if it exists, and return the resulting revision."""

@@ -5,7 +5,6 @@
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
     <data-dir>/member/unanswered           exists until a peer confirms that this member is new
     <data-dir>/member/forgotten            if present, the reason why this member must not rejoin
-    <data-dir>/member/receipts             optional: recent entries that took locks (`member/receipts.py`)
 
 The log records the member's identity and the newest snapshot marker. The database records the last applied
 index. A log without a database can be replayed only if it reaches back to the first entry. A database without
@@ -65,10 +64,6 @@ class DataDir(NamedTuple):
     @property
     def forgotten(self) -> str:
         return f"{self.path}/member/forgotten"
-
-    @property
-    def receipts(self) -> str:
-        return f"{self.path}/member/receipts"
 
     def received_database(self, index: int) -> str:
         """The database that came with a snapshot of `index`."""

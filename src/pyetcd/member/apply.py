@@ -21,9 +21,9 @@ from pyetcd import logs
 from pyetcd.logs import duration
 from pyetcd.member import old_entries
 from pyetcd.member.apply_times import Groups
+from pyetcd.member.inquiries import Inquiries
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.quota import Quota
-from pyetcd.member.receipts import Receipts
 from pyetcd.member.request_times import RequestTimes, shown_proposal
 from pyetcd.member.requests import Command, Waiter, Waiters
 from pyetcd.member.slow_requests import SLOW_SECONDS, response_revision
@@ -39,7 +39,6 @@ from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import Request
-from pyetcd.proto.rpc_pb2 import TxnRequest
 from pyetcd.raft import Entry
 
 REFUSED: Final = (EtcdError, NoRequest)  # on every member alike
@@ -65,7 +64,7 @@ class Applier:
         self,
         state: ReplicatedState,
         waiters: Waiters,
-        receipts: Receipts,
+        inquiries: Inquiries,
         quota: Quota,
         jobs: Jobs,
         times: RequestTimes,
@@ -75,7 +74,7 @@ class Applier:
         self.resume: Callable[[], None] = lambda: None
         self._state = state
         self._waiters = waiters
-        self._receipts = receipts
+        self._inquiries = inquiries
         self._quota = quota
         self._jobs = jobs
         self._times = times
@@ -137,6 +136,8 @@ class Applier:
             self._groups.open(command.kind)
             self._kind = command.kind
             self._slow_before = self._groups.begun - SLOW_SECONDS
+        if command.kind == TXN and self._inquiries.counts:
+            self._inquiries.applied(command.request)
         try:
             fits = self._quota.fits(command.request)
             result = self._react(self._state.apply(entry, command), fits)
@@ -154,16 +155,10 @@ class Applier:
                 self._was_slow(waiter, self._index, self._groups.begun, result)
         else:
             self._groups.unanswered += 1
-            if command.kind == TXN:
-                self._keep_receipt(command.request, command.data, result)
         if not self._index & self._group_mask:
             self._groups.count((command.kind, command.request, command.data, result))
             self._slow_before = self._groups.begun - SLOW_SECONDS
         return True
-
-    def _keep_receipt(self, request: Request, data: bytes, answer: Answer) -> None:
-        if isinstance(request, TxnRequest):
-            self._receipts.applied(request, data, answer)
 
     def _react(self, outcome: Outcome, fits: bool) -> Applied:
         """Hand an effect to the member. Replace the answer by NO_SPACE unless the request `fits`."""
@@ -251,8 +246,6 @@ class Applier:
             waiter.done(waiter.token, answer, error)
             if now - waiter.since > SLOW_SECONDS:
                 self._was_slow(waiter, index, begun, answer)
-        elif answer is not None:
-            self._keep_receipt(request, data, answer)
 
     def _failed(self, running: Running, error: EtcdError | NoRequest) -> None:
         took = self._clock() - running.begun

@@ -27,6 +27,7 @@ from pyetcd.member.config import ServerConfig
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.corruption import Corruption
 from pyetcd.member.identity import Identity
+from pyetcd.member.inquiries import Inquiries
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.leader import Leader, WeLead
 from pyetcd.member.leader_leases import LeaderLeases
@@ -39,7 +40,6 @@ from pyetcd.member.phases import Phases
 from pyetcd.member.quota import Quota
 from pyetcd.member.raft_log import leader_line
 from pyetcd.member.reads import ImmediateReads, Reads
-from pyetcd.member.receipts import Receipts
 from pyetcd.member.reconfigure import Reconfiguration
 from pyetcd.member.renewals import Renewals
 from pyetcd.member.request_times import RequestTimes
@@ -102,7 +102,7 @@ class Member:
         self._on_failure = on_failure
         self._headers = ResponseHeaders(self.cluster_id, self.id)
         self._request_ids = RequestIds(self.id, unix_ms)
-        self._receipts = Receipts()
+        self.inquiries = Inquiries()
         self._has_applied = asyncio.Event()
         self.jobs = Jobs(loop)
         self.background = Background(loop, self.jobs, on_failure)
@@ -130,7 +130,7 @@ class Member:
     ) -> None:
         loop = self._loop
         advertised = [url.text for url in config.initial_advertise_peer_urls]
-        self.incoming = Incoming(opened.files, opened.place, opened.executor, self._receipts)
+        self.incoming = Incoming(opened.files, opened.place, opened.executor)
         self.calls = Calls(wire)
         self.peers = Peers(
             self.cluster,
@@ -149,7 +149,6 @@ class Member:
         self._outgoing = SnapshotSender(
             self.id,
             self.backend,
-            self._receipts,
             self.transport,
             opened.executor,
             self.background.spawn,
@@ -177,7 +176,7 @@ class Member:
         self._applier = Applier(
             self.state,
             self._waiters,
-            self._receipts,
+            self.inquiries,
             self.quota,
             self.jobs,
             self.times,
@@ -490,7 +489,7 @@ class Member:
         self.store.resume_compaction()
         self._immediate_reads.decide()
         self.versions.cluster_changed()
-        self._waiters.answer_lasting(self._receipts.answer_to)
+        self.inquiries.skipped()
         self.consensus.resume()
 
     def _react(self, effect: Effect) -> None:
@@ -576,9 +575,6 @@ class Member:
             self._loop.time,
         ):
             self.background.spawn(chore)
-        opened = self._opened
-        keeping = self._receipts.keep_for_ever(opened.files, opened.place.receipts, opened.executor)
-        self.background.spawn(keeping)
         if self.archive is not None:
             self.retention.is_needed = self.archive.needs_log
             self.background.spawn(self.archive.run())

@@ -23,7 +23,6 @@ from pyetcd.lease.lessor import Lessor
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.opening import check_contents
-from pyetcd.member.receipts import Receipts
 from pyetcd.member.state import Database
 from pyetcd.mvcc.restore import restore
 from pyetcd.peer.seams import Refused, SnapshotSink
@@ -45,8 +44,7 @@ _log = logs.get("member")
 class Incoming:
     """Stores received databases."""
 
-    def __init__(self, files: Files, place: DataDir, executor: Executor, receipts: Receipts) -> None:
-        self._receipts = receipts
+    def __init__(self, files: Files, place: DataDir, executor: Executor) -> None:
         self._files = files
         self._place = place
         self._executor = executor
@@ -58,7 +56,6 @@ class Incoming:
         """Return a sink for the database that follows this MsgSnap. Raises Refused."""
         if message.snapshot is None or not message.snapshot.index:
             raise Refused(BAD_REQUEST, "snapshot message without a snapshot")
-        self._receipts.merge(message.context)
         self._attempts += 1
         index, attempt = message.snapshot.index, self._attempts
         try:

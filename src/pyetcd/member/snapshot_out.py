@@ -19,7 +19,6 @@ from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.logs.gotext import decimal_size
-from pyetcd.member.receipts import Receipts
 from pyetcd.peer.seams import Database
 from pyetcd.raft import ConfState, Message, Snapshot, SnapshotMetadata
 from pyetcd.storage import schema
@@ -71,7 +70,6 @@ class SnapshotSender:
         self,
         local_id: int,
         backend: Backend,
-        receipts: Receipts,
         transport: Transport,
         executor: Executor,
         spawn: Callable[[Coroutine[None, None, None]], None],
@@ -83,7 +81,6 @@ class SnapshotSender:
         self._seconds = seconds
         self._local_id = local_id
         self._backend = backend
-        self._receipts = receipts
         self._transport = transport
         self._executor = executor
         self._spawn = spawn
@@ -101,7 +98,6 @@ class SnapshotSender:
             await self._backend.commit()
             pinned = self._backend.pin()
             message.snapshot = self._snapshot_of(pinned)
-            message.context = self._receipts.encode()
         except BaseException:
             if pinned is not None:
                 pinned.close()
