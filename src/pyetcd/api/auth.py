@@ -103,14 +103,14 @@ class Auth:
         return handle
 
     async def user_add(self, call: int, payload: bytes, meta: Meta) -> Body:
-        request = strict.parse(AuthUserAddRequest, payload)
+        request, _ = strict.parse_logged(AuthUserAddRequest, payload)
         if not request.options.no_password:
             request.hashedPassword = await self._hashed(request.password, meta)
         request.password = ""
         return await self._propose(_RAFT.AUTH_USER_ADD_FIELD_NUMBER, request, meta)
 
     async def user_change_password(self, call: int, payload: bytes, meta: Meta) -> Body:
-        request = strict.parse(AuthUserChangePasswordRequest, payload)
+        request, _ = strict.parse_logged(AuthUserChangePasswordRequest, payload)
         if request.password:
             request.hashedPassword = await self._hashed(request.password, meta)
             request.password = ""

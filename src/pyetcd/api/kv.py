@@ -18,7 +18,7 @@ from pyetcd.api.range_stream import RangeStream
 from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.compiler_hints import mypyc_attr
 from pyetcd.member.member import Member
-from pyetcd.member.quota import KEY_COST, cost_of, put_cost, txn_cost
+from pyetcd.member.quota import cost_of, put_cost, txn_cost
 from pyetcd.member.requests import Done
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
@@ -32,7 +32,7 @@ DELETE_RANGE: Final = InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER
 TXN: Final = InternalRaftRequest.TXN_FIELD_NUMBER
 COMPACTION: Final = InternalRaftRequest.COMPACTION_FIELD_NUMBER
 
-# With no more than this beside key and value, Go's parser and ours agree.
+# With no more than this beside the key and the range end, Go's parser and ours agree.
 OVERHEAD_BYTES_MAX: Final = strict.SHORTEST - 1
 
 
@@ -175,15 +175,9 @@ class KV:
         if plain is not None and plain.key:
             self._writes.propose(PUT, payload, plain, self._done, call, put_cost(plain), meta)
             return None
-        try:
-            request = PutRequest.FromString(payload)
-        except DecodeError:
-            request, payload = strict.parse_logged(PutRequest, payload)
-        cost = put_cost(request)
-        if len(payload) > cost - KEY_COST + OVERHEAD_BYTES_MAX:
-            payload = strict.loggable(request, payload)
+        request, payload = strict.parse_logged(PutRequest, payload)
         checks.check_put(request)
-        self._writes.propose(PUT, payload, request, self._done, call, cost, meta)
+        self._writes.propose(PUT, payload, request, self._done, call, put_cost(request), meta)
         return None
 
     def delete_range(self, call: int, payload: bytes, meta: Meta) -> Body | None:
@@ -204,16 +198,16 @@ class KV:
             return None
         try:
             request = deep.txn_request(payload)
-            payload = strict.loggable(request, payload)
         except DecodeError:
             payload = strict.canonical(TxnRequest, payload)
             request = deep.txn_request(payload)
+        payload = strict.loggable(request, payload)
         checks.check_txn(request, self._max_txn_ops)
         if checks.is_read_only(request):
             Read(self._member, self._outbox, call, request, meta).start(checks.is_serializable(request))
         else:
             cost = txn_cost(request) if self._member.quota.is_nearly_full() else 0
-            self._writes.propose(TXN, payload, request, self._done, call, cost, meta)
+            self._writes.propose(TXN, deep.loggable(request, payload), request, self._done, call, cost, meta)
         return None
 
     def compact(self, call: int, payload: bytes, meta: Meta) -> Body | None:

@@ -31,6 +31,7 @@ from pyetcd.proto.splice import BYTES, Malformed, fields
 
 MAX_LEVELS: Final = 300
 MAX_FIELDS: Final = 20_000
+DISCARDED_LEVELS: Final = 16  # one call of DiscardUnknownFields reaches further than this
 GO_LEVELS: Final = 4999  # the transactions that fit into Go's limit of 10,000 nested messages
 TOO_DEEP: Final = "grpc: error unmarshalling request: proto: exceeded maximum recursion depth"
 
@@ -58,6 +59,25 @@ def txn_request(data: bytes) -> TxnRequest:
         return TxnRequest.FromString(data)
     except DecodeError as error:
         return _parse(TxnRequest, data, error, MAX_FIELDS)
+
+
+def loggable(request: TxnRequest, encoded: bytes) -> bytes:
+    """Finish the work of `strict.loggable`, which returned `encoded`. upb silently stops dropping unknown
+    fields 64 messages down. This visits every operation, so check their number first."""
+    transactions, levels = [request], 0
+    while transactions:
+        transactions = [
+            operation.request_txn
+            for transaction in transactions
+            for operations in (transaction.success, transaction.failure)
+            for operation in operations[:]
+            if operation.HasField("request_txn")
+        ]
+        levels += 1
+        if not levels % DISCARDED_LEVELS:
+            for transaction in transactions:
+                transaction.DiscardUnknownFields()
+    return request.SerializeToString() if levels > DISCARDED_LEVELS else encoded
 
 
 def raft_request(data: bytes) -> InternalRaftRequest:

@@ -2,8 +2,8 @@
 
 Compiled, this takes a quarter of the time of upb and its attributes, and every member parses every write. A
 function returns None for anything unusual: fields that are reordered, repeated, overlong or unknown, flags,
-negative numbers and malformed bytes. The caller then uses protobuf. So Go's parser and ours agree on all that
-is accepted here (see `strict`).
+negative numbers and malformed bytes. The caller then uses protobuf. A write is accepted only in its canonical
+encoding, which spells out no default value, because its bytes go into the log as they are (see `strict`).
 """
 
 from __future__ import annotations
@@ -137,7 +137,7 @@ def plain_put(data: bytes, at: int, end: int) -> PlainPut | None:
     lease = 0
     if at < end and data[at] == _KEY:
         behind = _shortest_end(data, at + 1, end)
-        if behind < 0:
+        if behind < 0 or not data[at + 1]:
             return None
         at = behind + varint_of(data, at + 1, behind)
         if at > end:
@@ -145,7 +145,7 @@ def plain_put(data: bytes, at: int, end: int) -> PlainPut | None:
         key = data[behind:at]
     if at < end and data[at] == _VALUE:
         behind = _shortest_end(data, at + 1, end)
-        if behind < 0:
+        if behind < 0 or not data[at + 1]:
             return None
         at = behind + varint_of(data, at + 1, behind)
         if at > end:
@@ -153,7 +153,7 @@ def plain_put(data: bytes, at: int, end: int) -> PlainPut | None:
         value = data[behind:at]
     if at < end and data[at] == _LEASE:
         behind = _shortest_end(data, at + 1, end)
-        if behind < 0:
+        if behind < 0 or not data[at + 1]:
             return None
         lease = varint_of(data, at + 1, behind)
         at = behind

@@ -1,12 +1,16 @@
-"""Makes our protobuf parser (upb) accept the same messages as Go's, because both read the same logs.
+"""Accepts the same messages as Go's protobuf parser, and keeps the log to bytes that every etcd reads alike.
 
-They differ in two ways. Go rejects a ten-byte varint whose last byte exceeds 1, whereas upb drops the excess
-bits. Logged unchanged, such a request would crash every Go member that applies it. Go also accepts overlong
-tags, whereas upb allows at most five bytes, and we must apply whatever a Go member has logged.
+Our parser (upb) and Go's differ in two ways. Go rejects a ten-byte varint whose last byte exceeds 1, whereas
+upb drops the excess bits. Go also accepts overlong tags, whereas upb allows at most five bytes, and we must
+apply whatever a Go member has logged.
 
-A request is therefore logged only if it equals its own re-encoding, or after it is checked by Go's rules and
-re-encoded. Rules that hold here:
+etcd 3.6 has a third parser, and its members apply our entries too. To them, an empty `range_end` that is
+spelled out means "all keys from here on". They replace a repeated member of a oneof, which the others merge.
+They crash on a field with the wrong wire type, which the others skip. And they store a permission with its
+unknown fields. So these rules hold:
 
+* A request is logged in its canonical encoding: known fields only, in the order of their numbers, each once
+  and as short as possible, without default values. `loggable` returns it, and `plain_put` recognizes it.
 * `check` is free for a short payload, and otherwise costs one encoding (0.5 us for a put). Only a payload
   that differs from that encoding is inspected further.
 * The inspection is limited to `MAX_FIELDS` fields (about 10 ms) and `MAX_DEPTH` levels; anything larger
@@ -51,8 +55,8 @@ def parse_logged(kind: type[Parsed], payload: bytes) -> tuple[Parsed, bytes]:
     try:
         request = kind.FromString(payload)
     except DecodeError:
-        payload = canonical(kind, payload)
-        return kind.FromString(payload), payload
+        request = again(kind, payload)
+        return request, request.SerializeToString()
     return request, loggable(request, payload)
 
 
@@ -62,18 +66,14 @@ def again(kind: type[Parsed], payload: bytes, fields_max: int = MAX_FIELDS) -> P
 
 
 def check(request: Message, payload: bytes) -> None:
-    """Raise DecodeError if Go would reject `payload`, the source of `request`. Drops unknown fields."""
-    if len(payload) < SHORTEST:
-        return
-    request.DiscardUnknownFields()
-    if request.SerializeToString() != payload and _SUSPICIOUS.search(payload):
-        canonical(type(request), payload)
+    """Raise DecodeError if Go would reject `payload`, the source of `request`. May drop unknown fields."""
+    if len(payload) >= SHORTEST:
+        loggable(request, payload)
 
 
 def loggable(request: Message, payload: bytes) -> bytes:
-    """Like `check`, but return the bytes to log: a short payload itself, or else `request` re-encoded."""
-    if len(payload) < SHORTEST:
-        return payload
+    """Like `check`, but drop the unknown fields and return the canonical encoding. A transaction also needs
+    `deep.loggable`."""
     request.DiscardUnknownFields()
     encoded = request.SerializeToString()
     if encoded != payload and _SUSPICIOUS.search(payload):
@@ -82,7 +82,10 @@ def loggable(request: Message, payload: bytes) -> bytes:
 
 
 def canonical(kind: type[Message], data: bytes, fields_max: int = MAX_FIELDS) -> bytes:
-    """Re-encode the known fields minimally, in their original order. Raise DecodeError where Go would."""
+    """Re-encode the known fields minimally, for upb to parse. Raise DecodeError where Go would.
+
+    The result keeps their order, repetitions and default values, so it is not yet fit for the log.
+    """
     try:
         return _Reader(data, fields_max).message(_known(kind.DESCRIPTOR), 0, len(data), 0)
     except IndexError:
