@@ -16,7 +16,7 @@ from pyetcd.auth.store import AuthStore
 from pyetcd.proto.raft_internal_pb2 import InternalAuthenticateRequest, InternalRaftRequest, RequestHeader
 from pyetcd.proto.splice import BYTES, fields, varint_end
 
-CALLERS_MAX: Final = 1000
+CALLERS_MAX = 1000
 
 _HEADER: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest
 _RAFT: Final = InternalRaftRequest

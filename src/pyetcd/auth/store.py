@@ -49,7 +49,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 
 NO_PASSWORD_USER: Final = "auth: authentication failed, password was given for no password user"
-CACHED_MAX: Final = 10_000  # users whose permissions are cached
+CACHED_MAX = 10_000  # users whose permissions are cached
 
 _BASE64: Final = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 

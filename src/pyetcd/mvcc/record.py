@@ -14,7 +14,7 @@ from typing import Final
 from pyetcd._native import delimited, delimited_without
 from pyetcd.proto.splice import View, key_value, varint, varint_end, varint_of, view
 
-JOINED_BYTES: Final = 256 << 10
+JOINED_BYTES = 256 << 10
 COUNT_ONE: Final = b"\x20\x01"  # RangeResponse.count = 1
 MORE: Final = b"\x18\x01"  # RangeResponse.more = true
 _TAGS: Final = b"\x0a\x10\x18\x20\x2a\x30"  # of a record's fields

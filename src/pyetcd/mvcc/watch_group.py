@@ -28,9 +28,9 @@ from pyetcd.mvcc.watch_index import WatchIndex
 from pyetcd.mvcc.watch_places import GONE, MOVES, NEW
 from pyetcd.proto.splice import varint
 
-BATCH_BYTES: Final = 1 << 20  # well below the default 4 MiB limit of most gRPC clients
-BATCH_REVISIONS: Final = 1000  # as etcd's watchBatchMaxRevs
-JOIN_PARTS: Final = 512  # this many parts of a batch are joined, so that the wire handles few parts
+BATCH_BYTES = 1 << 20  # well below the default 4 MiB limit of most gRPC clients
+BATCH_REVISIONS = 1000  # as etcd's watchBatchMaxRevs
+JOIN_PARTS = 512  # this many parts of a batch are joined, so that the wire handles few parts
 LOGGED_KEY_BYTES: Final = 256  # a debug line shows only the start of a longer key
 
 _EVENTS: Final = b"\x5a"  # WatchResponse.events

@@ -35,7 +35,7 @@ from pyetcd.proto.splice import field_bytes, field_varint
 AUTO_ID: Final = 0  # asks the hub to choose an id
 NO_ID: Final = -1  # in a response: not about one watcher
 GATHER_BYTES = 4 << 20  # buffered events of this size are sent before the end of the turn
-CLOSE_PER_TURN: Final = 1024  # watchers of a closed stream taken out in one turn, about 2 ms
+CLOSE_PER_TURN = 1024  # watchers of a closed stream taken out in one turn, about 2 ms
 
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"

@@ -21,7 +21,7 @@ from pyetcd.mvcc.watch_group import Audience, Batch, Cohort, Group, Watcher
 from pyetcd.mvcc.watch_seams import Header, Wire
 from pyetcd.proto.splice import field_varint
 
-GATHER_MESSAGES: Final = 256  # messages to single streams in one call of the wire
+GATHER_MESSAGES = 256  # messages to single streams in one call of the wire
 GATHER_BYTES = 1 << 20
 # A client that never reads its responses is cut off at this multiple of the backlog limit.
 OVERRUN_FACTOR: Final = 16
