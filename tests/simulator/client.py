@@ -47,6 +47,10 @@ class Stream:
         metadata = metadata or around.metadata
         self._call = GrpcCall(around, address, method, self._inbox.told, metadata, timeout_seconds, payload)
 
+    @property
+    def call(self) -> GrpcCall:
+        return self._call
+
     def send(self, request: Message) -> None:
         self._call.message(request.SerializeToString())
 

@@ -244,8 +244,12 @@ def _decode(message: bytes) -> tuple[str | None, list[tuple[int, Changes]]]:
 
 
 def _revisions(events: Iterable[Event]) -> Iterator[tuple[int, Changes]]:
-    """Group events by revision. A revision split over two responses appears twice, which `merge` reports."""
+    """Group events by revision. A revision split over two responses appears twice, which `merge` reports.
+
+    A key that one revision both creates and deletes is left out.
+    """
     last: tuple[int, Changes] | None = None
+    created: set[bytes] = set()
     for event in events:
         kv = event.kv
         revision = kv.mod_revision
@@ -253,6 +257,16 @@ def _revisions(events: Iterable[Event]) -> Iterator[tuple[int, Changes]]:
             if last is not None:
                 yield last
             last = revision, {}
-        last[1][kv.key] = None if event.type == DELETED else kv.value
+            created.clear()
+        key, changes = kv.key, last[1]
+        if event.type != DELETED:
+            if kv.version == 1 and key not in changes:
+                created.add(key)
+            changes[key] = kv.value
+        elif key in created:
+            created.remove(key)
+            del changes[key]
+        else:
+            changes[key] = None
     if last is not None:
         yield last

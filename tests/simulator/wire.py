@@ -26,6 +26,7 @@ from pyetcd._native import (
     WRITABLE,
     Meta,
 )
+from pyetcd.api import server as client_port
 from simulator.network import Connection, Network
 
 if TYPE_CHECKING:
@@ -460,7 +461,11 @@ class Exchange(Connection):
 @mypyc_attr(allow_interpreted_subclasses=True)
 class GrpcCall(Connection):
     """A client's call. It calls `told("message", bytes)` for each response, then
-    `told("end", (code, text))`."""
+    `told("end", (code, text))`.
+
+    Responses that are on their way, or that a paused client has not read, are the stream's backlog. As in the
+    native wire, a stream is full above the limit, and the member gets WRITABLE once it is below again.
+    """
 
     def __init__(
         self,
@@ -484,6 +489,12 @@ class GrpcCall(Connection):
         self.is_over = False
         self.was_answered = False  # the server has replied, even if the reply was lost
         self.on_member_told: Callable[[], None] | None = None  # that the client has left
+        self.on_opened: Callable[[], None] | None = None  # the call has reached a member
+        self.times_full = 0
+        self._full_seconds = 0.0
+        self._full_since: float | None = None
+        self._unread: list[tuple[str, Any]] | None = None  # while the client pauses
+        self._unread_bytes = 0
         self.to_server(len(payload or b"") + 100, "open", payload)
 
     # The client
@@ -493,6 +504,22 @@ class GrpcCall(Connection):
 
     def half_close(self) -> None:
         self.to_server(0, "half-close")
+
+    def pause(self) -> None:
+        """Stop reading responses."""
+        if self._unread is None:
+            self._unread = []
+
+    def resume(self) -> None:
+        unread, self._unread, self._unread_bytes = self._unread or [], None, 0
+        for what, data in unread:
+            self.returned(what, data)
+
+    @property
+    def full_seconds(self) -> float:
+        """For how long the stream has been full, in all."""
+        since = self._full_since
+        return self._full_seconds + (0.0 if since is None else self.network.world.now - since)
 
     def cancel(self) -> None:
         """Cancel the call. `told` is not called again."""
@@ -515,8 +542,16 @@ class GrpcCall(Connection):
     def returned(self, what: str, data: Any) -> None:
         if self.is_over:
             return
+        if self._unread is not None:
+            self._unread.append((what, data))
+            self._unread_bytes += len(data) if what == "message" else 0
+            return
         if what == "end":
             self._end()
+        elif self._full_since is not None and self.down.unsent < client_port.STREAM_BACKLOG_BYTES:
+            self._full_seconds, self._full_since = self.full_seconds, None
+            if self._server is not None and self._served in self._server._calls:
+                self._server.tell(WRITABLE, self._served)
         self._told(what, data)
 
     # The server
@@ -543,6 +578,8 @@ class GrpcCall(Connection):
         self._server = server
         self._served = server.add(self)
         meta = _meta(f"{self.source}:50000", self._address, tuple(self._metadata), self._timeout_seconds)
+        if self.on_opened is not None:
+            self.on_opened()
         server.tell(OPEN if payload is None else UNARY, self._served, place, payload, meta)
         if self._timeout_seconds is not None:
             self.network.world.after(self._timeout_seconds, self._timed_out, server)
@@ -568,7 +605,11 @@ class GrpcCall(Connection):
 
     def send(self, by: Server, data: bytes) -> int:
         self.to_client(len(data), "message", data)
-        return self.down.unsent
+        backlog = self.down.unsent + self._unread_bytes
+        if backlog > client_port.STREAM_BACKLOG_BYTES and self._full_since is None:
+            self._full_since = self.network.world.now
+            self.times_full += 1
+        return backlog
 
     def end_body(self, by: Server, code: int) -> None:
         raise NotImplementedError("a call is finished")

@@ -1,0 +1,30 @@
+"""The smallest values of the limits in `mvcc` and `auth`. A run draws each between that and the real one."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+LIMITS: Mapping[str, Mapping[str, int]] = {
+    "api.server": {"STREAM_BACKLOG_BYTES": 256, "GRPC_OVERHEAD_BYTES": 64},  # the second sizes fragments
+    "auth.entries": {"CALLERS_MAX": 1},
+    "auth.store": {"CACHED_MAX": 1},
+    "mvcc.births_and_deaths": {"KEEP": 8, "KEEP_BLOCKS": 1},
+    "mvcc.hash": {"HASHES_KEPT": 2},
+    "mvcc.ranges": {"AT_ONCE_SLICES": 1},
+    "mvcc.reader": {"COUNTS_KEPT": 2},
+    "mvcc.record": {"JOINED_BYTES": 64},
+    "mvcc.record_cache": {"GENERATION_BYTES": 256},
+    "mvcc.sorting": {"RUN": 8},
+    "mvcc.txn": {"AT_ONCE_SLICES": 1},
+    "mvcc.watch_catchup": {
+        "SLICES_PER_FLUSH": 1,
+        "ROUND_BYTES": 256,
+        "ROUND_WATCHERS": 1,
+        "ROUNDS": 1,
+        "NEAR_REVISIONS": 1,
+        "ADMIT_PER_TURN": 1,
+    },
+    "mvcc.watch_group": {"BATCH_BYTES": 128, "BATCH_REVISIONS": 1, "JOIN_PARTS": 2},
+    "mvcc.watch_hub": {"GATHER_BYTES": 128, "CLOSE_PER_TURN": 1},
+    "mvcc.watch_send": {"GATHER_MESSAGES": 1, "GATHER_BYTES": 128},
+}
