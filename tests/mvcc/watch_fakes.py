@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from pyetcd.mvcc.change import UNKNOWN, Change, Span
+from pyetcd.mvcc.seams import Watchers
 from pyetcd.mvcc.watch_hub import WatchHub
 from pyetcd.proto.rpc_pb2 import WatchResponse
 from pyetcd.proto.splice import key_value, response_header
@@ -151,7 +152,8 @@ class ListHistory:
 
     def __init__(self) -> None:
         self.revision = 1
-        self.compact_revision = 0
+        self.compact_revision = self.kept_revision = 0
+        self._watchers: Watchers | None = None
         self.unsettled: set[int] = set()
         self.log: dict[int, list[Change]] = {}  # everything
         self.kept: dict[int, list[Change]] = {}  # what the backend still has
@@ -163,11 +165,14 @@ class ListHistory:
     def settled(self) -> int:
         return min(self.unsettled, default=1 << 60) - 1
 
+    def keep_history_for(self, watchers: Watchers) -> None:
+        self._watchers = watchers
+
     def events(self, start_revision: int) -> ListEvents:
         return ListEvents(self, start_revision)
 
     def previous_record(self, change: Change) -> bytes | None:
-        if change.revision - 1 < self.compact_revision:
+        if change.revision - 1 < self.kept_revision:
             return None
         return self.before(change)
 
@@ -202,7 +207,11 @@ class ListHistory:
         return changes
 
     def compact(self, revision: int) -> None:
+        """Accept a compaction. It removes nothing while a watcher reads, and has no patience with others."""
         self.compact_revision = revision
+        if self._watchers is not None and self._watchers.are_reading(revision):
+            return
+        self.kept_revision = revision
         newest = {change.key: at for at, changes in self.log.items() if at <= revision for change in changes}
         for at in [at for at in self.kept if at < revision]:
             left = [change for change in self.kept[at] if newest[change.key] == at and not change.deleted]

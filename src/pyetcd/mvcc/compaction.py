@@ -12,8 +12,13 @@ the beginning.
 All members must keep the same records, because they compare hashes (`hash.py`). `ranges.resolve` decides
 which revisions clients may still read.
 
-A compaction waits for the previous one, for large deletions to settle, and for readers at older revisions.
-While it waits, it logs the reason every minute.
+A compaction waits for the previous one, for large deletions to settle, for readers at older revisions, and
+for watchers that are behind. Only then does `kept_revision` rise. While it waits, it logs the reason every
+minute.
+
+The hub does not buffer events for a watcher that falls behind, as it does after one large change. So the
+history is that buffer, and a compaction must not take it from a client that keeps up. Watchers that are not
+reading it get two seconds in all, so that a client that has stopped cannot fill the disk.
 
 The pass also hashes the records that it reads. That hash is kept for the corruption check, unless the
 previous compaction was interrupted.
@@ -36,6 +41,7 @@ from pyetcd.mvcc.hash import Hasher, Hashes, KeyValueHash, any_alive, reborn_key
 from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import key_of
 from pyetcd.mvcc.revision import TOMBSTONE, bound_of, bucket_key, parse_bucket_key, revision_of
+from pyetcd.mvcc.seams import Watchers
 from pyetcd.proto import errors
 from pyetcd.storage import schema
 
@@ -44,6 +50,8 @@ SLEEP_SECONDS = 0.010
 SLICE_RECORDS = 500  # about 2 ms
 DURATIONS_KEPT = 10_000
 PATIENCE_SECONDS = 60.0  # between log lines of a waiting compaction
+LOOK_SECONDS = 0.01  # between two looks at the watchers
+GRACE_LOOKS = 200  # looks, not seconds: a member that is paused sends nothing either
 
 Result = TypeVar("Result")
 
@@ -76,6 +84,7 @@ class Compactor:
     def __init__(self, reader: Reader, config: CompactionConfig) -> None:
         self.hashes = Hashes()
         self.times = CompactionTimes()
+        self.watchers: Watchers | None = None
         self._reader = reader
         self._config = config
         self._last: asyncio.Task[None] | None = None
@@ -135,6 +144,9 @@ class Compactor:
         with _Waiting(revision, lambda: reader.pins.below(revision)):
             while reader.pins.below(revision):
                 await asyncio.sleep(self._config.sleep_seconds)
+        with _Waiting(revision, lambda: ["watchers that are behind"]):
+            await self._let_watchers_pass(revision)
+        reader.kept_revision = max(reader.kept_revision, revision)
         index_began = loop.time()
         reader.index.births_and_deaths.forget(bound_of(revision))
         reader.forget_counts()
@@ -166,6 +178,15 @@ class Compactor:
             "storing new hash", {"hash": result.hash, "revision": revision, "compact-revision": previous}
         )
         self.hashes.keep(result)
+
+    async def _let_watchers_pass(self, revision: int) -> None:
+        watchers, looks = self.watchers, 0
+        while watchers is not None:
+            if not watchers.are_reading(revision):
+                if looks == GRACE_LOOKS or not watchers.are_waiting(revision):
+                    return
+                looks += 1
+            await asyncio.sleep(LOOK_SECONDS)
 
     async def _pass(self, previous: int, revision: int) -> KeyValueHash:
         """Remove the obsolete records up to `revision`, and return the hash of the records read."""

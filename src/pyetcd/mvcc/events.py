@@ -2,7 +2,7 @@
 
 An `EventReader` returns every change from a start revision on, in slices of the caller's size. It stops
 before a revision whose deletions are not settled yet, and continues there later. The caller must check that
-no compaction has passed `next_revision`.
+no compaction has removed what it needs (`Store.kept_revision`).
 """
 
 from __future__ import annotations

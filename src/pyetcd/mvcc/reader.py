@@ -47,6 +47,7 @@ class Reader:
         self.backend = backend
         self.cache = cache
         self.compact_revision = compact_revision  # nothing before it can be read; -1: never compacted
+        self.kept_revision = compact_revision  # no compaction beyond it has begun to remove records
         self.pins = Pins()
         self._counts: dict[tuple[int, bytes, bytes | None], int] = {}
 

@@ -41,6 +41,16 @@ class Backend(Protocol):
     async def drained(self) -> None: ...
 
 
+class Watchers(Protocol):
+    """The watchers that a compaction at `revision` would leave without an event or a previous value."""
+
+    def are_reading(self, revision: int) -> bool:
+        """Whether any of them is reading the history now."""
+
+    def are_waiting(self, revision: int) -> bool:
+        """Whether any of them waits for its client, or for its turn to read."""
+
+
 class LeaseBook(Protocol):
     """Tracks the lease of each key. `lease.Lessor` implements it. Lease 0 means no lease."""
 

@@ -29,7 +29,7 @@ from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.record_cache import RecordCache
 from pyetcd.mvcc.restore import Restored
 from pyetcd.mvcc.revision import bound_of
-from pyetcd.mvcc.seams import Backend, Background, LeaseBook
+from pyetcd.mvcc.seams import Backend, Background, LeaseBook, Watchers
 from pyetcd.mvcc.stream import Stream, range_stream
 from pyetcd.mvcc.txn import Transactions
 from pyetcd.mvcc.writer import Writer
@@ -92,6 +92,7 @@ class Store:
         self._transactions = Transactions(self._writer, self._reader, self._ranges, self._leases)
         self._compactor = Compactor(self._reader, self._compaction)
         self._scheduled = 0 if restored is None else restored.scheduled
+        self._reader.kept_revision = max(compacted, self._scheduled)  # an interrupted pass has left gaps
         self._index = index
 
     def replace(self, restored: Restored) -> None:
@@ -101,12 +102,12 @@ class Store:
         cannot decide what to remove from the new database. The counters carry over.
         """
         self._compactor.stop()
-        writer, transactions, times = self._writer, self._transactions, self._compactor.times
+        writer, transactions, compactor = self._writer, self._transactions, self._compactor
         self._background(self._index.drop())
         self._begin(restored)
         self._writer.go_on_from(writer)
         self._transactions.go_on_from(transactions)
-        self._compactor.times = times
+        self._compactor.times, self._compactor.watchers = compactor.times, compactor.watchers
         self._on_replaced()
 
     # State
@@ -120,6 +121,11 @@ class Store:
     def compact_revision(self) -> int:
         """The oldest readable revision, or -1 if nothing has been compacted."""
         return self._reader.compact_revision
+
+    @property
+    def kept_revision(self) -> int:
+        """The history is whole from this revision on. It follows `compact_revision` (see `compaction`)."""
+        return self._reader.kept_revision
 
     @property
     def settled_revision(self) -> int:
@@ -160,6 +166,10 @@ class Store:
         self._writer.on_change = on_change
         self._writer.on_bulk = on_bulk
         self._on_replaced = on_replaced
+
+    def keep_history_for(self, watchers: Watchers) -> None:
+        """Make compactions wait for these watchers."""
+        self._compactor.watchers = watchers
 
     def waits_for(self, request: Request) -> bool:
         """Return whether executing this request now would wait for the disk. If so, retry soon."""
@@ -253,8 +263,8 @@ class Store:
     def previous_record(self, change: Change) -> bytes | None:
         """Return the record that `change` replaced, which is its event's prev_kv.
 
-        Return None if the key did not exist, the record is compacted, or the same revision deleted the key
-        earlier.
+        Return None if the key did not exist, a compaction may have removed the record, or the same revision
+        deleted the key earlier.
         """
         previous = self._previous(change)
         return self._reader.record(previous) if previous else None
@@ -268,7 +278,7 @@ class Store:
     def _previous(self, change: Change) -> int:
         """The revision number of what `change` replaced, or 0."""
         before = change.revision - 1
-        if not change.previous or before < self._reader.compact_revision:
+        if not change.previous or before < self._reader.kept_revision:
             return 0
         if change.previous == UNKNOWN:
             if not change.deleted and view(change.record).create_revision == change.revision:

@@ -10,8 +10,9 @@ million behind. Up to `ROUND_WATCHERS` watchers share a round, and identical wat
 Rules that hold here:
 
 * A watcher belongs to at most one round. It joins before the round has read anything that it wants.
-* Compacted history is never skipped silently. A watcher that needs a revision below the compact revision is
-  canceled with that revision. As in etcd, the compact revision itself is still readable.
+* Compacted history is never skipped silently. No compaction overtakes a watcher in a round (`is_reading`).
+  One that has been overtaken elsewhere is canceled when its turn comes. As in etcd, the compact revision
+  itself is still readable.
 * A short history is sent as one message, as in etcd. A long one is flushed every few slices.
 """
 
@@ -22,7 +23,7 @@ from itertools import islice
 from operator import attrgetter
 
 from pyetcd.mvcc.change import Change
-from pyetcd.mvcc.watch_group import Audience, Watcher
+from pyetcd.mvcc.watch_group import Audience, Group, Watcher
 from pyetcd.mvcc.watch_places import CATCHING_UP, QUEUED
 from pyetcd.mvcc.watch_seams import History, Loop
 from pyetcd.mvcc.watch_send import Sender, Stall
@@ -59,6 +60,10 @@ class Round:
         """The first revision whose changes have not all been published."""
         return self.unheard[0].revision if self.unheard else self.events.next_revision
 
+    def first_unsent(self, group: Group) -> int:
+        """The first revision that the watchers of `group` may not have been sent."""
+        return group.batches[0].first_revision if group.batches else self.next_revision
+
     def takes(self, watcher: Watcher, near: int) -> bool:
         """Return whether the watcher can join: it must be ahead of the reader, by at most `near`."""
         ahead = watcher.next_revision - self.events.next_revision
@@ -78,7 +83,7 @@ class CatchUp:
         sender: Sender,
         loop: Loop,
         arrived: Callable[[list[Watcher]], None],
-        compacted: Callable[[Watcher, int], None],
+        compacted: Callable[[Watcher], None],
         stall: Stall,
     ) -> None:
         self._history = history
@@ -98,6 +103,17 @@ class CatchUp:
     @property
     def pending_bytes(self) -> int:
         return sum(each.audience.pending_bytes for each in self._rounds)
+
+    def is_reading(self, revision: int) -> bool:
+        """Whether a watcher in a round needs what a compaction at `revision` removes."""
+        groups = [
+            group for each in self._rounds for group in each.audience if each.first_unsent(group) <= revision
+        ]
+        return any(watcher.needs(revision) for group in groups for watcher in group.watchers())
+
+    def has_queued(self, revision: int) -> bool:
+        """Like `is_reading`, for the watchers that wait for a round."""
+        return any(watcher.needs(revision) for watcher in self._queue)
 
     def add(self, watcher: Watcher) -> None:
         """Let a watcher catch up from its `next_revision`."""
@@ -119,9 +135,7 @@ class CatchUp:
         for each in rounds:
             for group in list(each.audience):
                 for watcher in list(group.watchers()):
-                    batches = group.batches
-                    position = batches[0].first_revision if batches else each.next_revision
-                    watcher.next_revision = max(watcher.next_revision, position)
+                    watcher.next_revision = max(watcher.next_revision, each.first_unsent(group))
                     each.audience.leave(watcher)
                     self.add(watcher)
 
@@ -151,9 +165,9 @@ class CatchUp:
     def _admit(self) -> None:
         # Admit the oldest first, so that watchers at slightly later revisions can share its round.
         for watcher in sorted(islice(self._queue, ADMIT_PER_TURN), key=_next_revision):
-            if watcher.next_revision < self._history.compact_revision:
+            if watcher.next_revision < self._history.kept_revision:
                 del self._queue[watcher]
-                self._compacted(watcher, self._history.compact_revision)
+                self._compacted(watcher)
                 continue
             chosen = self._choose(watcher)
             if chosen is None:
@@ -179,9 +193,6 @@ class CatchUp:
 
     def _slice(self, each: Round) -> bool:
         """Read and publish one slice. Return False if nothing could be read yet."""
-        if each.next_revision < self._history.compact_revision:
-            self._overtaken(each)
-            return True
         audience = each.audience
         if not audience.watchers:
             self._rounds.remove(each)
@@ -210,22 +221,3 @@ class CatchUp:
             each.audience.leave(watcher)
             watcher.next_revision = current + 1
         self._arrived(watchers)
-
-    def _overtaken(self, each: Round) -> None:
-        """End a round that a compaction has overtaken.
-
-        Complete batches are sent. Watchers that need compacted revisions are canceled, and the others are
-        queued again.
-        """
-        position = each.next_revision
-        self._sender.send(each.audience, self._stall, before=position)
-        self._rounds.remove(each)
-        compact_revision = self._history.compact_revision
-        for group in list(each.audience):
-            for watcher in list(group.watchers()):
-                watcher.next_revision = max(watcher.next_revision, position)
-                each.audience.leave(watcher)
-                if watcher.next_revision < compact_revision:
-                    self._compacted(watcher, compact_revision)
-                else:
-                    self.add(watcher)

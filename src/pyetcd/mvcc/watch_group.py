@@ -79,6 +79,7 @@ class Watcher:
     """
 
     __slots__ = (
+        "compacted",
         "group",
         "heard",
         "id",
@@ -96,6 +97,7 @@ class Watcher:
         self.shape = shape
         self.start_revision = start_revision
         self.next_revision = start_revision
+        self.compacted = 0  # the compact revision when it was created
         self.place = NEW
         self.group: Group | None = None
         self.heard = 0  # the last flush that sent it an event, while it was in other groups
@@ -120,6 +122,14 @@ class Watcher:
         if place != GONE:  # canceling does not bring `next_revision` up to date
             fields["next-revision"] = self.next_revision
         _log.debug("watcher moved", fields)
+
+    def needs(self, revision: int) -> bool:
+        """Whether a compaction at `revision` takes something from it, going by `next_revision`.
+
+        It takes the previous values of that very revision too. They are not owed to a watcher that is younger
+        than the compaction: such watchers can keep coming, and the compaction would never begin.
+        """
+        return self.compacted < revision and self.next_revision <= revision
 
     def last_heard(self) -> int:
         """The number of the last flush that sent it an event."""

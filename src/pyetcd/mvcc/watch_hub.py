@@ -7,6 +7,7 @@ turn, so one message can carry many events. A watcher that is behind reads from 
 Rules that hold here:
 
 * A watcher gets every matching event from its start revision on, once and in order, until it is canceled.
+* A compaction does not cancel a watcher whose client keeps up, however large the changes (see `compaction`).
 * A progress notice for revision r follows all events up to r on the same stream.
 * Messages, headers and edge cases follow etcd 3.7 (server/etcdserver/api/v3rpc/watch.go and
   storage/mvcc/watch*.go), with two differences. Events of several revisions may share a message, and a
@@ -81,14 +82,15 @@ class WatchHub:
         self._is_in_turn = False  # then `end_turn` flushes
         self.streams = 0
         self.watchers = 0
-        self._stalled = 0
+        self._stalled: dict[Watcher, None] = {}
+        history.keep_history_for(self)
 
     # Numbers for metrics
 
     @property
     def slow_watchers(self) -> int:
         """Watchers that are behind or stalled (etcd_debugging_mvcc_slow_watcher_total)."""
-        return len(self._catch_up) + self._stalled
+        return len(self._catch_up) + len(self._stalled)
 
     @property
     def events_sent(self) -> int:
@@ -118,6 +120,16 @@ class WatchHub:
     def pending_events(self) -> int:
         """Events that wait for a flush of the live watchers (etcd_debugging_mvcc_pending_events_total)."""
         return sum(batch.count for group in self._live.dirty for batch in group.batches)
+
+    # What a compaction asks (`seams.Watchers`)
+
+    def are_reading(self, revision: int) -> bool:
+        return self._catch_up.is_reading(revision)
+
+    def are_waiting(self, revision: int) -> bool:
+        return self._catch_up.has_queued(revision) or any(
+            watcher.needs(revision) for watcher in self._stalled
+        )
 
     # Streams
 
@@ -152,8 +164,8 @@ class WatchHub:
         """Resume the stalled watchers of a stream that has become writable."""
         self._sender.full.discard(stream.call)
         stalled, stream.stalled = stream.stalled, {}
-        self._stalled -= len(stalled)
         for watcher in stalled:
+            del self._stalled[watcher]
             self._catch_up.add(watcher)
 
     # Requests of clients
@@ -181,11 +193,15 @@ class WatchHub:
         self._flush_events()
         current = self._history.revision
         watcher = Watcher(stream, watch_id, shape, start_revision)
+        watcher.compacted = self._history.compact_revision
         stream.watchers[watch_id] = watcher
         self.watchers += 1
         self._control(stream, current, field_varint(2, watch_id) + _CREATED)
         if start_revision == 0:
             watcher.next_revision = current + 1
+        elif start_revision < watcher.compacted:
+            self._compacted(watcher)
+            return
         self._place(watcher)
         if progress_notify:
             self._progress.want(watcher)
@@ -333,16 +349,16 @@ class WatchHub:
         watcher.next_revision = revision
         watcher.move(STALLED)
         watcher.stream.stalled[watcher] = None
-        self._stalled += 1
+        self._stalled[watcher] = None
 
-    def _compacted(self, watcher: Watcher, compact_revision: int) -> None:
+    def _compacted(self, watcher: Watcher) -> None:
         """End a watcher whose next revision is compacted.
 
         As in etcd, its ID stays in use until the client cancels it.
         """
         watcher.move(COMPACTED)
         self._progress.unwant(watcher)
-        fields = field_varint(2, watcher.id) + _CANCELED + field_varint(5, compact_revision)
+        fields = field_varint(2, watcher.id) + _CANCELED + field_varint(5, self._history.compact_revision)
         self._control(watcher.stream, 0, fields)  # etcd's header has no revision here
 
     def _remove(self, watcher: Watcher) -> None:
@@ -353,8 +369,7 @@ class WatchHub:
         elif place in (QUEUED, CATCHING_UP):
             self._catch_up.remove(watcher)
         elif place == STALLED:
-            del watcher.stream.stalled[watcher]
-            self._stalled -= 1
+            del watcher.stream.stalled[watcher], self._stalled[watcher]
         elif place == FUTURE:
             waiting = self._future[watcher.next_revision]
             del waiting[watcher]

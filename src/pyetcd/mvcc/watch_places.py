@@ -37,6 +37,7 @@ MOVES: Final[dict[str, dict[str, str]]] = {
         LIVE: "it starts at the next revision",
         QUEUED: "it starts at a past revision",
         FUTURE: "it starts after the next revision",
+        COMPACTED: _HISTORY_LOST,
     },
     FUTURE: {
         LIVE: "the store reached its start revision",
@@ -58,9 +59,8 @@ MOVES: Final[dict[str, dict[str, str]]] = {
     CATCHING_UP: {
         LIVE: "its round reached the current revision",
         STALLED: _STREAM_FULL,
-        QUEUED: "a compaction or a snapshot ended its round",
+        QUEUED: "a snapshot ended its round",
         FUTURE: "its round got ahead of the live watchers",
-        COMPACTED: _HISTORY_LOST,
         GONE: _CANCELED,
     },
     STALLED: {

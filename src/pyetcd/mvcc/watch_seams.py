@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 
 from pyetcd.mvcc.change import Change
+from pyetcd.mvcc.seams import Watchers
 
 
 class Events(Protocol):
@@ -29,6 +30,9 @@ class History(Protocol):
     def revision(self) -> int: ...
     @property
     def compact_revision(self) -> int: ...
+    @property
+    def kept_revision(self) -> int: ...
+    def keep_history_for(self, watchers: Watchers) -> None: ...
     def events(self, start_revision: int) -> Events: ...
     def previous_record(self, change: Change) -> bytes | None:
         """The KeyValue a changed key had before; None when it had none, or when that is compacted."""
