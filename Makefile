@@ -12,7 +12,7 @@ PYTHON := $(shell find src/pyetcd -name '*.py')
 BYTECODE = $(PY) -m compileall -q src/pyetcd && $(PY) -Ic 'from pyetcd.cli.fast_start import write_cache; write_cache()'
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-coverage simulate-proof lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-coverage simulate-proof mutate lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
@@ -66,6 +66,9 @@ simulate-coverage: $(STAMP)  ## list the branches that random runs do not take i
 
 simulate-proof: simulator  ## put known defects into a copy of the code: the simulator must find each
 	$(PY) tests/simulator/proof.py $(ARGS)
+
+mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that tests and seeds let pass
+	$(PY) tests/mutation $(ARGS)
 
 lint: setup  ## ruff, mypy --strict, rustfmt and clippy
 	.venv/bin/ruff check src tests bench scripts
