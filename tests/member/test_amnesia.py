@@ -18,6 +18,7 @@ from whole_members import configured, opened
 from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_directory
 from pyetcd.cluster.members import Member
 from pyetcd.member.amnesia import CERTAIN_SECONDS
+from pyetcd.member.peers import UNANSWERED_SECONDS
 from pyetcd.raft import InvalidMessage, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
 
@@ -168,6 +169,24 @@ def test_a_log_that_has_only_begun_is_of_no_account_until_somebody_answers(tmp_p
     play(scenario)
 
 
+def test_a_member_that_reaches_nobody_keeps_saying_why_it_does_not_join(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def warnings() -> int:
+        return capfd.readouterr().err.count("all raft messages are dropped")
+
+    async def scenario() -> None:
+        world = started(tmp_path, {})
+        for expected in (0, 1, 1):
+            await asyncio.sleep(1)
+            assert warnings() == expected
+            world.now += UNANSWERED_SECONDS
+        world.known["http://m2:2380"] = [member(LOCAL)]
+        await asyncio.gather(*world.tasks)
+
+    play(scenario)
+
+
 def test_a_log_that_has_only_begun_of_a_member_that_has_served_is_refused(tmp_path: Path) -> None:
     async def scenario() -> None:
         world = started(tmp_path, {"http://m2:2380": [], "http://m3:2380": [served(LOCAL)]})
@@ -182,5 +201,23 @@ def test_a_directory_in_which_a_loss_is_noted_is_opened_by_force_alone(tmp_path:
     config, files = configured(tmp_path), UnsyncedFiles()
     asyncio.run(opened(config, files).discard())
     (tmp_path / "member" / "forgotten").write_text("because\n")
-    with pytest.raises(Forgotten, match=r"forgotten: because$"):
+    with pytest.raises(Forgotten, match=r"forgotten: because\. If the other members"):
         opened(config, files)
+
+
+def test_a_member_that_has_lost_entries_is_not_told_to_delete_the_rest(scene: Scene) -> None:
+    scene.beat(THIRD, commit=LAST + 1)
+    scene.now += CERTAIN_SECONDS
+    scene.beat(THIRD, commit=LAST + 1)
+    messages = [str(scene.failures[0])]
+    former = (
+        "it has lost much. Remove it from the cluster (etcdctl member remove 1), empty d, and add it again"
+    )
+    for noted in (Path(scene.place.forgotten).read_text(), former, ""):
+        Path(scene.place.forgotten).write_text(noted)
+        with pytest.raises(Forgotten) as refused:
+            check_memory(UnsyncedFiles(), scene.place)
+        messages.append(str(refused.value))
+    for message in messages:
+        assert "empty" not in message
+        assert message.count("--force-new-cluster") == 1

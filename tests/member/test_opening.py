@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import shutil
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from pyetcd.member.opening import CannotOpen
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
 from pyetcd.storage.wal import WalCorrupt
+from pyetcd.storage.wal.segments import FIRST_NAME
 
 Found = dict[str, bytes]
 
@@ -149,7 +151,7 @@ class Interrupted(BaseException):
 
 
 class EndsAt(UnsyncedFiles):
-    """The process ends with the first write to a file whose name ends so, behind its first `kept` bytes."""
+    """The process ends with the first write to a file opened as `name`, behind its first `kept` bytes."""
 
     def __init__(self, name: str, kept: int, but: int = 0) -> None:
         self._name, self._kept, self._but = name, kept, but
@@ -187,21 +189,21 @@ def cut_short(place: Path, files: EndsAt) -> Path:
 @pytest.mark.parametrize("kept", [0, 8, 60])
 def test_a_first_start_cut_short_in_its_first_append_begins_again(tmp_path: Path, kept: int) -> None:
     """Neither a member without a voter, which waits for ever, nor a refusal: nothing was promised yet."""
-    left = cut_short(tmp_path, EndsAt("-0000000000000000.wal", kept, but=1))
+    left = cut_short(tmp_path, EndsAt(FIRST_NAME, kept, but=1))
     assert len(segments(left)) == 1
     asyncio.run(write(left, 0, 3))
     assert asyncio.run(keys(left)) == expected(3)
 
 
 def test_a_first_start_cut_short_before_there_is_a_log_begins_anew(tmp_path: Path) -> None:
-    left = cut_short(tmp_path, EndsAt("-0000000000000000.wal", 20))
+    left = cut_short(tmp_path, EndsAt(FIRST_NAME, 20))
     assert not segments(left)
     asyncio.run(write(left, 0, 3))
     assert asyncio.run(keys(left)) == expected(3)
 
 
 def test_a_first_start_cut_short_is_not_continued_by_another_cluster(tmp_path: Path) -> None:
-    left = cut_short(tmp_path, EndsAt("-0000000000000000.wal", 0, but=1))
+    left = cut_short(tmp_path, EndsAt(FIRST_NAME, 0, but=1))
     with pytest.raises(CannotOpen, match=r"was begun for member \w+ of cluster \w+ and never got further"):
         opened(config(left, initial_cluster_token="another"), UnsyncedFiles())
     asyncio.run(write(left, 0, 3))
@@ -235,3 +237,29 @@ def test_a_stop_amid_a_long_entry_waits_for_nothing_and_the_next_start_applies_i
             assert content(member)[0].key == b"done"
 
     asyncio.run(work())
+
+
+class ReadOnlyVolume(UnsyncedFiles):
+    """Nothing can be created below a directory named `volume`."""
+
+    def open(self, path: str, **how: bool) -> int:
+        if "/volume/" in path and how.get("create"):
+            raise PermissionError(errno.EACCES, "Permission denied", path)
+        return super().open(path, **how)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("volume", "Let the user that runs etcd write"),
+        ("volume/wal", "Let the user"),
+        ("link", "If it is a link"),
+    ],
+)
+def test_a_place_where_no_log_can_be_created_is_refused_with_a_remedy(
+    tmp_path: Path, name: str, text: str
+) -> None:
+    (tmp_path / "volume").mkdir()
+    (tmp_path / "link").symlink_to(tmp_path / "unmounted")
+    with pytest.raises(DataDirError, match=f"cannot access WAL directory: .*{text}"):
+        opened(config(tmp_path / "data", wal_dir=str(tmp_path / name)), ReadOnlyVolume())

@@ -343,6 +343,27 @@ def test_a_creation_that_did_not_finish_is_started_again(directory: str) -> None
     reopen(directory)[0].close()
 
 
+@pytest.mark.parametrize("kind", ["link", "lost+found", "mount point", "half begun"])
+def test_a_log_is_created_inside_a_directory_that_is_there(directory: str, kind: str) -> None:
+    volume = Path(directory + "-volume" if kind == "link" else directory)
+    volume.mkdir()
+    if kind == "link":
+        Path(directory).symlink_to(volume)
+    elif kind == "lost+found":
+        (volume / "lost+found").mkdir()
+    elif kind == "half begun":
+        (volume / ".first.tmp").write_bytes(b"\xff" * 2000)
+    held = os.open(volume, os.O_RDONLY)  # like a mount, this does not follow a directory that is replaced
+    try:
+        create(directory).close()
+        assert [name for name in os.listdir(held) if name != "lost+found"] == [f"{0:016x}-{0:016x}.wal"]
+    finally:
+        os.close(held)
+    wal, replay = reopen(directory)
+    wal.close()
+    assert replay.cut_at is None
+
+
 def test_files_made_ready_in_vain_are_removed_at_start(directory: str) -> None:
     create(directory).close()
     for name in ("0.tmp", "ready-1.tmp"):

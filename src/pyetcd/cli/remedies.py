@@ -6,6 +6,7 @@ The server prints it when it refuses to start, and `etcdutl` when it finds damag
 from typing import Final
 
 REPLACE: Final = (
-    "With other members in good health, remove this one from the cluster and add it again with an empty "
-    "directory; else restore the last good snapshot (etcdutl snapshot restore)."
+    "Move the data directory aside and keep it: it may be the last copy. If the other members have a quorum, "
+    "remove this one from the cluster and add it again; else restore the last good snapshot (etcdutl "
+    "snapshot restore)."
 )

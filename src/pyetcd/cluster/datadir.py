@@ -4,7 +4,7 @@
     <data-dir>/member/snap/*.snap, .snap.db  raft snapshots, databases received with them
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
     <data-dir>/member/unanswered           exists until a peer confirms that this member is new
-    <data-dir>/member/forgotten            if present, the reason why this member must not rejoin
+    <data-dir>/member/forgotten            if present, the reason why this member must not rejoin its cluster
 
 The log records the member's identity and the newest snapshot marker. The database records the last applied
 index. A log without a database can be replayed only if it reaches back to the first entry. A database without
@@ -25,6 +25,7 @@ from pyetcd.storage.files import DIRECTORY_MODE, Files
 _log = logs.get("cluster")
 
 _RECEIVED = re.compile(r"([0-9a-f]{16})\.snap\.db")
+_FORMER_ADVICE = ". Remove it from the cluster"  # earlier versions wrote this behind the reason
 
 
 class DataDirError(Exception):
@@ -89,7 +90,10 @@ def prepare(files: Files, place: DataDir) -> Found:
     if above and not files.exists(above):
         _touch(files, above, "directory of the WAL directory")
     if files.exists(place.wal) and not files.is_dir(place.wal):
-        raise DataDirError(f"cannot access WAL directory: mkdir {place.wal}: not a directory")
+        raise DataDirError(
+            f"cannot access WAL directory: mkdir {place.wal}: not a directory. If it is a link, create or "
+            "mount the directory that it points to"
+        )
     has_database = files.exists(place.database) and files.file_size(place.database) > 0
     found = Found(wal.exists(files, place.wal), has_database)
     if found.has_log:
@@ -99,15 +103,41 @@ def prepare(files: Files, place: DataDir) -> Found:
             f"the database {place.database} is there, but its write-ahead log {place.wal} is missing: "
             "refusing to start a new cluster with old data. Put the log back, or restore a snapshot elsewhere"
         )
+    elif place.wal_dir:
+        _check_room_for_log(files, place.wal if files.exists(place.wal) else above or ".")
     return found
 
 
 def check_memory(files: Files, place: DataDir) -> None:
     """Raise Forgotten if an earlier run recorded that this member lost acknowledged entries."""
-    if files.exists(place.forgotten):
-        raise Forgotten(
-            f"{place.forgotten}: {files.read(place.forgotten).decode('utf-8', 'replace').strip()}"
-        )
+    why = why_forgotten(files, place)
+    if why is not None:
+        raise Forgotten(f"{place.forgotten}: {why}. {forgotten_remedy(place)}")
+
+
+def why_forgotten(files: Files, place: DataDir) -> str | None:
+    """Return the recorded reason why this member must not rejoin its cluster, or None if it may."""
+    if not files.exists(place.forgotten):
+        return None
+    text = files.read(place.forgotten).decode("utf-8", "replace").strip()
+    return text.partition(_FORMER_ADVICE)[0] or "this member must not rejoin its cluster"
+
+
+def forgotten_remedy(place: DataDir, member: str = "ID") -> str:
+    """What to do with a member that must not rejoin. `member` is its hexadecimal ID."""
+    return (
+        f"If the other members have a quorum, remove this one (etcdctl member remove {member}), move "
+        f"{place.path} aside, and add it again (etcdctl member add). If they are lost for good, this may be "
+        "the last copy of the data: copy it, then start once with --force-new-cluster"
+    )
+
+
+def clear_notes(files: Files, place: DataDir) -> None:
+    """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the other."""
+    for path in (place.unanswered, place.forgotten):
+        if files.exists(path):
+            files.unlink(path)
+            files.fsync_dir(place.member)
 
 
 def note(files: Files, place: DataDir, path: str, text: str) -> None:
@@ -189,12 +219,26 @@ def _touch(files: Files, path: str, what: str) -> None:
             raise DataDirError(f"cannot access {what}: mkdir {path}: not a directory")
         elif files.mode(path) != DIRECTORY_MODE:
             _log.warn("check file permission", {"error": _permission_text(path, files.mode(path))})
-        probe = f"{path}/.touch"
-        files.close(files.open(probe, create=True))
-        files.unlink(probe)
+        _probe(files, path)
     except OSError as error:
         text = os_error(error)
         raise DataDirError(f"cannot access {what}: {path}: {text}") from None
+
+
+def _check_room_for_log(files: Files, path: str) -> None:
+    try:
+        _probe(files, path)
+    except OSError as error:
+        raise DataDirError(
+            f"cannot access WAL directory: {path}: {os_error(error)}. Let the user that runs etcd write "
+            "there, or choose another --wal-dir"
+        ) from None
+
+
+def _probe(files: Files, directory: str) -> None:
+    probe = f"{directory}/.touch.tmp"  # a log is still created beside a leftover with this ending
+    files.close(files.open(probe, create=True))
+    files.unlink(probe)
 
 
 def make_directory(files: Files, path: str) -> None:

@@ -7,7 +7,8 @@ acknowledged nothing. Rules that hold here:
 
 * A member that starts with an empty directory asks the others whether it has served before. `joining` asks
   before anything is written. If nobody answered, that is recorded in the data directory, and the member keeps
-  asking. It neither sends nor accepts raft messages until it has an answer. A peer that has removed it
+  asking. It neither sends nor accepts raft messages until it has an answer, and warns meanwhile. It must
+  dial for the answer, because nothing that a Go member sends by itself tells. A peer that has removed it
   cannot tell. That peer refuses its streams, and the member then exits as a removed one.
 * A heartbeat's commit index never exceeds what this member has acknowledged to that leader, so an index
   beyond the log indicates a loss. One message is not proof, but from the first one on the member neither
@@ -15,6 +16,7 @@ acknowledged nothing. Rules that hold here:
   or another member leads in a later term. If another leader of the same or an earlier term appears, the claim
   did not come from a real leader and is dismissed.
 * A certain loss is recorded in the data directory before the member exits, and later starts are refused.
+* `--force-new-cluster` ends both the wait and the refusal (see `forcing`).
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import DataDir, Forgotten, note
+from pyetcd.cluster.datadir import DataDir, Forgotten, forgotten_remedy, note
 from pyetcd.raft import Message, MessageType
 from pyetcd.storage.files import Files
 
@@ -93,11 +95,10 @@ class Amnesia:
     def _certain(self, why: str) -> Forgotten:
         text = (
             f"member {self._local_id:x} has lost what it had acknowledged: {why}. It must neither vote nor "
-            "serve, since a leader without that could be elected. Remove it from the cluster (etcdctl member "
-            f"remove {self._local_id:x}), empty {self._place.path}, and add it again (etcdctl member add)"
+            "serve, since a leader without that could be elected"
         )
         try:
             note(self._files, self._place, self._place.forgotten, text)
         except OSError as error:  # the loss will be detected again
             _log.error("failed to note that the data are not to be used", {"error": error})
-        return Forgotten(text)
+        return Forgotten(f"{text}. {forgotten_remedy(self._place, f'{self._local_id:x}')}")

@@ -43,6 +43,11 @@ from pyetcd.raft.validate import BeyondLog
 
 INTRODUCTION_SECONDS = 1.0  # minimum time between lookups of unknown senders
 ASK_AGAIN_SECONDS = 0.1  # retry interval for asking whether we have served before
+UNANSWERED_SECONDS = 5.0  # between warnings that nobody has answered
+UNANSWERED_REMEDY = (
+    "Start the other members, and let this one connect to their peer URLs: check firewalls, certificates and "
+    "HTTPS_PROXY. It is not enough that they can connect to it."
+)
 FORBIDDEN = 403
 NOT_YET = 503
 
@@ -292,6 +297,7 @@ class Peers:
         """Ask the others, all at once and until one answers, whether this member has served before."""
         local = self._cluster.local_id
         _log.info("waiting for another member to say whether this one has served before")
+        warned_at = self._clock()
         while True:
             members = {member.id: member for member in (*first, *self._cluster.list()) if member.id != local}
             urls = [url for member in members.values() for url in _urls(member)]
@@ -299,6 +305,13 @@ class Peers:
             if known is not None:
                 self._end_if(self._amnesia.told(known))
                 return
+            if self._clock() - warned_at >= UNANSWERED_SECONDS:
+                warned_at = self._clock()
+                _log.warn(
+                    "no other member has said whether this one has served before; until one does, all raft "
+                    "messages are dropped, also the vote requests that are logged as sent",
+                    {"asked-peer-urls": [url.text for url in urls], "remedy": UNANSWERED_REMEDY},
+                )
             await asyncio.sleep(ASK_AGAIN_SECONDS)
 
     def _known_urls(self) -> list[Url]:

@@ -30,6 +30,7 @@ from pyetcd.storage.schema import KEY, MEMBERS, MEMBERS_REMOVED, META, revision_
 from pyetcd.storage.snap import Snapshots
 from pyetcd.storage.wal import LogEntry, read_only
 
+FIRST_SEGMENT = "member/wal/0000000000000000-0000000000000000.wal"
 THREE = (
     "--name=b",
     "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3",
@@ -160,6 +161,13 @@ def test_the_log_may_lie_elsewhere(utl: Utl, made: Made, tmp_path: Path) -> None
     assert not (tmp_path / "d/e/member/wal").exists()
 
 
+def test_it_restores_onto_volumes_that_are_newly_mounted(utl: Utl, made: Made, tmp_path: Path) -> None:
+    for volume in ("data", "log"):
+        (tmp_path / volume / "lost+found").mkdir(parents=True)
+    assert utl("snapshot", "restore", str(made.path), "--data-dir=data", "--wal-dir=log").code == 0
+    assert utl("check", "--data-dir=data", "--wal-dir=log").code == 0
+
+
 def test_without_a_data_dir_the_name_gives_one(utl: Utl, made: Made, tmp_path: Path) -> None:
     assert utl("snapshot", "restore", str(made.path), *THREE).code == 0
     assert (tmp_path / "b.etcd/member/snap/db").exists()
@@ -264,14 +272,14 @@ def test_killed_at_any_step_it_leaves_nothing_that_a_server_takes_for_whole(
     """While there is no log, pyetcd refuses what is there of the database; once there is one, the database is
     whole."""
     steps = steps_of(lambda files: _restore(small, tmp_path / "whole", files))
-    made_log = steps.index(("rename", str(tmp_path / "whole/member/wal")))
+    made_log = steps.index(("rename", str(tmp_path / "whole" / FIRST_SEGMENT)))
     assert len(steps) > made_log > 10
     refused = 0
     for last in range(len(steps)):
         target = tmp_path / f"cut{last}"
         with pytest.raises(Killed):
             _restore(small, target, StepFiles(last))
-        assert (target / "member/wal").exists() == (last > made_log)
+        assert (target / FIRST_SEGMENT).exists() == (last > made_log)
         database = target / "member/snap/db"
         if last > made_log:
             assert content(database) == content(tmp_path / "whole/member/snap/db")

@@ -64,6 +64,7 @@ FAILED = 1
 PAGE_THREADS = 16  # disks are quickest when they have several reads to choose from
 REMOVED_SECONDS = 1.0  # a removed member waits this long before exiting, to send its last responses
 REMOVED = "the member has been permanently removed from the cluster"
+KEEP_REMOVED = "Move the directory aside, and keep it until the other members are known to be healthy."
 
 
 @runtime_checkable
@@ -178,7 +179,7 @@ class _Ending:
     def _gone(self) -> None:
         if not self.code.done():
             _log.warn("server error", {"error": REMOVED})
-            _log.warn("data-dir used by this member must be removed")
+            _log.warn("data-dir used by this member must be removed", {"remedy": KEEP_REMOVED})
             self.end(0)
 
 

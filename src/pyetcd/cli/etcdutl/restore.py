@@ -2,7 +2,8 @@
 
 The result matches etcd's restore, IDs included. The log has one entry per member and a snapshot marker, and
 there is a `.snap` file. The database lists the new members instead of the old ones and counts those entries
-as applied. Keys, leases, users and alarms do not change.
+as applied. Keys, leases, users and alarms do not change. Nor does the former cluster's `confState`, which
+the first start replaces (`member/old_members.py`).
 
 The order of steps keeps a server from starting on a half-restored directory. First the database is copied and
 changed in one commit, then the `.snap` file is written, and the log comes last. pyetcd refuses a database
@@ -36,6 +37,7 @@ from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, LogEntry, Wal, WalError
+from pyetcd.storage.wal.segments import OF_THE_FILE_SYSTEM
 
 SECTOR_BYTES: Final = 512  # a database is a whole number of sectors, so the size reveals an appended hash
 COPY_BYTES: Final = 1 << 20
@@ -135,7 +137,7 @@ class Restoration:
         files, wanted = self._files, self._wanted
         if files.exists(wanted.data_dir) and not self._is_empty(wanted.data_dir):
             raise Refused(f'data-dir "{wanted.data_dir}" not empty or could not be read')
-        if files.exists(wanted.wal_dir):
+        if files.exists(wanted.wal_dir) and not self._is_empty(wanted.wal_dir):
             raise Refused(f'wal-dir "{wanted.wal_dir}" exists')
         _log.info("restoring snapshot", wanted.fields())
         database = database_in(wanted.data_dir)
@@ -158,8 +160,9 @@ class Restoration:
         return Refused(with_cause(message, self._files, self._wanted.snapshot))
 
     def _is_empty(self, directory: str) -> bool:
+        """Whether it holds no more than a newly mounted volume does."""
         try:
-            return not self._files.listdir(directory)
+            return all(name in OF_THE_FILE_SYSTEM for name in self._files.listdir(directory))
         except OSError:
             return False
 

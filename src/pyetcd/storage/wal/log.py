@@ -147,27 +147,14 @@ class Wal:
         * `fsync=False` is etcd's --unsafe-no-fsync.
         * `secret` is `SECRET_BYTES` unguessable bytes for the marks. Without it, the log has no marks.
         """
-        if seg.exists(files, directory):
-            raise FileExistsError(f"wal: {directory} holds a log already")
-        seg.check_leftovers(files, directory)
-        tmp = directory + ".tmp"
-        seg.remove_leftovers(files, tmp)
-        files.mkdir(tmp)
-        name = seg.segment_name(0, 0)
-        fd = seg.make_segment_file(files, f"{tmp}/{name}", segment_bytes)
         encoder = Encoder(secret=secret)
         head = encoder.head(metadata, None) + encoder.record(SNAPSHOT, marker_bytes(Marker()))
-        files.pwrite(fd, head, 0)
-        files.fsync(fd)
-        files.fsync_dir(tmp)
-        seg.remove_leftovers(files, directory)
-        files.rename(tmp, directory)
-        files.fsync_dir(directory.rpartition("/")[0] or ".")
+        first = seg.make_first_segment(files, directory, head, segment_bytes)
         wal = cls(
             files,
             directory,
             appender,
-            [Segment(f"{directory}/{name}", 0, 0, fd)],
+            [first],
             metadata,
             executor=executor,
             on_named=on_named,
@@ -272,9 +259,7 @@ class Wal:
 
         The entries follow the log's last entry, or `marker` if one is given.
         """
-        assert self._sequence == 0, "the appender may be behind"
-        assert self._held is None, "and it would come too late"
-        segment, parts = self._segments[-1], list[bytes]()
+        parts: list[bytes] = []
         if marker is not None:
             assert marker.conf_state, "a start reads the configuration from the marker"
             parts.append(self._encoder.record(SNAPSHOT, marker_bytes(marker)))
@@ -287,7 +272,16 @@ class Wal:
             self._last_index = entries[-1].index
         parts.append(self._encoder.record(STATE, state_bytes(hard_state)))
         self._state = hard_state
-        data = b"".join(parts)
+        self._write_now(b"".join(parts))
+
+    def reaffirm(self, marker: Marker) -> None:
+        """Write the current marker again, as `save_now` does, so that no marker behind it becomes valid."""
+        self._write_now(self._encoder.record(SNAPSHOT, marker_bytes(marker)))
+
+    def _write_now(self, data: bytes) -> None:
+        assert self._sequence == 0, "the appender may be behind"
+        assert self._held is None, "and it would come too late"
+        segment = self._segments[-1]
         try:
             self._files.pwrite(segment.fd, data, self._offset)
             if self._fsync:

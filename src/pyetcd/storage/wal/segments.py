@@ -3,6 +3,8 @@
 A segment is named `<sequence>-<index>.wal`, with 16 hexadecimal digits each. Sequence numbers rise by one.
 `index` is the first raft index that the segment may hold. The directory may also hold preallocated segments
 (`ready-*.tmp`), and `.broken` copies of segments whose torn end was cut off.
+
+The directory itself is never renamed or removed, because it may be a link or a mount point.
 """
 
 from __future__ import annotations
@@ -22,6 +24,8 @@ SEGMENT_BYTES = 64 * 1000 * 1000
 # unfinished cut may have left records in it.
 READY_NAMES = ("ready-0.tmp", "ready-1.tmp")
 LEFTOVER_NAMES = (*READY_NAMES, "0.tmp", "1.tmp")
+FIRST_NAME = ".first.tmp"  # hidden, because start scripts ask `ls` whether there is a log
+OF_THE_FILE_SYSTEM = ("lost+found", ".snapshot", ".zfs")  # found at the root of a volume
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 
 
@@ -52,7 +56,7 @@ def list_segments(files: Files, directory: str) -> list[Segment]:
         match = _NAME.fullmatch(name)
         if match is not None:
             found.append(Segment(f"{directory}/{name}", int(match[1], 16), int(match[2], 16)))
-        elif not name.endswith((".tmp", ".broken")):
+        elif not name.endswith((".tmp", ".broken")) and name not in OF_THE_FILE_SYSTEM:
             _log.warn("ignored file in WAL directory", {"path": name})
     if not found:
         raise WalMissing(f"wal: file not found: no segments in {directory}")
@@ -87,10 +91,12 @@ def open_locked(files: Files, segment: Segment) -> None:
 
 def make_segment_file(files: Files, path: str, length: int) -> int:
     """Create, lock and preallocate a file. If the disk is full, remove it and raise OSError."""
-    fd = files.open(path, create=True, truncate=True)
+    fd = files.open(path, create=True)
     try:
         if not files.lock(fd):
             raise WalLocked(f"wal: {path}: fileutil: file already locked")
+        if files.size(fd):  # not before it is locked, since another process may be writing it
+            files.truncate(fd, 0)
         files.preallocate(fd, length)
     except OSError as error:
         files.close(fd)
@@ -100,6 +106,36 @@ def make_segment_file(files: Files, path: str, length: int) -> int:
         files.close(fd)
         raise
     return fd
+
+
+def make_first_segment(files: Files, directory: str, head: bytes, length: int) -> Segment:
+    """Durably begin a log with `head`, and return its locked segment. A crash leaves all of it or no log.
+
+    Raise FileExistsError if there is a log already, and WalError if the directory holds other files.
+    """
+    _check_unused(files, directory)
+    remove_leftovers(files, directory + ".tmp")  # where etcd prepares a log
+    if not files.exists(directory):
+        files.mkdir(directory)
+    files.fsync_dir(directory.rpartition("/")[0] or ".")
+    tmp = f"{directory}/{FIRST_NAME}"
+    first = Segment(f"{directory}/{segment_name(0, 0)}", 0, 0, make_segment_file(files, tmp, length))
+    try:
+        files.pwrite(first.fd, head, 0)
+        files.fsync(first.fd)
+        _check_unused(files, directory)  # another process may have been quicker
+        files.rename(tmp, first.path)
+        files.fsync_dir(directory)
+    except OSError as error:
+        close(files, first)
+        raise (named(error, tmp) if error.errno else error) from None
+    return first
+
+
+def _check_unused(files: Files, directory: str) -> None:
+    if exists(files, directory):
+        raise FileExistsError(f"wal: {directory} holds a log already")
+    check_leftovers(files, directory)
 
 
 def close(files: Files, segment: Segment) -> None:
@@ -121,14 +157,17 @@ def locker(files: Files) -> Callable[[Segment], int]:
 
 
 def check_leftovers(files: Files, directory: str) -> None:
-    """Raise WalError unless the directory is missing, or holds only leftovers of an unfinished creation."""
+    """Raise WalError unless the directory is missing, or holds nothing that might be somebody's data."""
     if not files.exists(directory):
         return
     if not files.is_dir(directory):
         raise WalError(f"wal: {directory} is not a directory")
     for name in files.listdir(directory):
-        if not directory.endswith(".tmp") and not name.endswith(".tmp"):
-            raise WalError(f"wal: {directory} holds no log, but {name}: not overwritten")
+        if not directory.endswith(".tmp") and not name.endswith(".tmp") and name not in OF_THE_FILE_SYSTEM:
+            raise WalError(
+                f"wal: {directory} holds no log, but {name}: not overwritten. Choose a directory of the "
+                "log's own (--wal-dir), or move that file elsewhere"
+            )
 
 
 def remove_leftovers(files: Files, directory: str) -> None:

@@ -19,8 +19,8 @@ from pyetcd.storage.bolt import Pin
 
 WHERE: Final = "bucket key"
 ADVICE: Final = (
-    "Members that hold the same data agree on this: compare etcdutl hashkv of each. Remove the one that "
-    "differs and add it again with an empty directory, or restore a snapshot."
+    "Members that hold the same data agree on this: compare etcdutl hashkv of each. Move the directory of "
+    "the one that differs aside and keep it. Then remove that member and add it again, or restore a snapshot."
 )
 _COMPACTIONS: Final = (schema.FINISHED_COMPACT, schema.SCHEDULED_COMPACT)
 
