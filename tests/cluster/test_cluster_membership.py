@@ -7,7 +7,7 @@ import json
 import pytest
 
 from pyetcd.cluster import changes
-from pyetcd.cluster.members import Member
+from pyetcd.cluster.members import BadMember, Member
 from pyetcd.cluster.membership import Applied, BadMembership, Membership
 from pyetcd.cluster.versions import Downgrade, NewerCluster, Version
 from pyetcd.proto import errors
@@ -207,3 +207,20 @@ def test_a_version_that_goes_down_asks_for_a_snapshot(capfd: pytest.CaptureFixtu
     told = json.loads(capfd.readouterr().err.splitlines()[-1])
     assert told["msg"] == "Cluster version downgrade detected, forcing snapshot"
     assert (told["prev-cluster-version"], told["new-cluster-version"]) == ("3.7.0", "3.6.0")
+
+
+@pytest.mark.parametrize(
+    ("kind", "context"),
+    [
+        (changes.ADD, b'{"id":7,"peerURLs":["http://h:1"],"isLearner":true}'),
+        (changes.ADD_LEARNER, b'{"id":7,"peerURLs":["http://h:1"]}'),
+        (changes.ADD_LEARNER, b'{"id":7,"isLearner":true,"isPromote":true}'),
+        (changes.ADD, b'{"id":0,"peerURLs":["http://h:1"]}'),
+    ],
+)
+def test_a_change_that_means_different_things_to_raft_and_the_members_is_malformed(
+    kind: int, context: bytes
+) -> None:
+    change = ConfChange(type=kind, node_id=json.loads(context)["id"], context=context)
+    with pytest.raises(BadMember, match="would disagree"):
+        changes.check_well_formed(change)

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
+import random
 import shutil
 from pathlib import Path
 
 import pytest
 from driven_members import BareMember, bare, elect, settle
 from member_seams import UnsyncedFiles
-from test_opening_several import CLUSTER, NAMES, config, stop, trio
+from power_loss import Past, RecordingFiles, place
+from test_opening_several import CLUSTER, NAMES, URLS, config, stop, trio
+from whole_members import serving
 
 from pyetcd.cluster import changes
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
+from pyetcd.cluster.datadir import Forgotten, note
 from pyetcd.cluster.members import Member
-from pyetcd.member.forcing import committed, entries_for_one
+from pyetcd.member.forcing import DEFAULT_PEER_URLS, committed, entries_for_one
 from pyetcd.member.opening import CannotOpen
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import Entry, EntryType, HardState
@@ -238,11 +243,176 @@ def test_a_forced_start_cut_short_is_made_again(tmp_path: Path, sectors: int, co
     settle([alone])
     assert ids(alone) == [members[0].opened.member_id]
     alone.stop()
-    as_before = bare(config(tmp_path / "as before", "a"))
-    settle([as_before])
-    # A log that ends too soon begins anew first.
-    assert len(ids(as_before)) in ((3,) if not sectors or ahead else (1,) if sectors == 9 else (1, 3))
-    as_before.stop()
+    bare(config(tmp_path / "forced", "a")).stop()
+    if ahead:  # a log that ends too soon begins anew first, so nothing has been forced yet
+        as_before = bare(config(tmp_path / "as before", "a"))
+        settle([as_before])
+        assert len(ids(as_before)) == 3
+        as_before.stop()
+    else:
+        with pytest.raises(Forgotten, match="--force-new-cluster was interrupted"):
+            bare(config(tmp_path / "as before", "a"))
+
+
+# Marker files
+
+
+def test_a_member_that_has_lost_entries_starts_as_usual_once_it_was_forced(tmp_path: Path) -> None:
+    stop(written(tmp_path))
+    (tmp_path / "a" / "member" / "forgotten").write_text("because\n")
+    forced(tmp_path).stop()
+    again = bare(config(tmp_path, "a"))
+    assert elect([again]) is again
+    again.stop()
+
+
+def test_a_forced_member_waits_for_no_answer(tmp_path: Path) -> None:
+    founder = bare(config(tmp_path, "a"))
+    settle([founder])
+    founder.stop()
+    (tmp_path / "a" / "member" / "unanswered").touch()
+    for is_forced in (False, True, False):
+        started = bare(config(tmp_path, "a", force_new_cluster=is_forced))
+        waits = started.opened.amnesia.is_unknown
+        started.stop()
+        assert waits == (tmp_path / "a" / "member" / "unanswered").exists()
+        assert not (waits and is_forced)
+    assert not waits
+
+
+@pytest.mark.parametrize("has_log", [True, False], ids=["a log without a hard state", "no log"])
+def test_the_flag_does_not_let_a_member_rejoin_that_it_cannot_force(tmp_path: Path, has_log: bool) -> None:
+    bare(config(tmp_path, "a")).stop(keep=False)
+    if not has_log:
+        shutil.rmtree(tmp_path / "a" / "member" / "wal")
+        shutil.rmtree(tmp_path / "a" / "member" / "snap")
+    (tmp_path / "a" / "member" / "forgotten").write_text("because\n")
+    with pytest.raises(Forgotten):
+        forced(tmp_path)
+
+
+def test_a_power_cut_in_a_forced_start_never_lets_it_rejoin_or_wait(tmp_path: Path) -> None:
+    (root := tmp_path / "live").mkdir()
+    files = RecordingFiles(root)
+    founder = bare(config(root, "a"), files=files)
+    settle([founder])
+    founder.stop()
+    for path in ((where := founder.opened.place).unanswered, where.forgotten):
+        note(files, where, path, "because")
+    began = len(files.operations)
+    bare(config(root, "a", force_new_cluster=True), files=files).stop(keep=False)
+    past, chance, ends = Past(), random.Random(1), set()
+    for number, operation in enumerate(files.operations):
+        past.advance(operation)
+        for attempt in range(3 if number >= began else 0):
+            after = tmp_path / f"{number}-{attempt}"
+            place(after, past.lose_power(chance, "some"))
+            try:
+                started = bare(config(after, "a"))
+                ends.add("started")
+            except Forgotten:
+                started = forced(after)
+                ends.add("forced again")
+            assert not started.opened.amnesia.is_unknown
+            settle([started])
+            assert ids(started) == [founder.opened.member_id]
+            started.stop()
+    assert ends == {"started", "forced again"}
+
+
+def test_a_snapshot_that_was_half_received_is_not_installed_later(tmp_path: Path) -> None:
+    members = written(tmp_path)
+    index, term = members[0].opened.position.index + 5, members[0].opened.position.term
+    members[0].opened.wal.save_snapshot(index, term, b"\x08\x01")  # the hard state would have been next
+    Path(members[0].opened.place.received_database(index)).write_bytes(b"of the former leader")
+    stop(members)
+    alone = forced(tmp_path)
+    elect([alone])
+    alone.opened.node.propose([b"alone"] * 10)
+    settle([alone])
+    alone.stop(keep=False)
+    again = bare(config(tmp_path, "a"))
+    settle([again])
+    assert again.applied == [b"alone"] * 10
+    again.stop()
+
+
+# What is kept
+
+
+def test_the_only_voter_keeps_what_it_may_have_acknowledged(tmp_path: Path) -> None:
+    stop(written(tmp_path))
+    alone = forced(tmp_path)
+    elect([alone])
+    node = alone.opened.node
+    commit = node.committed_index
+    node.propose([b"acknowledged"])
+    settle([alone])
+    alone.opened.wal.save(HardState(node.term, 0, commit), [], True)  # the newer commit index was held back
+    alone.stop(keep=False)
+    alone = forced(tmp_path)
+    settle([alone])
+    assert alone.applied == [b"acknowledged"]
+    alone.stop()
+
+
+def refused_changes(own: int, other: int) -> dict[str, list[bytes]]:
+    learner = Member(7, ("http://h:7",), is_learner=True)
+    return {
+        "a member that was removed": [
+            changes.remove(1, other),
+            changes.add(1, Member(other, ("http://h:1",))),
+        ],
+        "a URL that is taken": [changes.add(1, Member(7, (URLS["b"],)))],
+        "a learner too many": [changes.add(1, learner), changes.add(1, Member(8, ("http://h:8",), True))],
+        "itself as a learner": [changes.add(1, Member(own, ("http://h:1",), is_learner=True))],
+    }
+
+
+@pytest.mark.parametrize("case", refused_changes(1, 2))
+def test_changes_that_will_be_refused_do_not_count(tmp_path: Path, case: str) -> None:
+    members = written(tmp_path)
+    own, other = (member.opened.member_id for member in members[:2])
+    append_committed(members[0], refused_changes(own, other)[case])
+    stop(members)
+    assert asyncio.run(members_when_forced(tmp_path)) == [own]
+    changed = [ConfChange.FromString(each.data) for each in replay(tmp_path).entries if each.type]
+    appended = [(change.type, change.node_id) for change in changed[3:] if not change.id]
+    removed = {member.opened.member_id for member in members[1:]}
+    removed ^= {"a member that was removed": {other}, "a learner too many": {7}}.get(case, set())
+    assert appended == [(changes.REMOVE, id) for id in sorted(removed)]
+
+
+def test_a_removal_that_will_be_refused_does_not_keep_it_from_being_forced(tmp_path: Path) -> None:
+    members = written(tmp_path)
+    own = members[0].opened.member_id
+    append_committed(members[0], [changes.remove(1, member.opened.member_id) for member in members[::-1]])
+    stop(members)
+    assert asyncio.run(members_when_forced(tmp_path)) == [own]  # the last voter cannot be removed
+
+
+def test_a_joining_member_goes_on_alone_though_another_has_the_default_url(tmp_path: Path) -> None:
+    beginning = Beginning(NewCluster(1, ()), 0xA, is_new=False)
+    joining = bare(config(tmp_path, "a", initial_cluster_state="existing"), beginning)
+    append_committed(joining, [changes.bootstrap(Member(0xB, DEFAULT_PEER_URLS))])
+    joining.stop()
+    assert asyncio.run(members_when_forced(tmp_path)) == [0xA]
+
+
+def append_committed(member: BareMember, data: list[bytes]) -> None:
+    """Leave these changes in its log, committed but not applied."""
+    last, term = member.opened.node.last_index, max(member.opened.node.term, 1)
+    entries = [
+        Entry(term, index, EntryType.EntryConfChange, each) for index, each in enumerate(data, last + 1)
+    ]
+    member.opened.wal.save(HardState(term, 0, last + len(data)), entries, True)
+
+
+async def members_when_forced(directory: Path) -> list[int]:
+    async with serving(config(directory, "a", force_new_cluster=True), UnsyncedFiles()) as member:
+        assert member.consensus.node.config.conf_state().voters == tuple(member.cluster.members)
+        assert all(each.peer_urls for each in member.cluster.list())
+        return list(member.cluster.members)
 
 
 # Which entries

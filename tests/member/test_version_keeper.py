@@ -35,6 +35,7 @@ class Kept:
     """Member 1 of two, whose cluster is at 3.6 and whose storage at 3.7."""
 
     is_leader = True
+    committed_index = 0
 
     def __init__(self) -> None:
         self.cluster = membership(member(1), member(2))
@@ -176,6 +177,19 @@ def test_a_member_proposes_nothing_while_another_runs_etcd_3_4() -> None:
         await asyncio.sleep(30)
         assert not waiting.done()
         kept.other = SERVER_VERSION
+        await asyncio.wait_for(waiting, 2)
+
+    virtual_time.run(run())
+
+
+def test_the_members_that_the_log_still_adds_may_run_etcd_3_4_too() -> None:
+    async def run() -> None:
+        kept = Kept()
+        kept.cluster.version, kept.committed_index = Version(3, 4), 5
+        waiting = asyncio.create_task(kept.keeper.until_understood())
+        await asyncio.sleep(1)
+        assert not waiting.done()
+        kept.keeper._position.index = 5
         await asyncio.wait_for(waiting, 2)
 
     virtual_time.run(run())

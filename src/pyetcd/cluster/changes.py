@@ -86,11 +86,23 @@ def member_of(change: ConfChange) -> tuple[Member, bool]:
     return member, is_promotion
 
 
+def member_after(change: ConfChange, members: Mapping[int, Member]) -> Member:
+    """Return the member as a valid add, promotion or update leaves it."""
+    member, is_promotion = member_of(change)
+    if change.type == UPDATE:
+        return members[member.id]._replace(peer_urls=member.peer_urls)
+    return members[member.id]._replace(is_learner=False) if is_promotion else member
+
+
 def check_well_formed(change: ConfChange) -> None:
     """Raise BadMember or UrlError if the change is malformed, regardless of the current membership."""
     if change.type == REMOVE:
         return
     member, is_promotion = member_of(change)
+    # Raft goes by the change's type and skips ID 0, whereas the membership goes by the context.
+    is_learner = member.is_learner and not is_promotion
+    if not member.id or (change.type != UPDATE and is_learner != (change.type == ADD_LEARNER)):
+        raise BadMember(f"raft and the membership would disagree about member {member.hex_id}")
     if not is_promotion:
         parse_urls(member.peer_urls or ())
 

@@ -8,7 +8,7 @@ so they are the same on every member. They are committed together with the consi
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import NamedTuple, Protocol
 
 from pyetcd import logs
@@ -156,17 +156,14 @@ class Membership:
         """Apply a change that has been validated."""
         if change.type == changes.REMOVE:
             return self._remove(change.node_id)
-        member, is_promotion = changes.member_of(change)
-        if change.type == changes.UPDATE:
-            old = self.members[member.id]
-            self._save(old._replace(peer_urls=member.peer_urls))
-            _log.info("updated member", self._about("updated-remote", self.members[member.id]))
-            return Applied("update", member.id, self.members[member.id])
-        if is_promotion:
-            self._save(self.members[member.id]._replace(is_learner=False))
-            _log.info("promote member", {**self._ids(), "promoted-member-id": member.hex_id})
-            return Applied("promote", member.id, self.members[member.id])
+        member = changes.member_after(change, self.members)
         self._save(member)
+        if change.type == changes.UPDATE:
+            _log.info("updated member", self._about("updated-remote", member))
+            return Applied("update", member.id, member)
+        if changes.member_of(change)[1]:
+            _log.info("promote member", {**self._ids(), "promoted-member-id": member.hex_id})
+            return Applied("promote", member.id, member)
         _log.info(
             "added member",
             {
@@ -177,6 +174,20 @@ class Membership:
             },
         )
         return Applied("add", member.id, member)
+
+    def overwrite(self, members: Mapping[int, Member], removed: Set[int]) -> None:
+        """Store these members and removed IDs in place of the current ones, which were wrong."""
+        for id in self.members.keys() - members.keys():
+            del self.members[id]
+            self._buckets.delete(MEMBERS, f"{id:x}".encode())
+        for member in members.values():
+            if member != self.members.get(member.id):
+                self._save(member)
+        for id in self.removed - removed:
+            self._buckets.delete(REMOVED, f"{id:x}".encode())
+        for id in removed - self.removed:
+            self._buckets.put(REMOVED, f"{id:x}".encode(), b"removed")
+        self.removed = set(removed)
 
     def set_attributes(self, id: int, name: str, client_urls: Sequence[str]) -> None:
         """Store the name and client URLs that a member published. Skip a removed or unknown member."""

@@ -1,4 +1,4 @@
-"""Encodes the membership in the format of etcd's former v2 store, which raft snapshots still carry.
+"""Encodes and reads the membership in the format of etcd's former v2 store, which raft snapshots still carry.
 
 etcd 3.7 writes this into every `.snap` file and snapshot message, but never reads it. Older members and tools
 do, so it is written in full: the tree of nodes, the events that built it (in a ring of 1,000), and the
@@ -7,11 +7,12 @@ operation counts. Members are sorted by ID, whereas Go writes them in map order.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from functools import lru_cache
 
 from pyetcd.cluster.gojson import fields, string
-from pyetcd.cluster.members import Member, attributes_json, raft_attributes_json
+from pyetcd.cluster.members import Member, attributes_json, from_fields, raft_attributes_json
 from pyetcd.cluster.versions import Version
 
 _RING = 1000
@@ -114,6 +115,22 @@ def membership_json(members: Iterable[Member], removed: Iterable[int], version: 
     if version is not None:
         puts.append(("set", "/0/version", str(version)))
     return _encoded(tuple(puts))
+
+
+def read_membership(data: bytes) -> tuple[list[Member], list[int]] | None:
+    """Return the members and the removed IDs in a raft snapshot's data, or None if it lists no member."""
+    try:
+        own = json.loads(data)["Root"]["Children"]["0"]["Children"]
+        members = []
+        for id, node in own["members"]["Children"].items():
+            found = json.loads(node["Children"]["raftAttributes"]["Value"])
+            if "attributes" in node["Children"]:
+                found |= json.loads(node["Children"]["attributes"]["Value"])
+            members.append(from_fields({**found, "id": int(id, 16)})[0])
+        removed = [int(id, 16) for id in own.get("removed_members", {}).get("Children") or ()]
+    except (ValueError, LookupError, TypeError, AttributeError):
+        return None
+    return (members, removed) if members else None
 
 
 @lru_cache(maxsize=2)  # the membership rarely changes between two snapshots

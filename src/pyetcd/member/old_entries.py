@@ -46,6 +46,13 @@ def v2_request(data: bytes) -> V2Request | None:
     return V2Request(method, path) if method.isupper() and path.startswith("/") else None
 
 
+def v2_value(data: bytes) -> bytes:
+    """Return the value in the data of a request that `v2_request` has accepted."""
+    return next(
+        (data[begin:end] for number, kind, begin, end in fields(data) if (number, kind) == (4, BYTES)), b""
+    )
+
+
 def tell(index: int, data: bytes, error: Exception) -> None:
     old = v2_request(data)
     if old is None:

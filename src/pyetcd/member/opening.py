@@ -11,11 +11,13 @@ Rules that hold here:
   without one. That log is begun again with the same configuration. A member that joins a running cluster
   begins with no entries, because the leader sends them all. If that cluster now names another ID for it, its
   log has promised nothing and is replaced. A peer that lags behind may have named the ID of a removed member.
-* A directory marked as having lost acknowledged entries is refused, except with `--force-new-cluster`.
+* A directory marked as having lost acknowledged entries is refused until `--force-new-cluster` has made
+  its member the only one.
 * If the log depends on a database received from a leader that has not been installed yet, that database is
   verified before it replaces the current one.
 * The log is replayed from its newest marker. Entries up to the database's consistent index are not applied
-  again. The configuration and the members come from the database, as of that index.
+  again. The configuration and the members come from the database, as of that index, once `old_members` has
+  corrected what earlier versions left there.
 """
 
 from __future__ import annotations
@@ -51,19 +53,20 @@ from pyetcd.cluster.datadir import (
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
 from pyetcd.cluster.urls import parse_cluster
-from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version, is_too_old
+from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.amnesia import Amnesia
 from pyetcd.member.config import ServerConfig
-from pyetcd.member.forcing import committed, entries_for_one, is_removed
+from pyetcd.member.forcing import force, is_removed, kept
 from pyetcd.member.log_behind import begin_anew, must_reach
 from pyetcd.member.old_entries import warn_of_v2_keys
+from pyetcd.member.old_members import History, lists_only_former, settle
 from pyetcd.member.position import Position
 from pyetcd.member.raft_log import RaftLog
+from pyetcd.member.roster import conf_state_of
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import (
     Config,
-    ConfState,
     Entry,
     HardState,
     InvalidMessage,
@@ -144,7 +147,7 @@ def open_member(
     forms the new cluster that the flags describe."""
     place = DataDir(config.data_dir, config.wal_dir)
     found = prepare(files, place)
-    if not config.force_new_cluster:
+    if not (config.force_new_cluster and found.has_log):
         check_memory(files, place)
     opening = _Opening(config, files, executor, appender, chance, place, cluster, segment_bytes)
     opened = opening.again(found) if found.has_log else opening.anew()
@@ -317,7 +320,10 @@ class _Opening:
                 cluster.load()
             except BadMembership as error:
                 raise CannotOpen(f"{self.place.database}: {error}") from None
-            self._check_owner(cluster, replay, position.index)
+            history = History(replay.marker, replay.entries, position.index)
+            if not lists_only_former(cluster, history):
+                self._check_owner(cluster, replay, position.index)
+            settle(backend, cluster, self.files, self.place, history)
             self._check_learners(cluster)
             if self.config.force_new_cluster:
                 self._check_forcible(cluster, replay, position.index)
@@ -325,6 +331,7 @@ class _Opening:
                 if position.index:
                     why = f"holds no hard state, yet {self.place.database} has applied entry {position.index}"
                     raise CannotOpen(f"{self.place.wal} {why}")
+                check_memory(self.files, self.place)  # such a log cannot be forced, and would rejoin
                 unborn.append(self._begin_again(cluster))
 
         wal, replay = Wal.open(
@@ -346,38 +353,21 @@ class _Opening:
         if (storage_version(backend) or (0, 0)) < (3, 6):
             snapshot = Snapshots(self.files, self.place.snap).load()
             warn_of_v2_keys(b"" if snapshot is None else snapshot.data, replay.entries)
-        if is_too_old(cluster.version):  # such a database lacks the configuration
-            position.conf_state = _conf_state(cluster)
         if position.index > replay.last_index:
-            members = encode_conf_state(_conf_state(cluster))
+            members = encode_conf_state(conf_state_of(cluster.list()))
             begin_anew(wal, replay, Snapshots(self.files, self.place.snap), cluster, position, members)
-        if self.config.force_new_cluster:
-            self._force(wal, replay, cluster, position)
-            return self._opened(
-                wal, self._node(cluster.local_id, position.index), backend, cluster, position, (), ()
-            )
+        hard, is_forced = replay.hard_state, self.config.force_new_cluster
+        assert hard is not None, "a log without one is begun again"
+        if is_forced:
+            force(self.files, self.place, wal, replay, cluster, position.index)
         commit = self._fill_storage(replay, cluster, position.index)
         node = self._node(cluster.local_id, min(max(position.index, replay.marker.index), commit))
-        _log.info("restarting local member", {**_ids(cluster), "commit-index": commit})
-        return self._opened(wal, node, backend, cluster, position, cluster.list(), ())
-
-    def _force(self, wal: Wal, replay: Replay[Entry], cluster: Membership, position: Position) -> None:
-        """Append the entries that remove all other members (see `forcing`)."""
-        hard = replay.hard_state
-        assert hard is not None, "a log without one is begun again"
-        applied, marker, members = position.index, replay.marker, _conf_state(cluster)
-        commit = max(hard.commit, applied)
-        entries = committed(replay.entries, commit)
-        unapplied = [entry for entry in entries if entry.index > applied]
-        forced = entries_for_one(cluster.list(), unapplied, cluster.local_id, hard.term, commit)
-        last = forced[-1].index if forced else commit
-        state = HardState(hard.term, hard.vote, last)
-        wal.save_now(state, forced)
-        self.storage.apply_snapshot(Snapshot(SnapshotMetadata(marker.index, marker.term, members)))
-        self.storage.set_hard_state(state)
-        self.storage.append([*entries, *forced])
-        fields = {"wal-commit-index": hard.commit, "commit-index": last}
-        _log.info("forcing restart member", {**_ids(cluster), **fields})
+        if is_forced:
+            fields = {"wal-commit-index": hard.commit, "commit-index": commit}
+            _log.info("forcing restart member", {**_ids(cluster), **fields})
+        else:
+            _log.info("restarting local member", {**_ids(cluster), "commit-index": commit})
+        return self._opened(wal, node, backend, cluster, position, () if is_forced else cluster.list(), ())
 
     def _check_owner(self, cluster: Membership, replay: Replay[Entry], applied: int) -> None:
         """Raise CannotOpen if the database does not belong to this log: it lists members, but not this one,
@@ -390,21 +380,28 @@ class _Opening:
             members = ", ".join(member.hex_id for member in cluster.list())
             raise CannotOpen(
                 f"{self.place.database} does not belong to the log {self.place.wal}: that is the log of "
-                f"member {id:x}, the database has the members {members}"
+                f"member {id:x}, the database has the members {members}. Put back the database and the log "
+                "of one copy"
             )
 
     @staticmethod
     def _check_forcible(cluster: Membership, replay: Replay[Entry], applied: int) -> None:
-        id, commit = cluster.local_id, 0 if replay.hard_state is None else replay.hard_state.commit
-        unapplied = [entry for entry in replay.entries if applied < entry.index <= commit]
-        if id in cluster.removed or is_removed(unapplied, id):
-            raise CannotOpen(f"member {id:x} was removed from its cluster, which cannot go on with it alone")
+        id = cluster.local_id
+        if id in cluster.removed or is_removed(kept(replay, cluster, applied).changes, id):
+            raise CannotOpen(
+                f"member {id:x} was removed from its cluster, which cannot go on with it alone. To use its "
+                "data, restore its database into a new directory (etcdutl snapshot restore --skip-hash-check)"
+            )
 
     def _check_learners(self, cluster: Membership) -> None:
         try:
             check_learners(cluster.list(), self.config.max_learners)
         except EtcdError:
-            raise CannotOpen("membership: too many learner members in cluster") from None
+            count = len(cluster.learners())
+            raise CannotOpen(
+                f"membership: too many learner members in cluster: it has {count}, so start with "
+                f"--max-learners={count}"
+            ) from None
 
     def _begin_again(self, cluster: Membership) -> Beginning:
         if self.cluster is None and not self.config.is_new_cluster:
@@ -428,7 +425,7 @@ class _Opening:
         """Load the replayed log into raft's storage, and return the commit index."""
         marker, hard = replay.marker, replay.hard_state
         assert hard is not None, "a log without one is begun again"
-        metadata = SnapshotMetadata(marker.index, marker.term, _conf_state(cluster))
+        metadata = SnapshotMetadata(marker.index, marker.term, conf_state_of(cluster.list()))
         self.storage.apply_snapshot(Snapshot(metadata))
         # The commit index is not always synced at once, but every applied entry is committed.
         commit = max(hard.commit, min(applied, replay.last_index))
@@ -491,12 +488,6 @@ class _Opening:
 
 def _ids(cluster: Membership) -> dict[str, object]:
     return {"cluster-id": f"{cluster.cluster_id:x}", "local-member-id": f"{cluster.local_id:x}"}
-
-
-def _conf_state(cluster: Membership) -> ConfState:
-    voters = tuple(member.id for member in cluster.voters())
-    learners = tuple(member.id for member in cluster.learners())
-    return ConfState(voters=voters, learners=learners)
 
 
 def check_contents(backend: Backend) -> None:

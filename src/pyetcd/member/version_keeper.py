@@ -92,6 +92,10 @@ class VersionKeeper:
     async def until_understood(self) -> None:
         """On data from before etcd 3.5, wait until a majority answers and none of them is that old."""
         while is_too_old(self._cluster.version):
+            # 3.4 moved its consistent index only with keys, so members may be added by entries after it.
+            committed = self._node.committed_index
+            while self._position.index < committed:
+                await asyncio.sleep(DECISION_POLL_SECONDS)
             servers = await self._servers()
             known = {id: version for id, version in servers.items() if version is not None}
             if 2 * len(known) > len(servers) and not is_too_old(lowest_server_version(known)):

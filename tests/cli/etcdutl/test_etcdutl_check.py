@@ -106,7 +106,7 @@ def test_a_page_that_changed_is_named_with_its_place_and_advice(utl: Utl, member
     )
     ran = utl("check", "--data-dir=data")
     assert (ran.code, ran.err) == (1, "Error: data is damaged\n")
-    assert "\n  -> Do not start a member on it. " in ran.out
+    assert "\n  -> Do not start a member on it. Move the data directory aside and keep it" in ran.out
     assert ran.out.endswith("\nDAMAGED\n")
 
 
@@ -195,7 +195,6 @@ def test_a_record_under_another_revision_is_found(utl: Utl, member: Path) -> Non
         (schema.ALARM, b"\xff", b"", 'bucket alarm: "\\xff" is no alarm'),
         (META, schema.CONSISTENT_INDEX, b"short", "bucket meta: consistent_index has 5 bytes, not 8"),
         (META, schema.CONF_STATE, b"{", "bucket meta: confState cannot be read"),
-        (META, schema.CONF_STATE, b'{"voters":[7]}', "bucket meta: confState names the members 7, "),
         (META, schema.CONSISTENT_INDEX, (9).to_bytes(8, "big"), "database and log: the database has "),
         (META, schema.TERM, (9).to_bytes(8, "big"), "database and log: the database is of term 9"),
         (META, schema.CONSISTENT_INDEX, bytes(8), "database and log: the log begins behind index 1"),
@@ -206,6 +205,19 @@ def test_what_a_bucket_cannot_hold_is_found(
 ) -> None:
     rewritten(member, lambda rows: rows.setdefault(bucket, {}).__setitem__(key, value))
     assert any(each.startswith(problem) for each in found(utl)), found(utl)
+
+
+def test_a_restore_under_another_peer_url_is_sound(utl: Utl, made: Made) -> None:
+    url = "http://127.0.0.1:1"
+    urls = (f"--initial-advertise-peer-urls={url}", f"--initial-cluster=default={url}")
+    assert utl("snapshot", "restore", str(made.path), "--data-dir=data", *urls).code == 0
+    assert found(utl) == found(utl, "warning") == []
+    assert any("confState does not match" in each for each in found(utl, "note"))
+
+
+def test_a_directory_that_must_not_rejoin_is_not_sound(utl: Utl, member: Path) -> None:
+    (member / "forgotten").write_text("because\n")
+    assert found(utl) == ["data/member/forgotten: because"]
 
 
 def test_keys_of_leases_that_are_gone_are_told_of(utl: Utl, member: Path) -> None:

@@ -7,6 +7,7 @@
 | `buckets` | the other buckets: whether their contents can be read and fit each other |
 | `log` | all segments of the log, `.snap` files |
 | `together` | whether database and log belong together |
+| `members` | whether the database's members are those of the log |
 
 No check writes. Each problem becomes a `Finding` in the report (`findings`). A check raises only if it cannot
 read its part at all.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
@@ -13,9 +12,11 @@ from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.history import ADVICE
 from pyetcd.cluster.membership import BadMembership, Membership
+from pyetcd.member.old_members import is_old, stored_conf_state
 from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.lease_pb2 import Lease
 from pyetcd.proto.rpc_pb2 import AlarmMember, AlarmType
+from pyetcd.raft import ConfState
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import Pin
 
@@ -32,6 +33,8 @@ class Contents:
     removed: frozenset[int]
     consistent_index: int
     term: int
+    cluster: Membership  # already read, and no longer connected to the database
+    conf_state: ConfState | None
 
 
 def check_buckets(report: Report, pin: Pin) -> Contents:
@@ -41,12 +44,13 @@ def check_buckets(report: Report, pin: Pin) -> Contents:
             report.warn("database", f"the bucket {name.decode()} is missing", "A start makes it.")
     for name in sorted(names - set(schema.ALL_BUCKETS)):
         report.note("database", f"the bucket {gotext.quote(name)} is none of etcd 3.7's")
-    members, removed = _members(report, pin)
+    cluster = _members(report, pin)
     _auth(report, pin)
     _alarms(report, pin)
     index, term = _position(report, pin)
-    _configuration(report, pin, members)
-    return Contents(_leases(report, pin), members, removed, index, term)
+    members, removed = frozenset(cluster.members), frozenset(cluster.removed)
+    conf_state = _conf_state(report, pin)
+    return Contents(_leases(report, pin), members, removed, index, term, cluster, conf_state)
 
 
 def _rows(pin: Pin, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -72,7 +76,7 @@ def _leases(report: Report, pin: Pin) -> frozenset[int]:
     return frozenset(found)
 
 
-def _members(report: Report, pin: Pin) -> tuple[frozenset[int], frozenset[int]]:
+def _members(report: Report, pin: Pin) -> Membership:
     membership = Membership(_ForReading(pin), 0, 0)
     try:
         membership.read()
@@ -81,9 +85,10 @@ def _members(report: Report, pin: Pin) -> tuple[frozenset[int], frozenset[int]]:
     report.fact("members", "members", [f"{member:x}" for member in sorted(membership.members)])
     if membership.version is not None:
         report.fact("members", "cluster version", str(membership.version))
-    for member in sorted(membership.removed & membership.members.keys()):
-        report.damage("bucket members", f"member {member:x} is there and removed", ADVICE)
-    return frozenset(membership.members), frozenset(membership.removed)
+    if not is_old(membership.version):  # otherwise the log decides: see `members.py`
+        for member in sorted(membership.removed & membership.members.keys()):
+            report.damage("bucket members", f"member {member:x} is there and removed", ADVICE)
+    return membership
 
 
 def _auth(report: Report, pin: Pin) -> None:
@@ -146,23 +151,11 @@ def _position(report: Report, pin: Pin) -> tuple[int, int]:
     return numbers[0], numbers[1]
 
 
-def _configuration(report: Report, pin: Pin, members: frozenset[int]) -> None:
-    """Compare raft's stored ConfState with the `members` bucket."""
-    stored = pin.get(schema.META, schema.CONF_STATE)
-    if stored is None:
-        return
-    try:
-        state = json.loads(stored)
-        ids = {int(each) for name in _CONF_STATE for each in state.get(name) or ()}
-    except (ValueError, TypeError, AttributeError):
+def _conf_state(report: Report, pin: Pin) -> ConfState | None:
+    stored = stored_conf_state(_ForReading(pin))
+    if stored is None and pin.get(schema.META, schema.CONF_STATE) is not None:
         report.damage(META, "confState cannot be read", ADVICE)
-        return
-    if members and ids != members:
-        shown = " ".join(f"{each:x}" for each in sorted(ids))
-        report.damage(META, f"confState names the members {shown}, the bucket members others", ADVICE)
-
-
-_CONF_STATE: Final = ("voters", "learners", "voters_outgoing", "learners_next")
+    return stored
 
 
 class _ForReading:

@@ -157,7 +157,7 @@ def _continues(report: Report, before: Contents[None], after: Contents[None], is
 
 
 def check_snap_files(report: Report, files: Files, directory: str) -> None:
-    """Check that each `.snap` file is readable. A start needs none of them."""
+    """Check that each `.snap` file is readable. A start needs one only on data of etcd 3.5 or older."""
     names = Snapshots(files, directory).names()
     report.fact("log", "snap files", len(names))
     for name in names:
@@ -165,7 +165,7 @@ def check_snap_files(report: Report, files: Files, directory: str) -> None:
         try:
             snapshot = decode(files.read(path))
         except SnapError as error:
-            report.warn(path, f"cannot be read: {error}", "It may be removed: etcd 3.7 starts without it.")
+            report.warn(path, f"cannot be read: {error}", "From etcd 3.6 on, a start does not need it.")
             continue
         if name != f"{snapshot.term:016x}-{snapshot.index:016x}.snap":
             report.warn(path, f"holds the snapshot of index {snapshot.index} and term {snapshot.term}")

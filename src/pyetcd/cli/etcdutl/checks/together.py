@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
-
-from google.protobuf.message import DecodeError
-
 from pyetcd.cli.etcdutl.checks.buckets import Contents
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState, check_entries
+from pyetcd.cli.etcdutl.checks.members import FOREIGN, WHERE, check_members
 from pyetcd.cli.etcdutl.checks.pages import RESTORE
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeV2
 from pyetcd.storage.files import Files
-
-WHERE: Final = "database and log"
-FOREIGN: Final = "Put back the database and the log that belong to each other, both of one copy."
 
 
 def check_together(report: Report, files: Files, place: DataDir, contents: Contents, log: LogState) -> None:
@@ -40,26 +33,4 @@ def check_together(report: Report, files: Files, place: DataDir, contents: Conte
         )
     if log.hard_state is None and applied:
         report.damage(WHERE, f"the log has no hard state, the database has applied entry {applied}", FOREIGN)
-    owner = log.member_id
-    known = contents.members | contents.removed | _added(log)
-    if contents.members and owner not in known:
-        report.damage(WHERE, f"the log is that of member {owner:x}, whom the database does not know", FOREIGN)
-    if owner in contents.removed:
-        advice = "It does not start again. Add it anew, with an empty directory."
-        report.warn(WHERE, f"member {owner:x} was removed from the cluster", advice)
-
-
-def _added(log: LogState) -> frozenset[int]:
-    """Return the IDs of the members named in the log's configuration changes."""
-    found: set[int] = set()
-    for entry in log.entries:
-        try:
-            if not entry.type:
-                continue
-            if entry.type == 1:
-                found.add(ConfChange.FromString(entry.data).node_id)
-            else:
-                found.update(each.node_id for each in ConfChangeV2.FromString(entry.data).changes)
-        except DecodeError:
-            continue  # `check_entries` reports it
-    return frozenset(found)
+    check_members(report, files, place, contents, log)

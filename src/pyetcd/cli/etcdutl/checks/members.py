@@ -1,0 +1,66 @@
+"""Checks the database's members against the log and `confState`, by the rules that a start applies."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from pyetcd.cli.etcdutl.checks.buckets import META, Contents
+from pyetcd.cli.etcdutl.checks.findings import Report
+from pyetcd.cli.etcdutl.checks.log import LogState
+from pyetcd.cluster.datadir import DataDir
+from pyetcd.member import old_members
+from pyetcd.member.roster import Roster
+from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeV2
+from pyetcd.storage.files import Files
+
+WHERE: Final = "database and log"
+FOREIGN: Final = "Put back the database and the log that belong to each other, both of one copy."
+CORRECTED: Final = "A start of pyetcd corrects it. Do not start Go etcd 3.7 on it before that."
+REMOVED: Final = (
+    "It does not start again. Move this directory aside and keep it, then add the member anew "
+    "(etcdctl member add)."
+)
+
+
+def check_members(report: Report, files: Files, place: DataDir, contents: Contents, log: LogState) -> None:
+    cluster, owner = contents.cluster, log.member_id
+    history = old_members.History(log.marker, log.entries, contents.consistent_index)
+    is_old = old_members.is_old(cluster.version)
+    known = contents.members | contents.removed | _added(log)
+    if contents.members and owner not in known and not old_members.lists_only_former(cluster, history):
+        report.damage(WHERE, f"the log is that of member {owner:x}, whom the database does not know", FOREIGN)
+        return
+    true = Roster(cluster.list(), cluster.removed)
+    if log.marker.index <= contents.consistent_index:  # otherwise a start does not use this database
+        try:
+            true = old_members.true_members(cluster, contents.conf_state, files, place, history)
+        except old_members.UnknownMembers as error:
+            report.damage(WHERE, error.problem, error.remedy)
+            return
+        for difference in old_members.differences(cluster, true):
+            report.warn("bucket members", f"an older etcd has left it wrong: {difference}", CORRECTED)
+    for id in [] if is_old else old_members.lost_promotions(cluster, contents.conf_state):
+        report.warn("bucket members", f"the former voter {id} is a learner", old_members.PROMOTE_AGAIN)
+    if true.members and contents.conf_state not in (None, true.conf_state):
+        problem = "confState does not match the members, which is normal after a restore"
+        report.note(META, problem, "No member goes by it. A start of pyetcd replaces it.")
+    if owner in true.removed:
+        report.warn(WHERE, f"member {owner:x} was removed from the cluster", REMOVED)
+
+
+def _added(log: LogState) -> frozenset[int]:
+    """Return the IDs of the members named in the log's configuration changes."""
+    found: set[int] = set()
+    for entry in log.entries:
+        try:
+            if not entry.type:
+                continue
+            if entry.type == 1:
+                found.add(ConfChange.FromString(entry.data).node_id)
+            else:
+                found.update(each.node_id for each in ConfChangeV2.FromString(entry.data).changes)
+        except DecodeError:
+            continue  # `check_entries` reports it
+    return frozenset(found)
