@@ -253,7 +253,7 @@ class ReadOnlyVolume(UnsyncedFiles):
     [
         ("volume", "Let the user that runs etcd write"),
         ("volume/wal", "Let the user"),
-        ("link", "If it is a link"),
+        ("link", "Create or mount"),
     ],
 )
 def test_a_place_where_no_log_can_be_created_is_refused_with_a_remedy(

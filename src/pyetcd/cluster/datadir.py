@@ -90,10 +90,7 @@ def prepare(files: Files, place: DataDir) -> Found:
     if above and not files.exists(above):
         _touch(files, above, "directory of the WAL directory")
     if files.exists(place.wal) and not files.is_dir(place.wal):
-        raise DataDirError(
-            f"cannot access WAL directory: mkdir {place.wal}: not a directory. If it is a link, create or "
-            "mount the directory that it points to"
-        )
+        raise DataDirError(f"cannot access WAL directory: {_why_no_directory(files, place.wal)}")
     has_database = files.exists(place.database) and files.file_size(place.database) > 0
     found = Found(wal.exists(files, place.wal), has_database)
     if found.has_log:
@@ -223,6 +220,14 @@ def _touch(files: Files, path: str, what: str) -> None:
     except OSError as error:
         text = os_error(error)
         raise DataDirError(f"cannot access {what}: {path}: {text}") from None
+
+
+def _why_no_directory(files: Files, path: str) -> str:
+    try:
+        files.mode(path)
+    except FileNotFoundError:
+        return f"{path} is a link to a directory that does not exist. Create or mount that directory"
+    return f"mkdir {path}: not a directory"
 
 
 def _check_room_for_log(files: Files, path: str) -> None:
