@@ -1,48 +1,76 @@
-"""Simulated clients that hold leases and locks, and checks of these guarantees:
+"""Simulated clients that hold leases, and checks of these guarantees:
 
-* A lease does not expire early: its key lives for at least the returned TTL after the renewal was sent.
-* A lock has one holder at a time. A client holds it from the response until it unlocks, or until its lease
-  may have expired.
+* A lease does not expire early: it and its key live for at least the returned TTL after the renewal was sent.
+  Until then, renewals, TimeToLive and the list of leases know it, and its ID is not granted again.
+* Once a revocation is answered, the lease and its key are gone.
+
+Some of the leases contend for a lock or in an election (`locks`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Sequence
-from dataclasses import dataclass
-from itertools import pairwise
+from typing import Final, TypeVar
 
+from google.protobuf.message import Message
 from history import Violation
 
-from pyetcd.proto.lock_pb2 import LockRequest, LockResponse, UnlockRequest, UnlockResponse
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
+    LeaseLeasesRequest,
+    LeaseLeasesResponse,
+    LeaseRevokeRequest,
+    LeaseRevokeResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
     PutRequest,
     PutResponse,
+    RangeRequest,
+    RangeResponse,
 )
+from simulator import locks
 from simulator.client import CallFailed, Stream, unary
 from simulator.load import Watcher
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
-LOCK = b"the lock"
-CLOCK_ERROR = 0.01  # tolerated drift between the clocks of clients and members, in percent
-GRANT, PUT = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.KV/Put"
+LOCK: Final = locks.LOCK
+CLOCK_ERROR: Final = 0.01  # tolerated drift between the clocks of clients and members, in percent
+LEASE: Final = "/etcdserverpb.Lease/"
+GRANT: Final = LEASE + "LeaseGrant"
+PUT: Final = "/etcdserverpb.KV/Put"
+RANGE: Final = "/etcdserverpb.KV/Range"
+CHOSEN_IDS: Final = 0x4C << 40  # the first of the IDs that these clients choose
+CALL_SECONDS: Final = 2.0
+
+Answer = TypeVar("Answer", bound=Message)
 
 
-@dataclass(slots=True)
 class Held:
-    """A lease as its client sees it: guaranteed to live until `until`."""
+    """A lease as its client sees it."""
 
-    id: int
-    until: float
+    def __init__(self, lease: int, ttl: int, until: float) -> None:
+        self.id = lease
+        self.ttl = ttl
+        self.until = until  # by the latest answer
+        self.revoked_at = math.inf  # when the client began to revoke it
+        self.is_kept = True
+
+    def sure_until(self) -> float:
+        return min(self.until * (1 - CLOCK_ERROR / 100) - 0.02, self.revoked_at)
+
+    def disown(self, until: float) -> None:
+        """Return to an earlier promise, because later renewals may concern another lease with this ID."""
+        self.until, self.is_kept = until, False
 
 
 class Holder:
-    """Takes leases, keeps them for a while, and asks for the lock with some."""
+    """Takes one lease after another, and uses each while it keeps it alive."""
 
     def __init__(self, around: Surroundings, members: Sequence[Machine], number: int) -> None:
         self._around = around
@@ -51,7 +79,8 @@ class Holder:
         self._random = around.chance
         self._count = 0
         self.keys: dict[bytes, Held] = {}  # keys attached to leases
-        self.locked: list[tuple[float, float]] = []  # from when to when this client surely held the lock
+        self.tenures: list[locks.Tenure] = []
+        self.violations: list[str] = []  # kept for `check`, because nobody awaits this client's tasks
         self.is_stopped = False
 
     def _now(self) -> float:
@@ -60,6 +89,15 @@ class Holder:
     def _any(self) -> str:
         return self._random.choice(self._members).client_address
 
+    async def _ask(self, path: str, request: Message, answer: type[Answer], address: str = "") -> Answer:
+        return await unary(self._around, address or self._any(), path, request, answer, CALL_SECONDS)
+
+    def _expect_end(self, held: Held, sign: str) -> None:
+        """Note a violation if this sign of the lease's end comes too early."""
+        if self._now() < held.sure_until():
+            promise = f"lease {held.id} was promised until {held.until:.3f}"
+            self.violations.append(f"{promise}, but at {self._now():.3f} {sign}")
+
     async def run(self) -> None:
         while not self.is_stopped:
             try:
@@ -67,61 +105,121 @@ class Holder:
                 continue
             except CallFailed:
                 pause = 0.5 * self._random.random()
+            except Violation as violation:
+                self.violations.append(str(violation))
+                pause = 0.0
             await asyncio.sleep(pause)
 
     async def _once(self) -> None:
-        ttl = self._random.choice((2, 3, 5))
-        asked = self._now()
-        answer = await unary(
-            self._around, self._any(), GRANT, LeaseGrantRequest(TTL=ttl), LeaseGrantResponse, 2.0
-        )
-        held = Held(answer.ID, asked + answer.TTL)
+        held = await self._grant()
         keeping = asyncio.get_running_loop().create_task(self._keep(held, self._random.random() * 15))
         try:
             if self._random.random() < 0.5:
-                await self._put(held)
+                await self._attach(held)
             else:
-                await self._lock(held)
+                await self._contend(held)
             await keeping
         finally:
             keeping.cancel()
 
-    async def _put(self, held: Held) -> None:
-        """Put a key that is attached to the lease."""
+    async def _grant(self) -> Held:
         self._count += 1
+        chosen = self._random.choice((0, 0, 1, -1)) * (CHOSEN_IDS + (self._number << 24) + self._count)
+        request = LeaseGrantRequest(ID=chosen, TTL=self._random.choice((2, 3, 5)))
+        asked = self._now()
+        answer = await self._ask(GRANT, request, LeaseGrantResponse)
+        if answer.TTL < request.TTL or not answer.ID or chosen not in (0, answer.ID):
+            raise Violation(f"lease {chosen} of {request.TTL} s is granted as {answer.ID} of {answer.TTL} s")
+        return Held(answer.ID, answer.TTL, asked + answer.TTL)
+
+    async def _contend(self, held: Held) -> None:
+        """A client that does not win keeps its lease, or revokes it to free a place that it may have left."""
+        contender = locks.Contender(self._around, self._members, held, self.tenures)
+        has_won = True
+        while has_won and held.is_kept and not self.is_stopped:
+            has_won = await contender.contend()
+            await asyncio.sleep(self._random.random())
+        if self._random.random() < 0.7:
+            await self._revoke(held)
+
+    async def _attach(self, held: Held) -> None:
+        """Put a key that is attached to the lease, and ask about the lease now and then."""
         key = b"leased/%d-%d" % (self._number, self._count)
         self.keys[key] = held
-        request = PutRequest(key=key, value=b"%d" % held.id, lease=held.id)
-        await unary(self._around, self._any(), PUT, request, PutResponse, 2.0)
+        await self._ask(PUT, PutRequest(key=key, value=b"%d" % held.id, lease=held.id), PutResponse)
+        while held.is_kept:
+            await asyncio.sleep(2 * self._random.random())
+            choice = self._random.random()
+            if choice < 0.5:
+                await self._time_to_live(held, key)
+            elif choice < 0.75:
+                await self._list(held, key)
+            elif choice < 0.9:
+                await self._grant_again(held)
+            else:
+                await self._revoke(held)
+                await self._check_gone(held, key)
 
-    async def _lock(self, held: Held) -> None:
-        request = LockRequest(name=LOCK, lease=held.id)
-        timeout = self._random.choice((0.5, 2.0, 8.0))
-        answer = await unary(self._around, self._any(), "/v3lockpb.Lock/Lock", request, LockResponse, timeout)
-        begun = self._now()
-        await asyncio.sleep(self._random.random())
-        ended = min(self._now(), held.until)
-        if ended > begun:
-            self.locked.append((begun, ended))
-        unlock = UnlockRequest(key=answer.key)
-        await unary(self._around, self._any(), "/v3lockpb.Lock/Unlock", unlock, UnlockResponse, 2.0)
+    async def _time_to_live(self, held: Held, key: bytes) -> None:
+        request = LeaseTimeToLiveRequest(ID=held.id, keys=self._random.random() < 0.5)
+        until = held.sure_until()
+        told = await self._ask(LEASE + "LeaseTimeToLive", request, LeaseTimeToLiveResponse)
+        left = until - self._now()
+        expected = held.id, held.ttl, [key] if request.keys else []
+        if left > 0 and (left > told.TTL + 1 or (told.ID, told.grantedTTL, list(told.keys)) != expected):
+            shown = " ".join(str(told).split())
+            raise Violation(f"at {self._now():.3f} the lease {expected} has {left:.3f} s left, not: {shown}")
+
+    async def _list(self, held: Held, key: bytes) -> None:
+        """The list is not linearizable. A read before it brings the member up to date."""
+        member = self._random.choice(self._members)
+        process, address = member.around, member.client_address
+        await self._ask(RANGE, RangeRequest(key=key), RangeResponse, address)
+        told = await self._ask(LEASE + "LeaseLeases", LeaseLeasesRequest(), LeaseLeasesResponse, address)
+        if member.around is process and [lease.ID for lease in told.leases].count(held.id) != 1:
+            self._expect_end(held, f"{member.name} does not list it once")
+
+    async def _grant_again(self, held: Held) -> None:
+        until = held.until
+        try:
+            await self._ask(GRANT, LeaseGrantRequest(ID=held.id, TTL=held.ttl), LeaseGrantResponse)
+        except CallFailed as error:
+            if "lease already exists" in error.message:
+                return
+            held.disown(until)
+            raise
+        held.disown(until)
+        self._expect_end(held, "its ID is granted again")
+
+    async def _revoke(self, held: Held) -> None:
+        held.revoked_at, held.is_kept = self._now(), False
+        await self._ask(LEASE + "LeaseRevoke", LeaseRevokeRequest(ID=held.id), LeaseRevokeResponse)
+
+    async def _check_gone(self, held: Held, key: bytes) -> None:
+        request = LeaseTimeToLiveRequest(ID=held.id)
+        if (await self._ask(LEASE + "LeaseTimeToLive", request, LeaseTimeToLiveResponse)).TTL != -1:
+            raise Violation(f"lease {held.id} still has a TTL at {self._now():.3f}, after its revocation")
+        if (await self._ask(RANGE, RangeRequest(key=key), RangeResponse)).kvs:
+            raise Violation(f"{key!r} is still there at {self._now():.3f}, after its lease's revocation")
 
     async def _keep(self, held: Held, seconds: float) -> None:
         """Renew the lease again and again, at any member."""
         end = self._now() + seconds
-        while self._now() < end and not self.is_stopped:
+        while self._now() < end and held.is_kept and not self.is_stopped:
             if await self._renew(held) <= 0:
-                return  # it has ended
+                self._expect_end(held, "a renewal does not find it")
+                break
             await asyncio.sleep(0.5)
+        held.is_kept = False
 
     async def _renew(self, held: Held) -> int:
         """Renew once. Return the TTL, or 1 if there was no response."""
-        stream = Stream(self._around, self._any(), "/etcdserverpb.Lease/LeaseKeepAlive")
+        stream = Stream(self._around, self._any(), LEASE + "LeaseKeepAlive")
         try:
             asked = self._now()
             stream.send(LeaseKeepAliveRequest(ID=held.id))
             answer = LeaseKeepAliveResponse.FromString(await stream.receive(1.0))
-            if answer.TTL > 0:
+            if answer.TTL > 0 and held.is_kept:
                 held.until = max(held.until, asked + answer.TTL)
             return answer.TTL
         except CallFailed:
@@ -131,24 +229,24 @@ class Holder:
 
 
 def check(holders: Sequence[Holder], watchers: Sequence[Watcher]) -> None:
-    """Raise Violation if a watcher saw a leased key deleted early, or two clients held the lock at once."""
+    """Raise Violation if a holder has noted one, a watcher saw a leased key deleted early, or a guarantee of
+    `locks` is broken."""
+    deletions = [
+        (key, revision, told)
+        for watcher in watchers
+        for (revision, changes), told in zip(watcher.seen, watcher.told, strict=True)
+        for key, value in changes.items()
+        if value is None
+    ]
     held = {key: lease for holder in holders for key, lease in holder.keys.items()}
-    for watcher in watchers:
-        for (revision, changes), told in zip(watcher.seen, watcher.told, strict=True):
-            for key, value in changes.items():
-                lease = held.get(key)
-                if (
-                    value is None
-                    and lease is not None
-                    and told < lease.until * (1 - CLOCK_ERROR / 100) - 0.02
-                ):
-                    raise Violation(
-                        f"{key!r} was deleted at {revision}, told at {told:.3f}, but its lease {lease.id} "
-                        f"was promised until {lease.until:.3f}"
-                    )
-    intervals = sorted(interval for holder in holders for interval in holder.locked)
-    for (begun, ended), (next_begun, next_ended) in pairwise(intervals):
-        if next_begun < ended - 0.02:
+    for key, revision, told in deletions:
+        lease = held.get(key)
+        if lease is not None and told < lease.sure_until():
             raise Violation(
-                f"two held the lock: {begun:.3f} to {ended:.3f} and {next_begun:.3f} to {next_ended:.3f}"
+                f"{key!r} was deleted at {revision}, told at {told:.3f}, but its lease {lease.id} "
+                f"was promised until {lease.until:.3f}"
             )
+    for holder in holders:
+        if holder.violations:
+            raise Violation(holder.violations[0])
+    locks.check([tenure for holder in holders for tenure in holder.tenures], deletions)
