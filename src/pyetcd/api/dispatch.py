@@ -73,7 +73,7 @@ OnSlow = Callable[[Event, Body | None, float, int, str], None]
 OnStreamEnd = Callable[[int, int, str], None]
 """`(call, code, message)`: reports a stream that either side has ended."""
 
-MAX_EVENTS_PER_TURN: Final = 512
+MAX_EVENTS_PER_TURN = 512
 UNKNOWN: Final = 2  # the gRPC code for an unexpected error
 BAD_REQUEST: Final = "grpc: error unmarshalling request: "
 BAD_MESSAGE: Final = "grpc: failed to unmarshal the received message: "

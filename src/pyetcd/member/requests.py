@@ -1,8 +1,8 @@
 """Tracks proposed requests: their IDs, their envelope in the raft log, and the callbacks that wait for them.
 
 A proposal is an `InternalRaftRequest`: a header with a request ID that is unique in the cluster, followed by
-the client's request bytes, spliced in unchanged. When the entry is committed, its header bytes identify the
-local waiter, if there is one. The waiter's parsed request is then reused, which saves 1.5 us per put.
+the request in its canonical encoding (`proto/strict.py`). When the entry is committed, its header bytes
+identify the local waiter, if there is one. Its parsed request is then reused, which saves 1.5 us per put.
 
 Rules that hold here:
 
@@ -28,8 +28,8 @@ from pyetcd.proto.splice import MORE, SMALL, varint, varint_end, varint_of
 Token = TypeVar("Token")
 Done = Callable[[Token, Answer | None, Exception | None], None]
 
-MAX_WAITING: Final = 100_000
-MAX_WAITING_BYTES: Final = 512 << 20
+MAX_WAITING = 100_000
+MAX_WAITING_BYTES = 512 << 20
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
 
 _HEADER_TAG: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest, length-delimited

@@ -8,13 +8,12 @@ of waiting calls is bounded, because anybody can invent a token. No call waits p
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.member.identity import Identity
 from pyetcd.proto import errors
 
-WAITING_MAX: Final = 1000
+WAITING_MAX = 1000
 
 Run = Callable[[], None]
 Fail = Callable[[Exception], None]

@@ -37,8 +37,8 @@ from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
 from pyetcd.proto.splice import field_head, varint
 from pyetcd.raft import AnyConfChange, Message, ProposalDropped
 
-MAX_APPLY_GAP: Final = 5000  # requests are refused while more committed entries are unapplied, as in etcd
-MAX_PRIORITY_GAP: Final = 2 * MAX_APPLY_GAP  # the same limit for priority requests
+MAX_APPLY_GAP = 5000  # requests are refused while more committed entries are unapplied, as in etcd
+MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
 PUBLISH_RETRY_SECONDS: Final = 0.1
 
 _log = logs.get("member")

@@ -20,8 +20,8 @@ from pyetcd.raft import Message, MessageType
 from pyetcd.raft.codec import encode_message
 
 NAME: Final = "pipeline"
-POSTS_MAX: Final = 4
-QUEUE_MAX: Final = 64
+POSTS_MAX = 4
+QUEUE_MAX = 64
 # etcd waits as long as the connection seems alive. A silent partition would then block every slot for
 # minutes.
 TIMEOUT_SECONDS: Final = 10.0

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from pyetcd._native import HttpResponse
 
 SOURCE: Final = "sendMsgSnap"
-CHUNK_BYTES: Final = 256 << 10
+CHUNK_BYTES = 256 << 10
 BYTES_PER_SECOND_MAX: Final = 500 << 20  # under half of a link of 10 Gbit/s
 STALL_SECONDS: Final = 60.0
 ANSWER_SECONDS: Final = 60.0  # the base timeout for the response

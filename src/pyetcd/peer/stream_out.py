@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from pyetcd._native import Server
 
 BEATS_PER_TIMEOUT: Final = 3  # link heartbeats per read timeout
-BACKLOG_BYTES_MAX: Final = 64 << 20
-BACKLOG_MESSAGES_MAX: Final = 4096
+BACKLOG_BYTES_MAX = 64 << 20
+BACKLOG_MESSAGES_MAX = 4096
 FAREWELL_BYTES_MAX: Final = 1 << 20  # with more unsent bytes, a stream is aborted instead of ended cleanly
 
 _log = logs.get("peer")

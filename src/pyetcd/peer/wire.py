@@ -36,7 +36,7 @@ from pyetcd._native import (
 from pyetcd.cluster.urls import Url
 from pyetcd.logs.rejected import log_rejected
 
-EVENTS_PER_TURN: Final = 512
+EVENTS_PER_TURN = 512
 STREAM_BACKLOG_BYTES: Final = 1 << 20  # unsent bytes of a call beyond which its sender should wait
 HEADER_BYTES: Final = (1 << 20) + 4096  # the limit of Go's HTTP server
 REQUEST_BYTES: Final = 64 << 10  # non-raft requests are small, and anyone can send them

@@ -13,12 +13,11 @@ New reads are dropped while `MAX_WAITING` are queued. Their callers retry, as th
 from __future__ import annotations
 
 from collections import deque
-from typing import Final
 
 from pyetcd.raft.quorum import Joint
 from pyetcd.raft.types import Message
 
-MAX_WAITING: Final = 65_536
+MAX_WAITING = 65_536
 
 
 class ReadQueue:
