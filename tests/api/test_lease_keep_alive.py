@@ -70,6 +70,8 @@ class Loop:
 class Backend:
     commits = 0
 
+    def commit_soon(self) -> None: ...
+
     def scan(self, *arguments: object) -> list[tuple[bytes, bytes]]:
         return []
 

@@ -23,10 +23,14 @@ class Log:
         self.under_way: deque[Lease] = deque()
         self.proposals = 0
         self.commits = 0
+        self.is_commit_wanted = False
         self.refuses = False
         self.revoker = Revoker(
-            self.world.lessor, self.world.loop, self.propose, lambda: self.commits, RETRY_SECONDS
+            self.world.lessor, self.world.loop, self.propose, lambda: self.commits, RETRY_SECONDS, self.ask
         )
+
+    def ask(self) -> None:
+        self.is_commit_wanted = True
 
     def propose(self, lease: Lease) -> None:
         self.proposals += 1
@@ -243,3 +247,24 @@ def test_a_stopped_revoker_proposes_nothing() -> None:
     log.lose()
     log.world.loop.advance(100)
     assert log.proposals == proposed
+
+
+def test_a_lost_revocation_that_filled_the_window_is_repeated_though_nothing_is_committed() -> None:
+    log = primary()
+    log.grant(1, keys=COMMIT_WINDOW)
+    log.world.loop.advance(10.2)
+    log.lose()
+    log.world.loop.advance(RETRY_SECONDS + 0.2)
+    assert [lease.id for lease in log.under_way] == [1]
+
+
+def test_a_full_window_asks_for_the_commit_that_frees_it() -> None:
+    log = primary()
+    log.grant(1, keys=COMMIT_WINDOW)
+    log.grant(1, ttl=11, first=2)
+    log.world.loop.advance(10.2)
+    assert not log.is_commit_wanted
+    log.apply()
+    log.world.loop.advance(1.0)
+    assert log.is_commit_wanted
+    assert not log.under_way

@@ -13,7 +13,7 @@ Rules that hold here:
 * Batches grow when a slow disk or a busy machine delays them. They aim at `RATE` a second, up to `BATCH_MAX`
   each. Clients of such a machine wait for the disk anyway.
 * Revocations cause about `COMMIT_WINDOW` writes between two backend commits, one per key and one per lease.
-  That is enough to start the next commit. It is far from filling the buffer, which would refuse clients.
+  Then they ask for the next commit. That is far from filling the buffer, which would refuse clients.
 * A lost revocation is retried after `retry_seconds`. The lease stays expired meanwhile.
 * `hurry` lets a lease skip the queue when a request is waiting for its end.
 """
@@ -46,7 +46,8 @@ _log = logs.get("lease")
 class Revoker:
     """Revokes expired leases while the lessor is primary.
 
-    `expired` counts the leases revoked so far. `commits()` returns the backend's commit count.
+    `expired` counts the leases revoked so far. `commits()` returns the backend's commit count, and
+    `commit_soon()` asks it for the next.
     """
 
     def __init__(
@@ -56,19 +57,21 @@ class Revoker:
         propose: Propose,
         commits: Callable[[], int],
         retry_seconds: float,
+        commit_soon: Callable[[], object] = lambda: None,
     ) -> None:
         self.expired = 0
         self._lessor = lessor
         self._loop = loop
         self._propose = propose
         self._commits = commits
+        self._commit_soon = commit_soon
         self._retry_seconds = retry_seconds
         self._wake_up = WakeUp(loop, self._pump)
         self._under_way = 0  # the cost of the revocations in flight
         self._batch = BATCH_MIN
         self._applied_at = 0.0  # loop time when the last batch was applied, or the first was proposed
         self._commits_seen = 0
-        self._uncommitted = 0  # cost of what was proposed since the last commit
+        self._uncommitted = 0  # the cost of those applied since the last commit; the next commit frees it
         self._scheduled = False
         self._stopped = False
         lessor.on_deadline = self._wake_up.at
@@ -106,12 +109,14 @@ class Revoker:
         commits = self._commits()
         if commits != self._commits_seen:
             self._commits_seen, self._uncommitted = commits, 0
-        return COMMIT_WINDOW - self._uncommitted
+        return COMMIT_WINDOW - self._uncommitted - self._under_way
 
     def _wait(self) -> None:
         """Schedule a wake-up for the next time when a proposal may be possible."""
         next_expiry = self._lessor.next_expiry
         if next_expiry is not None and self._commit_room() <= 0:
+            if self._uncommitted:
+                self._commit_soon()
             next_expiry = max(next_expiry, self._loop.time() + TICK_SECONDS / 8)
         self._wake_up.at(next_expiry)
 
@@ -124,13 +129,13 @@ class Revoker:
         if not self._under_way:
             self._applied_at = self._loop.time()
         self._under_way += lease.revoking
-        self._uncommitted += lease.revoking
 
     def done(self, lease: Lease, error: Exception | None) -> None:
         """Record that a revocation was applied, or failed with `error`."""
         self._under_way -= lease.revoking
         if error is None:
             self.expired += 1
+            self._uncommitted += lease.revoking
         else:
             self._lost(lease, error, self._retry_seconds)
         if not self._scheduled:

@@ -41,6 +41,8 @@ class Backend(Protocol):
     @property
     def commits(self) -> int: ...
 
+    def commit_soon(self) -> None: ...
+
 
 class Propose(Protocol):
     """Proposes an entry that only the leader of `term` may propose."""
@@ -118,7 +120,12 @@ class Leases:
         self._background = background
         self.lessor = lessor
         self.revoker = Revoker(
-            self.lessor, loop, self._revoke, lambda: backend.commits, config.request_timeout_seconds
+            self.lessor,
+            loop,
+            self._revoke,
+            lambda: backend.commits,
+            config.request_timeout_seconds,
+            backend.commit_soon,
         )
         self._on_revoked: Done[Lease] = self._revoked
         self.checkpointer = Checkpointer(self.lessor, loop, self._checkpoint)

@@ -228,7 +228,7 @@ class Backend:
     def _check_limits(self) -> None:
         """Start the timer on a buffer's first write. At the limits, start a commit or set `full`."""
         if self._writes >= self._commit_writes or self._bytes >= COMMIT_BYTES:
-            self._want_commit()
+            self.commit_soon()
             self._check_at = self._writes + self._commit_writes
             if self._pauses:
                 self.full = self._bytes >= PAUSED_FULL_BYTES
@@ -237,7 +237,7 @@ class Backend:
             return
         self._check_at = self._commit_writes
         if self._timer is None and (loop := _running_loop()) is not None:
-            self._timer = loop.call_later(self._interval, self._want_commit)
+            self._timer = loop.call_later(self._interval, self.commit_soon)
 
     # Reads
 
@@ -298,7 +298,7 @@ class Backend:
         self._raise_failure()
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiters.append((self._generation, waiter))
-        self._want_commit()
+        self.commit_soon()
         await waiter
 
     async def drained(self) -> None:
@@ -386,7 +386,8 @@ class Backend:
         if self.failure is not None:
             raise BackendFailed(f"{self.path}: cannot commit: {self.failure}") from self.failure
 
-    def _want_commit(self) -> None:
+    def commit_soon(self) -> None:
+        """Start a commit without waiting for the interval, or for its end."""
         self._wanted = True
         if self._timer is not None:
             self._timer.cancel()
