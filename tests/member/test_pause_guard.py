@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from virtual_time import run
+from virtual_time import run, stand_still
 
 from pyetcd.member.pause_guard import LISTEN_SECONDS, STILL_SECONDS, TURN_SECONDS, PauseGuard
 
@@ -27,3 +27,27 @@ def test_a_new_leader_does_not_shorten_the_delay_after_a_pause(idle: float, dela
         assert ends == [pytest.approx(began + delay + TURN_SECONDS, abs=TURN_SECONDS / 2)]
 
     run(main())
+
+
+def turns_until_open(burst_seconds: float) -> int:
+    """Run in bursts between pauses, and return the number of the burst in which proposals may go."""
+
+    async def main() -> int:
+        loop = asyncio.get_running_loop()
+        guard = PauseGuard(loop, 0.1, lambda: None)
+        guard.ticked()
+        for burst in range(1, 20):
+            stand_still(0.35)
+            guard.ticked()
+            if burst_seconds:
+                await asyncio.sleep(burst_seconds)
+            if not guard.is_needed():
+                return burst
+        raise AssertionError("the delay never ends")
+
+    return run(main())
+
+
+@pytest.mark.parametrize(("burst_seconds", "burst"), [(0.12, 1), (0.08, 2), (0.01, 3), (0.0, 5)])
+def test_a_process_that_is_paused_again_and_again_comes_to_propose(burst_seconds: float, burst: int) -> None:
+    assert turns_until_open(burst_seconds) == burst

@@ -2,7 +2,8 @@
 
 A paused process wakes up to requests that their clients have since cancelled. The cancellations are in its
 sockets behind the requests, and another thread reads them. No client request is proposed until there has been
-time to receive them.
+time to receive them. A process that is paused again and again may never run for that long. So each pause that
+interrupts the delay shortens it, until there is none.
 
 Proposals that have waited for a leader get a short delay too, because the news of the leader may be handled
 before a cancellation that arrived earlier.
@@ -19,6 +20,7 @@ STILL_SECONDS: Final = 0.3  # this long without a tick is a pause; few clients t
 STILL_TICKS: Final = 3
 LISTEN_SECONDS: Final = 0.1
 TURN_SECONDS: Final = 0.001
+STEADY_SECONDS: Final = 1.0  # after this long without a pause, the next one gets the whole delay
 
 
 class PauseGuard:
@@ -31,6 +33,8 @@ class PauseGuard:
         self._still_seconds = max(STILL_SECONDS, STILL_TICKS * tick_seconds)
         self._go_on = go_on
         self._ticked_at = math.inf  # no tick yet
+        self._woken_at = -math.inf  # from the last pause
+        self._listen_seconds = LISTEN_SECONDS
         self._timer: asyncio.TimerHandle | None = None  # set while proposals are delayed
 
     def is_needed(self) -> bool:
@@ -42,9 +46,19 @@ class PauseGuard:
 
     def ticked(self) -> None:
         if self._has_paused():
-            self.stop()  # a running delay may end sooner
-            self._timer = self._loop.call_later(LISTEN_SECONDS, self._hear_the_last)
+            self._listen()
         self._ticked_at = self._loop.time()
+
+    def _listen(self) -> None:
+        if self._ticked_at - self._woken_at >= STEADY_SECONDS:
+            self._listen_seconds = LISTEN_SECONDS
+        elif self._timer is not None:
+            self._listen_seconds /= 4
+        self._woken_at = self._loop.time()
+        self.stop()  # a running delay may end sooner
+        self._timer = None
+        if self._listen_seconds >= TURN_SECONDS:
+            self._timer = self._loop.call_later(self._listen_seconds, self._hear_the_last)
 
     def leader_found(self) -> None:
         """Delay the waiting proposals until pending input is handled."""
@@ -60,5 +74,6 @@ class PauseGuard:
         self._timer = self._loop.call_later(TURN_SECONDS, self._end)
 
     def _end(self) -> None:
-        self._timer = None
-        self._go_on()
+        if not self._has_paused():  # else the next tick finds the delay interrupted
+            self._timer = None
+            self._go_on()
