@@ -13,7 +13,7 @@ Rules that hold here:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence, Set
 from concurrent.futures import Executor
 from typing import Final
 
@@ -44,6 +44,7 @@ from pyetcd.storage.files import Files
 
 MEMBERS_SECONDS: Final = 10.0  # timeout for fetching a peer's member list
 BOOTSTRAPPED_SECONDS: Final = 1.0  # the same timeout when an answer is optional
+NO_MEMBER_LIST: Final = "cannot fetch cluster info from peer urls: "
 FIRST_RECORDS_BYTES = 256 << 10  # a log that goes further has begun
 
 _log = logs.get("member")
@@ -216,24 +217,39 @@ class _Joining:
         config = self._config
         check_existing(config, initial)
         flagged = new_cluster(texts(initial.urls), initial.token)
-        info = await self._ask_members(_remote_urls(flagged.members, flagged.named(config.name)))
-        members = await self._assign_ids(flagged.members, info)
-        local = NewCluster(info.id, members).named(config.name)
+        published: set[int] = (
+            set()
+        )  # every answer counts, because its sender may be gone at the next question
+        refusals: list[BadCluster] = []
+        # The list of a peer that lags behind lacks this member, or has its predecessor. If the quorum needs
+        # this member, that peer cannot catch up. So a refusal stands only when no list fits.
+        async for info in self._member_lists(_remote_urls(flagged.members, flagged.named(config.name))):
+            published.update(member.id for member in info.members if member.client_urls)
+            try:
+                return await self._join(flagged.members, info, published)
+            except BadCluster as refusal:
+                refusals.append(refusal)
+        why = "could not retrieve cluster information from the given URLs"
+        raise refusals[0] if refusals else BadCluster(NO_MEMBER_LIST + why)
+
+    async def _join(self, flagged: Sequence[Member], info: ClusterInfo, published: Set[int]) -> Beginning:
+        config = self._config
+        if not info.members:
+            raise BadCluster(NO_MEMBER_LIST + "failed to get raft cluster member(s) from the given URLs")
+        members = await self._assign_ids(flagged, info)
+        cluster = NewCluster(info.id, members)
+        local = cluster.named(config.name)
         await self._check_versions([member for member in members if member.id != local.id])
         try:
             check_learners(info.members, config.max_learners)
         except EtcdError:
             raise BadCluster("membership: too many learner members in cluster") from None
-        cluster = NewCluster(info.id, members)
-        # The first answer counts too, because its sender may be gone by the time of the second question.
-        is_published = any(member.id == local.id and member.client_urls for member in info.members)
-        if is_published or await self._has_served(local, _remote_urls(members, local)):
+        if local.id in published or await self._has_served(local, _remote_urls(members, local)):
             raise BadCluster(f"member {local.hex_id} has served in this cluster before{self._remedy(local)}")
         return Beginning(cluster, local.id, is_new=False, remotes=sorted(info.members, key=_id))
 
-    async def _ask_members(self, urls: Iterable[str]) -> ClusterInfo:
-        """Return the member list of the first peer that responds."""
-        failed = "cannot fetch cluster info from peer urls: "
+    async def _member_lists(self, urls: Iterable[str]) -> AsyncIterator[ClusterInfo]:
+        """Yield the member list of each peer that responds."""
         for url in urls:
             address = url + MEMBERS
             try:
@@ -244,10 +260,7 @@ class _Joining:
             except (CallFailed, UrlError) as error:
                 _log.warn("failed to get cluster response", {"address": address, "error": str(error)})
             else:
-                if not info.members:
-                    raise BadCluster(failed + "failed to get raft cluster member(s) from the given URLs")
-                return info
-        raise BadCluster(failed + "could not retrieve cluster information from the given URLs")
+                yield info
 
     async def _assign_ids(self, flagged: Sequence[Member], info: ClusterInfo) -> Sequence[Member]:
         """Give each member from the flags the ID that the running cluster has for its URLs."""
