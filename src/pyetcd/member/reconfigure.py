@@ -249,7 +249,9 @@ class Reconfiguration:
     def _share(self, id: int) -> float:
         """Return the fraction of the leader's log that a member is known to have."""
         progress = self._node.progress()
-        return progress[id].match / max(progress[self._node.id].match, 1) if id in progress else 0.0
+        if id not in progress or self._node.id not in progress:  # a removed leader leads until it exits
+            return 0.0
+        return progress[id].match / max(progress[self._node.id].match, 1)
 
     def _connected(self, members: Sequence[Member]) -> int:
         """Count the members that have been connected for HEALTH_SECONDS, including this one."""
