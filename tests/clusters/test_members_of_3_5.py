@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -39,3 +40,15 @@ def test_promoted_members_stay_voters_through_a_rolling_upgrade(tmp_path: Path, 
             member.stop()
             cluster.restart(member)
             assert listed(cluster) == before
+
+
+def test_the_snapshot_of_an_old_leader_does_not_demote_its_voters(tmp_path: Path) -> None:
+    with Cluster(tmp_path, [GO35], snapshot_count=100, strict_reconfig_check="false") as cluster:
+        cluster.promote(cluster.add(GO35, learner=True))
+        leader = cluster.leader()
+        with ThreadPoolExecutor(50) as writers:  # it keeps 5,000 entries for members that lag
+            list(writers.map(lambda _: leader.client.put(b"k", b"v"), range(5300)))
+        joined = cluster.add(OURS)
+        assert joined.output.has("applied snapshot")
+        theirs, _, ours = listed(cluster)
+        assert ours == theirs

@@ -141,6 +141,7 @@ def test_the_cache_is_bounded_by_bytes_too(tmp_path: Path, monkeypatch: pytest.M
             for _ in range(60):
                 await put(member, b"a", bytes(1000))
                 assert storage.size_bytes < 20_000 + 1_200
+                assert storage.snapshot().index >= storage.first_index() - 1, "a snapshot stands for the rest"
             assert storage.size_bytes > 10_000, "no more is forgotten than has to be"
             await put(member, b"huge", bytes(50_000))  # even one that does not fit by itself
             await put(member, b"a", b"")

@@ -9,6 +9,8 @@ leadership is moving. A leader batches forwarded proposals with its own (`propos
 * Nothing is applied, and so nothing answered, before it is durable here and committed.
 * Committed entries are applied in order, each once, and wait while `apply` is busy. A long backlog is spread
   over several turns of the loop.
+* Entries that a leader's snapshot covers are dropped once it has arrived. Raft has taken the snapshot's
+  configuration by then, and an earlier membership change would spoil that.
 * A membership change is applied only after its commit index is durable in the log. Otherwise a crash could
   return the member to the old membership, where it might wait forever for the vote of a removed member.
 * A leader's snapshot is made durable in this order: its file, its marker, and the hard state that commits its
@@ -381,8 +383,12 @@ class Consensus:
         committed = self._committed
         until = self._loop.time() + APPLY_SECONDS
         has_time = True
+        superseded = self.node.restoring_index
         while committed and not self._busy and has_time:
             item = committed[0]
+            if isinstance(item, Entry) and item.index <= superseded:
+                committed.popleft()
+                continue
             if isinstance(item, Entry) and item.type and not self._is_known_committed(item.index):
                 break
             committed.popleft()

@@ -18,6 +18,7 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
+from pyetcd.member import configuration
 from pyetcd.member.alarms import name_of
 from pyetcd.member.apply import Applier
 from pyetcd.member.archive_seam import Archive
@@ -65,7 +66,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import ResponseHeaders
-from pyetcd.raft import Message, Snapshot
+from pyetcd.raft import AnyConfChange, Message, Snapshot
 from pyetcd.storage.paging import Paging
 from pyetcd.storage.threads import in_thread
 
@@ -106,6 +107,8 @@ class Member:
         self._has_applied = asyncio.Event()
         self.jobs = Jobs(loop)
         self.background = Background(loop, self.jobs, on_failure)
+        if opened.position.index:  # otherwise raft may count founders whose entries are not applied yet
+            configuration.check(opened.node.config.conf_state(), opened.cluster, opened.position.index)
         self._build_state(config, opened, tokens)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)
@@ -277,7 +280,7 @@ class Member:
             self.transport,
             self._loop.time,
             self._request_ids.next,
-            self.writes.propose_change,
+            self._propose_change,
             self._until_applied,
             self.writes.timed_out,
         )
@@ -441,6 +444,8 @@ class Member:
         self._pause_guard.ticked()
         self.writes.end_late()
         self.consensus.tick()
+        if self.consensus.applied_index == self.state.applied_index:  # nothing is half done
+            self.retention.tick()
         self.leases.tick(now)
         self.reads.tick(now)
         self.transfer.look()
@@ -453,6 +458,10 @@ class Member:
 
     def _forward(self, message: Message) -> None:
         self.writes.forward(message)
+
+    def _propose_change(self, change: AnyConfChange) -> None:
+        self.writes.propose_change(change)
+        self._immediate_reads.decide()
 
     def _leader_found(self) -> None:
         self.writes.end_late()
@@ -484,6 +493,10 @@ class Member:
         # Entries covered by the snapshot are never applied here, so their waiters would never be answered.
         self.consensus.withdraw(set(self._waiters.fail_all(errors.TIMEOUT())))
         self.state.replace(database)
+        node = self.consensus.node
+        is_overtaken = node.restoring_index > snapshot.index  # raft has the configuration of a newer one
+        counted = snapshot.metadata.conf_state if is_overtaken else node.config.conf_state()
+        configuration.check(counted, self.cluster, snapshot.index)
         self.peers.replaced()
         self.retention.installed(snapshot.index)
         self.store.resume_compaction()

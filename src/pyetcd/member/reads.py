@@ -1,6 +1,6 @@
 """Linearizable reads: everything acknowledged before a read was asked for is applied before it runs.
 
-A sole voter that leads and has committed in its term is always current, because it applies a write before
+A sole member that leads and has committed in its term is always current, because it applies a write before
 acknowledging it. Its reads do not wait. In a cluster, reads are confirmed in rounds (ReadIndex, Raft thesis
 section 6.4), and those that arrive during one round share the next. A round asks raft for the index that its
 reads must see, and runs them once that index is applied.
@@ -204,9 +204,10 @@ class Reads:
 class ImmediateReads:
     """Decides whether linearizable reads may be answered at once, without asking a quorum.
 
-    They may on a sole voter that leads and has committed in its term, because it applies every write before
-    it acknowledges it. A voter that has just left may have acknowledged more. So the entries that were
-    committed by then must be applied first.
+    They may on a member that is alone, leads and has committed in its term, because it applies every write
+    before anybody sees it. That does not hold beside a learner, which may apply first, and may be promoted
+    first. It ends as soon as a membership change is in the log. A member that has just left may have
+    acknowledged more, so the entries that were committed by then must be applied first.
     """
 
     def __init__(self, reads: Reads, node: Node, state: ReplicatedState) -> None:
@@ -216,10 +217,14 @@ class ImmediateReads:
         self._current_once_applied = False
 
     def decide(self) -> None:
-        """Decide anew, after a change of leader, term or members."""
+        """Decide anew: the leader or the term has changed, or a membership change is proposed or applied."""
         node, state = self._node, self._state
-        may_be = node.is_leader and state.position.term == node.term and is_sole_voter(node)
-        is_applied = self._reads.are_current or state.applied_index >= node.committed_index
+        is_alone = is_sole_voter(node) and not node.config.learners
+        may_be = node.is_leader and state.position.term == node.term and is_alone
+        needed = node.pending_change_index
+        if not self._reads.are_current:
+            needed = max(needed, node.committed_index)
+        is_applied = state.applied_index >= needed
         self._current_once_applied = may_be and not is_applied
         self._reads.set_current(may_be and is_applied)
 

@@ -46,6 +46,7 @@ from pyetcd.cluster.v2store import membership_json
 from pyetcd.logs.gotext import duration
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.consensus import Consensus
+from pyetcd.member.roster import conf_state_of
 from pyetcd.raft import Compacted, Entry, MemoryStorage, Node
 from pyetcd.raft import Snapshot as RaftSnapshot
 from pyetcd.raft.codec import encode_conf_state
@@ -103,7 +104,6 @@ class Retention:
         """`in_flight` counts the snapshots being sent, whose receivers will need the entries after them."""
         self._config = config
         self._local_id = local_id
-        self._node = node
         self._storage = storage
         self._consensus = consensus
         self._wal = wal
@@ -117,7 +117,7 @@ class Retention:
         self._on_failure = on_failure
         self._count = config.effective_snapshot_count
         self._catchup = config.effective_snapshot_catchup_entries
-        self._noted = self.snapshot_index = storage.snapshot().index
+        self.snapshot_index = storage.snapshot().index
         self._forced = False
         self._saving = False
         self._is_urgent = False  # the snapshot that is being saved must not wait for the archive
@@ -133,7 +133,7 @@ class Retention:
 
     def installed(self, index: int) -> None:
         """Record that a leader's snapshot at `index` is installed and marked in the log."""
-        self._noted = self.snapshot_index = index
+        self.snapshot_index = index
         self._forced = False
         self._tell_settled()
         self._wal.release(index)
@@ -141,18 +141,21 @@ class Retention:
 
     def after_apply(self) -> None:
         """Take a snapshot or trim the cache if due. Call it only when no entry is partly applied."""
-        index = self._consensus.applied_index
+        index, storage = self._consensus.applied_index, self._storage
         if index < self._consensus.begun_anew_at:
             return  # a leader's snapshot is about to be installed, and the log already starts after it
         due = index - self.snapshot_index > self._count or (self._forced and index != self.snapshot_index)
         if due and not self._saving:
             self._begin(index)
             self._compact(index)
-        elif index > self._noted + COMPACT_EVERY_ENTRIES:
-            self._note(index)
+        elif index > storage.snapshot().index + COMPACT_EVERY_ENTRIES or storage.size_bytes > CACHE_BYTES_MAX:
             self._compact(index)
-        elif self._storage.size_bytes > CACHE_BYTES_MAX:
-            self._compact(index)
+
+    def tick(self) -> None:
+        """Take a snapshot that was forced while another was being saved, though no entry follows. Call it
+        only when no entry is partly applied."""
+        if self._forced:
+            self.after_apply()
 
     async def purge_for_ever(self) -> None:
         """Purge now, and every 30 seconds."""
@@ -190,13 +193,13 @@ class Retention:
 
     def _note(self, index: int) -> RaftSnapshot:
         """Tell raft that a lagging member would now get a snapshot at `index`."""
-        if index > self._noted:
-            self._storage.create_snapshot(index, self._node.config.conf_state(), b"")
-            self._noted = index
+        if index > self._storage.snapshot().index:
+            self._storage.create_snapshot(index, conf_state_of(self._cluster.list()), b"")
         return self._storage.snapshot()
 
     def _compact(self, index: int) -> None:
-        """Forget entries up to `index` at most."""
+        """Forget entries up to `index` at most. A snapshot takes their place for whoever still needs them."""
+        self._note(index)
         storage = self._storage
         keep_from = index + 1 - self._catchup
         if storage.size_bytes > CACHE_BYTES_MAX:

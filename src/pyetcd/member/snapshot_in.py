@@ -22,6 +22,7 @@ from pyetcd.cluster.versions import check_not_newer
 from pyetcd.lease.lessor import Lessor
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
+from pyetcd.member.old_members import settle_received
 from pyetcd.member.opening import check_contents
 from pyetcd.member.state import Database
 from pyetcd.mvcc.restore import restore
@@ -176,7 +177,7 @@ class Installer:
         try:
             async with self._backend.exchanging:
                 await self._backend.quiesce()
-                fresh = await self._opened(snapshot.index)
+                fresh = await self._opened(snapshot)
                 try:
                     _log.info("applySnapshot: opened snapshot backend")
                     _log.info("restoring mvcc store")
@@ -199,17 +200,17 @@ class Installer:
             self.in_progress -= 1
         _log.info("applied snapshot", fields)
 
-    async def _opened(self, index: int) -> Backend:
-        opening = asyncio.get_running_loop().run_in_executor(self._executor, self._open, index)
+    async def _opened(self, snapshot: Snapshot) -> Backend:
+        opening = asyncio.get_running_loop().run_in_executor(self._executor, self._open, snapshot)
         try:
             return await asyncio.shield(opening)
         except asyncio.CancelledError:  # the member is stopping, so close the database once it is open
             (await opening).discard()
             raise
 
-    def _open(self, index: int) -> Backend:
+    def _open(self, snapshot: Snapshot) -> Backend:
         """Install and open the database, in the executor. Check it so that `adopt` cannot fail halfway."""
-        place_received(self._files, self._place, self._place.received_database(index))
+        place_received(self._files, self._place, self._place.received_database(snapshot.index))
         sync = not self._config.unsafe_no_fsync
         fresh = Backend.open(self._files, self._place.database, None, sync=sync, rest=rest)
         try:
@@ -217,6 +218,7 @@ class Installer:
             members = Membership(fresh, 0, 0)
             members.read()
             check_not_newer(members.version)
+            settle_received(fresh, snapshot.data)
         except BaseException:
             fresh.discard()
             raise

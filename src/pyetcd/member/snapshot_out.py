@@ -19,8 +19,9 @@ from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.logs.gotext import decimal_size
+from pyetcd.member.roster import conf_state_of
 from pyetcd.peer.seams import Database
-from pyetcd.raft import ConfState, Message, Snapshot, SnapshotMetadata
+from pyetcd.raft import Message, Snapshot, SnapshotMetadata
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend, Pinned
 
@@ -126,10 +127,8 @@ class SnapshotSender:
         index, term = schema.position(pinned)
         cluster = Membership(_ReadOnly(pinned), self._local_id, 0)
         cluster.read()
-        voters = tuple(member.id for member in cluster.voters())
-        learners = tuple(member.id for member in cluster.learners())
         data = membership_json(cluster.list(), cluster.removed, cluster.version)
-        return Snapshot(SnapshotMetadata(index, term, ConfState(voters=voters, learners=learners)), data)
+        return Snapshot(SnapshotMetadata(index, term, conf_state_of(cluster.list())), data)
 
     def _arrived(self) -> None:
         self.in_flight -= 1

@@ -25,16 +25,19 @@ from pyetcd.auth.entries import AuthEntries, EntryCallers
 from pyetcd.auth.requests import RequestChecks
 from pyetcd.auth.store import AuthStore
 from pyetcd.auth.tokens import Tokens
+from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
 from pyetcd.cluster.membership import Applied as AppliedChange
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import LOWEST, Downgrade, Version
 from pyetcd.lease.lessor import Held, Lessor
+from pyetcd.member import configuration
 from pyetcd.member.alarms import Alarms
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.leases import min_ttl_seconds
 from pyetcd.member.position import Position
 from pyetcd.member.quota import cost_of
 from pyetcd.member.requests import Command
+from pyetcd.member.roster import conf_state_of
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.existing import Existing
@@ -378,11 +381,15 @@ class ReplicatedState:
             return Answer(self.store.revision, NOTHING)
         try:
             self.cluster.validate(change)
-            self.position.conf_state = self._node.apply_conf_change(applied)
+            counted = self._node.apply_conf_change(applied)
         except (EtcdError, InvalidConfChange) as error:
             _log.error(
                 "Validation on configuration change failed", {"index": entry.index, "error": str(error)}
             )
             refusal = error if isinstance(error, EtcdError) else EtcdError(UNKNOWN, str(error))
             return MembershipChanged(change.id, refusal)
-        return MembershipChanged(change.id, self.cluster.apply(change))
+        result = self.cluster.apply(change)
+        self.position.conf_state = conf_state_of(self.cluster.list())
+        if entry.term > BOOTSTRAP_TERM:  # raft counts all founders before their entries are applied
+            configuration.check(counted, self.cluster, entry.index)
+        return MembershipChanged(change.id, result)

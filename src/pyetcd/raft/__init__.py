@@ -33,8 +33,9 @@ and any number of Readys may be under way, each handed out once:
     for ready in those_now_durable:             # in order, each one
         send(node.stable(ready))                # now our votes and acknowledgements may be sent
 
-If there is a `ready.snapshot`, first finish applying the earlier entries. Then replace the state machine and
-`storage` (`storage.apply_snapshot`), and make that durable before `stable`. `storage.snapshot()` should
+Once a snapshot has arrived (`node.restoring_index`), apply no earlier entry that is still waiting: raft
+already has the snapshot's configuration. At `ready.snapshot`, replace the state machine and `storage`
+(`storage.apply_snapshot`), and make that durable before `stable`. `storage.snapshot()` should
 return the current state, because a follower ignores a snapshot whose configuration does not include it.
 
 `stable` and `applied` can create more work, so call `ready()` again after them. A single member commits in

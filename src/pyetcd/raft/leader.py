@@ -285,7 +285,9 @@ def release_postponed_reads(raft: Raft) -> None:
 
 
 def _confirm_read(raft: Raft, message: Message) -> None:
-    if raft.lease_reads or raft.tracker.config.voters.is_singleton():
+    voters = raft.tracker.config.voters
+    # A leader that has been removed is no quorum, though one voter is left. (etcd's raft answers at once.)
+    if raft.lease_reads or (voters.is_singleton() and raft.id in voters):
         answer_read(raft, message, raft.log.committed)
     elif raft.read_queue.add(message, raft.log.committed):
         raft.read_queue.acknowledge(raft.id, raft.read_queue.round())

@@ -321,6 +321,20 @@ class Node:
         return self._raft.log.applied
 
     @property
+    def restoring_index(self) -> int:
+        """The index of a leader's snapshot that has replaced the log and is not stable yet, or 0.
+
+        The configuration is already that of the snapshot, so no earlier change may be applied any more.
+        """
+        snapshot = self._raft.log.unstable.snapshot
+        return 0 if snapshot is None else snapshot.index
+
+    @property
+    def pending_change_index(self) -> int:
+        """On a leader: the log holds no membership change beyond this index."""
+        return self._raft.pending_conf_index
+
+    @property
     def config(self) -> Configuration:
         return self._raft.tracker.config
 
