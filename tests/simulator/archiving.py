@@ -224,7 +224,7 @@ async def archive_in_a_failing_store(stage: Stage) -> None:
                 f"the nearest moments are revision {before.revision} at {shown(before.unix_ms)} "
                 f"and revision {last} at {shown(after.unix_ms)}"
             )
-    assert sum("the archive has a gap" in line for line in stage.cluster.story()) == 3
+    assert sum("the archive has a gap" in line for line in stage.cluster.journal.story()) == 3
 
 
 async def archive_whose_base_hangs(stage: Stage) -> None:

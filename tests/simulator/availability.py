@@ -1,16 +1,19 @@
-"""Checks that the cluster accepts writes whenever a majority of members and the network are healthy, and that
-each term has at most one leader.
+"""Checks, while faults come and go, that whatever can work does.
 
-A probe keeps writing a key through healthy members. If such a majority lasts for `PATIENCE_SECONDS` without a
-successful write, the faulty members are blocking the others.
+* Each healthy voter accepts writes whenever a majority of members and the network are healthy. A probe keeps
+  writing through them, and none may fail for `PATIENCE_SECONDS` on end.
+* A lease that has expired at a settled leader ends, even if nothing else is written.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 from history import Violation
 
+from pyetcd.cluster.members import Member
+from pyetcd.mvcc.answer import finish
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 from simulator.client import CallFailed, unary
 from simulator.cluster import Cluster
@@ -18,76 +21,95 @@ from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
 PATIENCE_SECONDS = 12.0
-LOOK_SECONDS = 0.5
-SYNC_SECONDS_MAX = 0.2  # a slower disk counts as unhealthy
+LOOK_SECONDS = 0.2
+PROBE_SECONDS = 0.5
 KEY = b"probe"
 
 
 class Availability:
-    """The probe. `around` belongs to a machine that no fault affects."""
+    """`around` belongs to a machine that no fault affects. `run` raises Violation."""
 
     def __init__(self, around: Surroundings, cluster: Cluster) -> None:
         self._around = around
         self._cluster = cluster
-        self._voters: frozenset[str] = frozenset(machine.peer_url for machine in cluster.machines)
-        self._known = 0  # the applied index at which `_voters` was read
-        self._leaders: dict[int, int] = {}  # by term
-        self._since = 0.0  # when the last write succeeded, or the last majority came together
+        self._patience_seconds = PATIENCE_SECONDS * cluster.slowness
+        self._able: list[Machine] = []  # those that have to serve now
+        self._failing: tuple[Machine, float] | None = None  # an able one whose probes fail, and since when
+        self._settled: tuple[object, float] = (None, 0.0)  # a leader with its term, and since when
         self.is_stopped = False
 
     async def run(self) -> None:
-        """Probe until stopped. Raises Violation."""
-        world = self._around.world
-        self._since = world.now
+        await asyncio.gather(self._observe(), self._probe())
+
+    async def _observe(self) -> None:
         while not self.is_stopped:
-            self._look()
-            sound = [machine for machine in self._cluster.machines if _is_sound(machine)]
-            majority = len([machine for machine in sound if machine.peer_url in self._voters])
-            can_serve = 2 * majority > len(self._voters) and self._cluster.network.is_sound
-            if not can_serve or await self._writes(self._around.chance.choice(sound)):
-                self._since = world.now
-            elif world.now - self._since > PATIENCE_SECONDS:
-                names = ", ".join(machine.name for machine in sound)
-                raise Violation(f"nobody can write for {PATIENCE_SECONDS} s, though these are sound: {names}")
+            self._cluster.look()
+            self._able = self._those_able()
+            if self._failing is not None and self._failing[0] not in self._able:
+                self._failing = None
+            self._check_leases()
             await asyncio.sleep(LOOK_SECONDS)
 
-    def _look(self) -> None:
-        """Check the leaders, and take the voters from the member that has applied the most."""
-        for machine in self._cluster.machines:
-            machine.look()
-            member = machine.member
-            if member is None:
+    def _those_able(self) -> list[Machine]:
+        cluster = self._cluster
+        sound = {
+            machine.member_id: machine
+            for machine in cluster.machines
+            if machine.is_sound and machine is not cluster.lost
+        }
+        able = [sound[id] for id in _voters(cluster.roster) if id in sound]
+        # A member that has not applied the latest change still needs a majority of the former voters.
+        lists = [cluster.roster, *(machine.member.cluster.list() for machine in able if machine.member)]
+        ids = {machine.member_id for machine in able}
+        has_majority = all(2 * len(ids & set(voters)) > len(voters) for voters in map(_voters, lists))
+        leader = cluster.leader()
+        is_dragged = leader is not None and leader.is_starved  # it may lead on, as slowly as it runs
+        return able if has_majority and cluster.network.is_sound and not is_dragged else []
+
+    async def _probe(self) -> None:
+        world = self._around.world
+        while not self.is_stopped:
+            await asyncio.sleep(PROBE_SECONDS)
+            if self._cluster.is_lulled or not self._able:
+                self._failing = None
                 continue
-            node = member.consensus.node
-            if node.is_leader and self._leaders.setdefault(node.term, node.id) != node.id:
-                raise Violation(f"{machine.name} leads in term {node.term}, and so does another")
-            if member.applied_index > self._known:
-                self._known = member.applied_index
-                members = member.cluster.list()
-                self._voters = frozenset(
-                    url for each in members if not each.is_learner for url in each.peer_urls or ()
+            probe = self._failing = self._failing or (self._around.chance.choice(self._able), world.now)
+            machine, since = probe
+            trouble = await self._trouble_with(machine)
+            if not trouble:
+                self._failing = None
+            elif self._failing is probe and world.now - since > self._patience_seconds:
+                raise Violation(
+                    f"nobody can write through {machine.name} from {since:.3f} to {world.now:.3f}, though "
+                    f"these are sound: {', '.join(each.name for each in self._able)}. {trouble}"
                 )
 
-    async def _writes(self, machine: Machine) -> bool:
-        request = PutRequest(key=KEY, value=b"%d" % self._known)
+    async def _trouble_with(self, machine: Machine) -> str:
+        request = PutRequest(key=KEY, value=b"%d" % self._around.world.now)
+        seconds = 5.0 if any(each.stutters for each in self._cluster.machines) else 1.0
         try:
             await unary(
-                self._around, machine.client_address, "/etcdserverpb.KV/Put", request, PutResponse, 1.0
+                self._around, machine.client_address, "/etcdserverpb.KV/Put", request, PutResponse, seconds
             )
         except CallFailed as error:
-            # This refusal shows that the cluster is serving.
-            return "database space exceeded" in error.message
-        return True
+            return "" if "database space exceeded" in error.message else str(error)  # that shows it serves
+        return ""
+
+    def _check_leases(self) -> None:
+        leader, now = self._cluster.leader(), self._around.world.now
+        member = leader.member if leader is not None and leader in self._able else None
+        if member is None or member.consensus.node.transferee:
+            self._settled = (None, now)
+            return
+        if self._settled[0] != (member, member.consensus.node.term):
+            self._settled = ((member, member.consensus.node.term), now)
+        patience = member.config.request_timeout_seconds + 3.0  # a lost revocation waits for that timeout
+        lessor = member.state.lessor
+        if now - self._settled[1] > patience and (ids := finish(lessor.ids_by_expiry())):
+            lease = lessor.lookup(ids[0])
+            if lease is not None and lessor.remaining_seconds(lease) < -patience:
+                raise Violation(f"a lease does not end: {lease.id} is {patience} s overdue at {now:.3f}")
 
 
-def _is_sound(machine: Machine) -> bool:
-    around, disk = machine.around, machine.disk
-    return (
-        around is not None
-        and machine.is_ready
-        and not around.loop.suspended
-        and not (disk.is_full or disk.is_broken)
-        and not disk.hangs
-        and disk.cut_after < 0
-        and disk.sync_seconds() <= SYNC_SECONDS_MAX
-    )
+def _voters(members: Sequence[Member]) -> list[int]:
+    return [member.id for member in members if not member.is_learner]

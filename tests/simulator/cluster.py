@@ -1,55 +1,76 @@
-"""A cluster of simulated machines, with the means to start and heal them."""
+"""A cluster of simulated machines: which of them are members, and the means to start and heal them.
+
+The simulated operator has no need to ask for the member list. `look` takes it from the member that has
+applied the most, and checks the rules that must hold at every moment.
+"""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from history import Violation
+
+from pyetcd.cluster.members import Member
 from simulator.archive_store import SimulatedStore
+from simulator.journal import Journal
 from simulator.machine import Machine
 from simulator.network import Network
 from simulator.world import World
 
+MACHINES = 5
 CLIENTS = "10.0.1.1"  # the machine that clients run on
 START_SECONDS = 20.0
 RESTART_SECONDS = 1.0
 LOOK_SECONDS = 0.01
-REMOVED = b"data-dir used by this member must be removed"
-NOISE = (
-    "closed TCP ",
-    "dropped internal Raft message ",
-    "lost TCP ",
-    "peer became ",
-    "prober ",
-    "simple token ",
-    "waiting for ReadIndex ",
-)
 
 
 class Cluster:
-    """Starts `size` members. `settings` are `ServerConfig` fields for all of them. `quotas` optionally gives
-    each its own quota in bytes."""
+    """`found` starts `size` members. `settings` are `ServerConfig` fields for all of them.
 
-    def __init__(
-        self, world: World, root: Path, size: int, settings: dict[str, object], quotas: Sequence[int] = ()
-    ) -> None:
+    `pool` has all machines. `machines` has those that run a member, or still run a removed one. It stays the
+    same list, so that clients can hold it.
+    """
+
+    def __init__(self, world: World, root: Path, size: int, settings: dict[str, object]) -> None:
         self.world = world
         self.network = Network(world)
         self.settings = settings
+        self.first_settings: dict[str, object] = {}  # more of them, until `begin_anew`
         self.archive = SimulatedStore()
-        self.machines = [
-            Machine(world, self.network, f"10.0.0.{at}", root / f"machine-{at}") for at in range(1, size + 1)
+        self.journal = Journal(world)
+        self.pool = [
+            Machine(world, self.network, f"10.0.0.{at}", root / f"machine-{at}")
+            for at in range(1, MACHINES + 1)
         ]
-        self.lines: list[tuple[float, str, int, bytes]] = []
-        self.lost: Machine | None = None  # its disk was emptied; it has to be removed and added again
-        self.replaced: Machine | None = None  # the machine being replaced, lost or healthy
-        for machine, quota in zip(self.machines, quotas, strict=False):
-            machine.own_settings["quota_backend_bytes"] = quota
+        self.machines = self.pool[:size]
+        self.roster: Sequence[Member] = ()  # the newest member list that anybody has applied
+        self.removed: frozenset[int] = frozenset()
+        self.lost: Machine | None = None  # it has lost data, and has to be removed and added again
+        self.is_changing = False  # the operator is in the middle of a change
+        self.is_spared = False  # no fault may begin
+        self.is_lulled = False  # nobody writes
+        self.is_abandoned = False  # between a disaster and the recovery
+        self.changed_at = -1e9  # when a change was last asked for
+        self.on_change: list[Callable[[], object]] = []  # each is called once, as the next is asked for
+        self.on_retired: Callable[[Machine], object] = lambda machine: None
+        self._roster_index = 0
+        self._leaders: dict[int, int] = {}  # by term
+        for machine in self.pool:
+            machine.on_line = self.journal.add
+            machine.on_exit = self._restart
+            machine.is_out = machine not in self.machines
+
+    @property
+    def slowness(self) -> float:
+        """The factor by which a long election timeout stretches every bound in time."""
+        return max(1.0, float(self.settings.get("election_timeout_ms", 1000)) / 1000)  # type: ignore[arg-type]
+
+    # Starting and clearing machines
+
+    def found(self) -> None:
         initial = ",".join(f"{machine.name}={machine.peer_url}" for machine in self.machines)
         for machine in self.machines:
-            machine.on_line = self._line
-            machine.on_exit = self._restart
             machine.settings = {"initial_cluster": initial}
             self.start(machine)
 
@@ -58,17 +79,122 @@ class Cluster:
         if machine.is_up or machine.is_out:
             machine.goes_on = machine.is_ending
             return
-        machine.settings.update(self.settings)
+        machine.shared_settings = self.settings | self.first_settings
         machine.start()
 
     def _restart(self, machine: Machine) -> None:
         """Restart a failed member after a delay, as a service manager would."""
         self.world.after(RESTART_SECONDS, self.start, machine)
 
-    def _line(self, machine: Machine, level: int, line: bytes) -> None:
-        self.lines.append((self.world.now, machine.name, level, line))
-        if REMOVED in line:
-            machine.is_removed = True
+    def join(self, machine: Machine, id: int) -> None:
+        """Start the member `id`, which has been added, on an empty disk."""
+        machine.kill()
+        machine.empty()
+        machine.power_back()
+        machine.member_id, machine.is_out = id, False
+        machine.settings = {"initial_cluster": self.initial_cluster(), "initial_cluster_state": "existing"}
+        if machine not in self.machines:
+            self.machines.append(machine)
+        self.start(machine)
+
+    def retire(self, machine: Machine) -> None:
+        """Clear the machine of a member that has been removed."""
+        machine.kill()
+        machine.empty()
+        machine.member_id, machine.is_out = 0, True
+        if machine is self.lost:
+            self.lost = None
+        if machine in self.machines:
+            self.machines.remove(machine)
+            self.on_retired(machine)
+
+    def initial_cluster(self) -> str:
+        return ",".join(f"{each.name}={each.peer_url}" for each in self.pool if self.listed(each) is not None)
+
+    def begin_anew(self, machines: Sequence[Machine]) -> None:
+        """Forget the cluster. These machines are about to start a new one from what is on their disks."""
+        self.machines[:] = machines
+        self.roster, self.removed, self._roster_index, self.lost = (), frozenset(), 0, None
+        self._leaders.clear()
+        self.first_settings = {}
+        for machine in self.pool:
+            machine.member_id, machine.is_out, machine.is_removed = 0, machine not in machines, False
+            machine.settings = {"initial_cluster": f"{machine.name}={machine.peer_url}"}
+
+    # Lost data
+
+    def may_lose(self, machine: Machine) -> bool:
+        """Whether the cluster is sure to survive if this member forgets everything now: the others form a
+        quorum, have all that it has, and know on their disks that it has served."""
+        self.look()
+        voters = [each for each in self.machines if self.is_voter(each)]
+        if self.lost or self.is_changing or machine not in voters or len(voters) < 3 or not machine.member:
+            return False
+        node = machine.member.consensus.node
+        return len(self.machines) == len(self.roster) and all(
+            each.member is not None
+            and each.member.applied_index >= node.last_index
+            and each.member.consensus.node.term == node.term
+            and each.stored_members() == self.roster
+            and all(member.client_urls for member in self.roster)
+            for each in self.machines
+            if each is not machine
+        )
+
+    def roll_back(self, machine: Machine, image: dict[str, bytes | None]) -> None:
+        """Kill a member, and put an earlier `Disk.image` in the place of its disk."""
+        self.lost = machine
+        machine.kill()
+        machine.empty()
+        machine.disk.put_back(image)
+        machine.has_lost_data = True
+
+    # What is known
+
+    def look(self) -> None:
+        """Bring `roster` up to date. Raises Violation."""
+        if self.is_abandoned:
+            return
+        for machine in self.machines:
+            member = machine.member
+            if member is None:
+                continue
+            machine.member_id = machine.member_id or member.id
+            node = member.consensus.node
+            if node.is_leader and self._leaders.setdefault(node.term, node.id) != node.id:
+                raise Violation(f"{machine.name} leads in term {node.term}, and so does another")
+            if member.applied_index > self._roster_index:
+                self._roster_index = member.applied_index
+                self.roster, self.removed = member.cluster.list(), frozenset(member.cluster.removed)
+            machine.check_configuration()
+
+    def listed(self, machine: Machine) -> Member | None:
+        return next((member for member in self.roster if machine.peer_url in (member.peer_urls or ())), None)
+
+    def is_voter(self, machine: Machine) -> bool:
+        member = self.listed(machine)
+        return member is not None and member.id == machine.member_id and not member.is_learner
+
+    def leader(self) -> Machine | None:
+        """The machine that leads in the highest term."""
+        nodes = {each: each.member.consensus.node for each in self.machines if each.member is not None}
+        return max(
+            (each for each in nodes if nodes[each].is_leader), key=lambda each: nodes[each].term, default=None
+        )
+
+    def is_calm(self) -> bool:
+        """Whether no fault is at work, and all members serve."""
+        is_whole = self.network.is_sound and len(self.machines) == len(self.roster)
+        return is_whole and all(machine.is_sound and not machine.stutters for machine in self.machines)
+
+    def changing(self) -> None:
+        """Note that a change of the membership is being asked for."""
+        self.changed_at = self.world.now
+        waiting, self.on_change = self.on_change, []
+        for call in waiting:
+            call()
+
+    # Time and healing
 
     def until(self, holds: Callable[[], bool], seconds: float) -> bool:
         """Advance time until `holds()`, at most by `seconds`. Return whether it holds."""
@@ -79,30 +205,11 @@ class Cluster:
             world.advance(min(world.now + LOOK_SECONDS, end))
         return True
 
-    @property
-    def names(self) -> list[str]:
-        return [machine.name for machine in self.machines]
-
     def heal(self) -> None:
-        """Repair all links and disks, and start all machines."""
+        """Repair all links and disks, and start all members."""
         self.network.heal()
-        for machine in self.machines:
-            machine.disk.is_full = machine.disk.is_broken = machine.disk.hangs = False
-            machine.disk.cut_after = -1
-            machine.disk.be_quick()
-            if machine.around is None:
-                machine.power_back()
-            elif machine.around.loop.suspended:
-                machine.around.resume()
+        self.on_change = []
+        self.is_lulled = False
+        for machine in self.pool:
+            machine.heal()
             self.start(machine)
-
-    def story(self) -> list[str]:
-        """Return the members' log lines, without the noise about unreachable peers."""
-        told = []
-        for now, name, _, line in self.lines:
-            fields = json.loads(line)
-            message, level = fields.pop("msg"), fields.pop("level")
-            if not message.startswith(NOISE):
-                rest = {key: value for key, value in fields.items() if key not in ("ts", "caller")}
-                told.append(f"{now:9.4f} {name} {level}: {message} {json.dumps(rest) if rest else ''}")
-        return told

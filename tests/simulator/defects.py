@@ -27,16 +27,15 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Defect:
-    """One fault, and what it takes to make it. `schedule` and `seed` have found it, and are tried first."""
+    """One fault, and what it takes to make it. `schedule` names the one that shows it, if there is one."""
 
     name: str
     changes: Sequence[Change]
     schedule: str
-    seed: int
 
 
-def _defect(name: str, *changes: tuple[str, str, str], schedule: str = "", seed: int = 1) -> Defect:
-    return Defect(name, [Change(*change) for change in changes], schedule, seed)
+def _defect(name: str, *changes: tuple[str, str, str], schedule: str = "") -> Defect:
+    return Defect(name, [Change(*change) for change in changes], schedule)
 
 
 ONCE_THERE = (  # faults that pyetcd has had
@@ -196,6 +195,59 @@ ONCE_THERE = (  # faults that pyetcd has had
         ("storage/paging.py", "self._backend.paging = self\n", "pass\n"),
         schedule="database_that_is_not_in_memory",
     ),
+    _defect(
+        "an old change of members is applied to a snapshot's configuration",
+        ("member/consensus.py", "superseded = self.node.restoring_index", "superseded = 0"),
+        ("member/configuration.py", "if not counted.equivalent(listed):", "if False:"),
+        schedule="snapshot_over_waiting_changes",
+    ),
+    _defect(
+        "the log is trimmed by bytes, and leaves no snapshot to send",
+        (
+            "member/retention.py",
+            "        self._note(index)\n",
+            "        if index > self._storage.snapshot().index + COMPACT_EVERY_ENTRIES:\n"
+            "            self._note(index)\n",
+        ),
+    ),
+    _defect(
+        "a sole voter answers reads at once while it promotes a learner",
+        ("member/reads.py", "is_sole_voter(node) and not node.config.learners", "is_sole_voter(node)"),
+        ("member/reads.py", "needed = node.pending_change_index", "needed = 0"),
+        schedule="reads_beside_a_learner",
+    ),
+    _defect(
+        "a member releases a place that a retry has won",
+        ("api/lock_places.py", "failure=[delete])", "success=[delete], failure=[delete])"),
+        ("api/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
+    ),
+    _defect(
+        "a lost revocation keeps its room in the window",
+        (
+            "lease/revoker.py",
+            "        self._under_way -= lease.revoking\n",
+            "        self._under_way -= lease.revoking\n"
+            "        self._uncommitted += lease.revoking * (error is not None)\n",
+        ),
+    ),
+    _defect(
+        "every pause begins the whole delay of proposals anew",
+        ("member/pause_guard.py", "self._listen_seconds /= 4", "pass"),
+    ),
+    _defect(
+        "a compaction overtakes a watcher that was up to date",
+        ("mvcc/compaction.py", "await self._let_watchers_pass(revision)", "pass"),
+    ),
+    _defect(
+        "a removed leader takes the last voter for a quorum that it has",
+        ("raft/leader.py", "(voters.is_singleton() and raft.id in voters)", "voters.is_singleton()"),
+        schedule="read_at_a_removed_leader",
+    ),
+    _defect(
+        "a new member gives up at the first peer that does not list it",
+        ("member/joining.py", "refusals.append(refusal)", "raise refusal"),
+        schedule="join_past_a_peer_that_lags",
+    ),
 )
 
 IMAGINED = (
@@ -239,8 +291,8 @@ IMAGINED = (
         "reads are answered by a leader that may have been replaced",
         (
             "member/reads.py",
-            "may_be = node.is_leader and state.position.term == node.term and is_sole_voter(node)",
-            "may_be = node.is_leader and state.position.term == node.term",
+            "is_alone = is_sole_voter(node) and not node.config.learners",
+            "is_alone = True",
         ),
         schedule="paused_leader",
     ),
@@ -318,7 +370,6 @@ IMAGINED = (
     _defect(
         "a defragmentation leaves out what is written meanwhile",
         ("storage/defrag.py", "self._changed.note(buffer)", "pass"),
-        seed=1662658305,
     ),
     _defect(
         "a compaction removes what is read at its own revision",

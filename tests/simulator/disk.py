@@ -144,6 +144,20 @@ class Disk:
         self.root.mkdir()
         self.forget()
 
+    def image(self) -> dict[str, bytes | None]:
+        """All files by their paths, as a snapshot of a volume has them. None stands for a directory."""
+        return {
+            str(path): None if path.is_dir() else path.read_bytes() for path in sorted(self.root.rglob("*"))
+        }
+
+    def put_back(self, image: dict[str, bytes | None]) -> None:
+        """Write an image to this disk, which must be empty."""
+        for path, data in image.items():
+            if data is None:
+                os.mkdir(path)
+            else:
+                Path(path).write_bytes(data)
+
     def forget(self) -> None:
         """Treat the current state as durable."""
         self._files.clear()

@@ -6,8 +6,10 @@ import argparse
 import multiprocessing
 import os
 import random
+import signal
 import tempfile
 import time
+import traceback
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -16,6 +18,7 @@ from multiprocessing.pool import Pool
 from pathlib import Path
 from queue import SimpleQueue
 from tempfile import TemporaryDirectory
+from types import FrameType
 
 from history import Violation
 
@@ -25,6 +28,7 @@ from simulator.run import Report, Run
 
 MEMORY = Path("/dev/shm")  # keeps the files in memory
 RUN_SECONDS = 60.0
+HANG_SECONDS = 600  # of real time, for one run
 RUNS_PER_PROCESS = 12  # then the worker is replaced, which frees its memory faster than a collection
 
 Outcome = tuple[int, Report | str, float]
@@ -58,8 +62,8 @@ def main(arguments: list[str]) -> int:
         tempfile.tempdir = directory
         if options.seed is not None:
             return _one(options.seed, options.run_seconds, not options.as_it_is)
-        seeds = _named(options.seeds) if options.seeds else _fresh(options.seconds, options.first)
-        return _many(seeds, options.run_seconds, options.workers, not options.as_it_is)
+        seeds = _named(options.seeds) if options.seeds else _fresh(options.seconds)
+        return _many(seeds, options.run_seconds, options.workers, not options.as_it_is, options.keep_going)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -67,7 +71,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("seconds", nargs="?", type=float, default=60.0, help="how long to go on")
     parser.add_argument("--seed", type=int, help="run this one, and tell its story where it fails")
     parser.add_argument("--seeds", help="run these: 1-40")
-    parser.add_argument("--first", type=int, help="run this one before new ones")
+    parser.add_argument("--keep-going", action="store_true", help="name every seed that fails")
     parser.add_argument("--run-seconds", type=float, default=RUN_SECONDS, help="virtual time of each run")
     parser.add_argument("--as-it-is", action="store_true", help="look for no shorter schedule")
     parser.add_argument("--workers", type=int, default=os.cpu_count())
@@ -79,10 +83,8 @@ def _named(text: str) -> Iterator[int]:
     yield from range(int(first), int(last or first) + 1)
 
 
-def _fresh(seconds: float, first: int | None) -> Iterator[int]:
+def _fresh(seconds: float) -> Iterator[int]:
     end = time.monotonic() + seconds
-    if first is not None:
-        yield first
     while time.monotonic() < end:
         yield random.SystemRandom().randrange(1 << 32)
 
@@ -92,6 +94,8 @@ def _one(seed: int, seconds: float, shrinks: bool) -> int:
     try:
         print(run.go())
     except Violation as violation:
+        if not shrinks:
+            print("\n".join(run.story(str(violation))))
         run.close()
         _tell(seed, seconds, violation, shrinks)
         return 1
@@ -99,14 +103,18 @@ def _one(seed: int, seconds: float, shrinks: bool) -> int:
     return 0
 
 
-def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool) -> int:
+def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool, keeps_going: bool) -> int:
     """Run the seeds in a pool of workers, and return the exit code."""
-    total, began = Total(), time.monotonic()
+    total, began, failed = Total(), time.monotonic(), 0
     context = multiprocessing.get_context("fork")
     with context.Pool(workers, maxtasksperchild=RUNS_PER_PROCESS) as pool:
         for seed, outcome, cpu_seconds in _outcomes(pool, seeds, seconds, workers):
             if isinstance(outcome, Report):
                 total.add(outcome, cpu_seconds)
+                continue
+            if keeps_going:
+                failed += 1
+                _tell(seed, seconds, Violation(outcome), False)
                 continue
             pool.terminate()
             _tell(seed, seconds, Violation(outcome), shrinks)
@@ -116,11 +124,11 @@ def _many(seeds: Iterator[int], seconds: float, workers: int, shrinks: bool) -> 
     print(
         f"{total.runs} runs, {total.seconds.total() / 3600:.2f} simulated hours in {took:.0f} s, "
         f"{total.faults} faults, "
-        f"requests: {asked}. No violation."
+        f"requests: {asked}. {f'{failed} more runs have failed' if failed else 'No violation'}."
     )
     for size, simulated in sorted(total.seconds.items()):
-        print(f"clusters of {size}: {simulated / total.cpu_seconds[size]:.0f} times real time on one core")
-    return 0
+        print(f"beginning with {size}: {simulated / total.cpu_seconds[size]:.0f} times real time on one core")
+    return 1 if failed else 0
 
 
 def _outcomes(pool: Pool, seeds: Iterator[int], seconds: float, workers: int) -> Iterator[Outcome]:
@@ -142,15 +150,25 @@ def _outcomes(pool: Pool, seeds: Iterator[int], seconds: float, workers: int) ->
 def _attempt(seed: int, seconds: float) -> Outcome:
     """Run one seed. Called in a worker."""
     began = time.process_time()
+    signal.signal(signal.SIGALRM, _give_up)
+    signal.alarm(HANG_SECONDS)
     run = Run(seed, seconds)
     outcome: Report | str
     try:
         outcome = run.go()
-    except Violation as violation:
+    except (Violation, SystemExit) as violation:  # no loop catches the second
         outcome = str(violation)
+    except Exception as error:
+        error.add_note(f"in the run of seed {seed}")
+        raise
     finally:
+        signal.alarm(0)
         run.close()
     return seed, outcome, time.process_time() - began
+
+
+def _give_up(number: int, frame: FrameType | None) -> None:
+    raise SystemExit(f"the run hangs at:\n{''.join(traceback.format_stack(frame, 8))}")
 
 
 def _tell(seed: int, seconds: float, violation: Violation, shrinks: bool) -> None:

@@ -1,7 +1,8 @@
 """Generates a schedule of faults from the seed, and injects and undoes each fault.
 
 A schedule is plain data, made before the run, so that a failure can be replayed with fewer faults
-(`shrinking`). Faults may overlap. Each names its machines by index and is undone after its duration.
+(`shrinking`). Faults may overlap, and each is undone after its duration. Some are aimed: they hit whoever
+leads, or wait for the next change of the membership.
 """
 
 from __future__ import annotations
@@ -9,52 +10,90 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import permutations
 
-from simulator.cluster import CLIENTS, Cluster
+from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
+from simulator.client import Stream
+from simulator.cluster import CLIENTS, MACHINES, Cluster
 from simulator.machine import Machine
+from simulator.surroundings import Surroundings
 
 GAPS_SECONDS = (1.5, 2.5, 2.5, 8.0)  # mean time between faults; each run picks one
 LENGTH_SECONDS = 4.0  # on average
+LEADER = -1  # among a fault's machines
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault. `machines` are indexes, the victim's first. The meaning of `amount` depends on `kind`."""
+    """One fault. `machines` are indexes into the pool; the first that is a member then is the victim. The
+    meaning of `amount` depends on `kind`."""
 
     at: float
     kind: str
     machines: tuple[int, ...]
     seconds: float
     amount: float
-
-    def __str__(self) -> str:
-        who = ", ".join(str(place + 1) for place in self.machines)
-        return f"{self.at:9.4f} FAULT {self.kind} (machines {who}; {self.seconds:.2f} s; {self.amount:.3f})"
+    awaits_change: bool = False
 
 
 class Faults:
-    """Injects a schedule of faults into one cluster."""
+    """Injects a schedule of faults into one cluster. The present is the time `begin` of the schedule.
+    `clients` is the process of the loads, and `operator` one that no fault affects."""
 
-    def __init__(self, cluster: Cluster, schedule: Sequence[Fault]) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        schedule: Sequence[Fault],
+        begin: float,
+        clients: Surroundings,
+        operator: Surroundings,
+    ) -> None:
         self._cluster = cluster
+        self._clients = clients
+        self._operator = operator
         self._is_on = True
-        self.schedule = schedule
         for fault in schedule:
-            cluster.world.after(fault.at, self._strike, fault)
+            strike = partial(self._strike, fault)
+            if fault.awaits_change:
+                late = partial(cluster.world.after, fault.amount / 100, strike)
+                strike = partial(self._at_next_change, late)
+            cluster.world.after(fault.at - begin, strike)
 
     def stop(self) -> None:
+        """End all faults, and start all members."""
         self._is_on = False
+        self._clients.resume()
+        self._cluster.heal()
+
+    def _at_next_change(self, call: Callable[[], object]) -> None:
+        if self._is_on:
+            self._cluster.on_change.append(call)
 
     def _strike(self, fault: Fault) -> None:
-        if self._is_on:
+        cluster = self._cluster
+        if self._is_on and not cluster.is_spared:
+            who = ", ".join(self._names(fault))
+            what = f"{fault.kind} ({who}; {fault.seconds:.2f} s; {fault.amount:.3f})"
+            cluster.journal.faults.append(f"{cluster.world.now:9.4f} FAULT {what}")
             KINDS[fault.kind][1](self, fault)
 
+    def _after(self, seconds: float, call: Callable[[], object]) -> None:
+        self._cluster.world.after(seconds, lambda: self._is_on and call())
+
     def _undo(self, fault: Fault, undo: Callable[[], object]) -> None:
-        self._cluster.world.after(fault.seconds, lambda: self._is_on and undo())
+        self._after(fault.seconds, undo)
+
+    def _machines(self, fault: Fault) -> list[Machine]:
+        cluster = self._cluster
+        named = (cluster.leader() if place == LEADER else cluster.pool[place] for place in fault.machines)
+        return [each for each in dict.fromkeys(named) if each is not None and each in cluster.machines]
+
+    def _names(self, fault: Fault) -> list[str]:
+        return [machine.name for machine in self._machines(fault)]
 
     def _victim(self, fault: Fault) -> Machine:
-        return self._cluster.machines[fault.machines[0]]
+        return self._machines(fault)[0]
 
     # Processes and machines
 
@@ -88,17 +127,24 @@ class Faults:
 
     def lose_disk(self, fault: Fault) -> None:
         """Restart a member on an empty disk. It has forgotten what it acknowledged, so it must stay out until
-        `membership` replaces it. The loss is detectable only if the others know that it has served."""
+        `membership` replaces it."""
+        self._lose(fault, self._victim(fault), {}, self._cluster.roster)
+
+    def roll_disk_back(self, fault: Fault) -> None:
+        """The same with an earlier image of its disk, from which it can start."""
         cluster, machine = self._cluster, self._victim(fault)
-        if len(cluster.machines) < 3 or cluster.lost is not None or cluster.replaced is not None:
-            return  # the cluster could not survive this
-        member, others = machine.member, (each for each in cluster.machines if each is not machine)
-        if member is None or not all(other.surely_knows(member.id) for other in others):
-            return
-        cluster.lost = machine
-        machine.kill()
-        machine.empty()
-        self._undo(fault, lambda: self._start(machine))
+        if machine.stored_members() == cluster.roster:
+            self._undo(fault, partial(self._lose, fault, machine, machine.disk.image(), cluster.roster))
+
+    def _lose(
+        self, fault: Fault, machine: Machine, image: dict[str, bytes | None], roster: object, tries: int = 20
+    ) -> None:
+        cluster = self._cluster
+        if cluster.may_lose(machine) and cluster.roster == roster:
+            cluster.roll_back(machine, image)
+            self._after(fault.amount, lambda: self._start(machine))
+        elif tries:
+            self._after(0.05, partial(self._lose, fault, machine, image, roster, tries - 1))
 
     def set_clock(self, fault: Fault) -> None:
         """The time of day jumps, by up to a month in either direction."""
@@ -111,22 +157,82 @@ class Faults:
             around.suspend()
             self._undo(fault, around.resume)
 
+    def stutter(self, fault: Fault) -> None:
+        """A process runs in short bursts for a long time, as under a tight CPU quota."""
+        cluster, machine = self._cluster, self._victim(fault)
+        if machine.stutters or machine.is_starved:
+            return
+        pause, burst = 0.3 + fault.amount / 8, 0.02 + fault.seconds % 0.1
+        end = cluster.world.now + 10 + 3 * fault.seconds
+        election_seconds = float(cluster.settings["election_timeout_ms"]) / 1000  # type: ignore[arg-type]
+        machine.stutters, machine.is_starved = True, 2 * pause > election_seconds
+
+        def hold() -> None:
+            if cluster.world.now > end:
+                machine.stutters = False
+                machine.starve(0.0)
+                return
+            if machine.around is not None:
+                machine.around.suspend()
+                self._after(pause, machine.around.resume)
+            self._after(pause + burst, hold)
+
+        hold()
+
+    def starve(self, fault: Fault) -> None:
+        """A process gets so little CPU that applying falls behind the log."""
+        machine = self._victim(fault)
+        if not machine.stutters:
+            machine.starve(10 ** (-3.5 + 1.8 * fault.amount))
+            self._after(2 * fault.seconds, lambda: machine.stutters or machine.starve(0.0))
+
+    # Clients and operators
+
+    def lull(self, fault: Fault) -> None:
+        """All clients fall silent, so that leases expire together and no later write covers a stall."""
+        cluster = self._cluster
+        if cluster.is_lulled:
+            return
+        cluster.is_lulled = True
+        self._clients.suspend()
+        self._after(14 + fault.seconds, self._end_lull)
+
+    def _end_lull(self) -> None:
+        self._cluster.is_lulled = False
+        self._clients.resume()
+
+    def move_in_vain(self, fault: Fault) -> None:
+        """A script keeps asking the leader to hand over to a member that stands still, and then dies."""
+        cluster = self._cluster
+        leader = cluster.leader()
+        target = next((each for each in self._machines(fault) if each is not leader), None)
+        if leader is None or target is None or target.around is None:
+            return
+        target.around.suspend()
+        self._after(fault.seconds + 2 * cluster.slowness, target.around.resume)
+        request, path = MoveLeaderRequest(targetID=target.member_id), "/etcdserverpb.Maintenance/MoveLeader"
+        for at in range(1 + int(fault.seconds / 0.6)):
+            self._after(0.6 * at, partial(Stream, self._operator, leader.client_address, path, (), request))
+
     # The network
 
     def cut_off(self, fault: Fault) -> None:
-        self._cut(fault, [fault.machines[0]])
+        self._cut(fault, self._names(fault)[:1])
 
     def partition(self, fault: Fault) -> None:
-        self._cut(fault, fault.machines[: 1 + int(fault.amount * (len(fault.machines) - 1))])
+        names = self._names(fault)
+        self._cut(fault, names[: 1 + int(fault.amount * (len(names) - 1))])
 
-    def _cut(self, fault: Fault, places: Sequence[int]) -> None:
-        names = self._cluster.names
-        half = {names[place] for place in places}
+    def _cut(self, fault: Fault, half: Sequence[str]) -> None:
+        names = [machine.name for machine in self._cluster.pool]
         self._cut_links(fault, [(a, b) for a, b in permutations(names, 2) if (a in half) != (b in half)])
 
     def one_way(self, fault: Fault) -> None:
-        names = self._cluster.names
-        self._cut_links(fault, [(names[fault.machines[0]], names[fault.machines[-1]])])
+        self._cut_links(fault, [self._link(fault)])
+
+    def _link(self, fault: Fault) -> tuple[str, str]:
+        names = self._names(fault)
+        return names[0], names[-1]
 
     def _cut_links(self, fault: Fault, links: Sequence[tuple[str, str]]) -> None:
         network = self._cluster.network
@@ -134,23 +240,20 @@ class Faults:
         self._undo(fault, lambda: network.mend(links))
 
     def slow_link(self, fault: Fault) -> None:
-        names, network = self._cluster.names, self._cluster.network
-        link = names[fault.machines[0]], names[fault.machines[-1]]
+        link, network = self._link(fault), self._cluster.network
         network.slow_down(link, 10 ** (-3 * fault.amount))
         self._undo(fault, lambda: network.slow_down(link, None))
 
     def reset(self, fault: Fault) -> None:
         """All connections between two machines break."""
-        names = self._cluster.names
-        self._cluster.network.reset(names[fault.machines[0]], names[fault.machines[-1]])
+        self._cluster.network.reset(*self._link(fault))
 
     def frail_link(self, fault: Fault) -> None:
         """Connections between two machines break repeatedly, before or after a delivery."""
-        names = self._cluster.names
-        self._break_often(fault, names[fault.machines[0]], names[fault.machines[-1]])
+        self._break_often(fault, *self._link(fault))
 
     def frail_clients(self, fault: Fault) -> None:
-        self._break_often(fault, CLIENTS, self._cluster.names[fault.machines[0]])
+        self._break_often(fault, CLIENTS, self._victim(fault).name)
 
     def _break_often(self, fault: Fault, one: str, other: str) -> None:
         frail = self._cluster.network.frail
@@ -160,11 +263,11 @@ class Faults:
 
     def cut_off_clients(self, fault: Fault) -> None:
         """Cut the clients off from one member, either in both directions or only for responses."""
-        link = CLIENTS, self._cluster.names[fault.machines[0]]
+        link = CLIENTS, self._victim(fault).name
         self._cut_links(fault, [link, link[::-1]] if fault.amount < 0.5 else [link[::-1]])
 
     def reset_clients(self, fault: Fault) -> None:
-        self._cluster.network.reset(CLIENTS, self._cluster.names[fault.machines[0]])
+        self._cluster.network.reset(CLIENTS, self._victim(fault).name)
 
     # Disks
 
@@ -172,7 +275,7 @@ class Faults:
         """Block all syncs, for longer than a leader waits for its disk."""
         disk = self._victim(fault).disk
         disk.hangs = True
-        self._cluster.world.after(5 + 3 * fault.seconds, lambda: setattr(disk, "hangs", False))
+        self._after(5 + 3 * fault.seconds, lambda: setattr(disk, "hangs", False))
 
     def slow_disk(self, fault: Fault) -> None:
         disk = self._victim(fault).disk
@@ -190,6 +293,7 @@ class Faults:
     def _until_mended(self, fault: Fault, what: str) -> None:
         machine = self._victim(fault)
         setattr(machine.disk, what, True)
+        machine.disk_fails_until = max(machine.disk_fails_until, self._cluster.world.now + fault.seconds)
 
         def undo() -> None:
             setattr(machine.disk, what, False)
@@ -205,6 +309,11 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "power lost in a write": (8, Faults.lose_power_in_a_write),
     "power lost everywhere": (3, Faults.lose_all_power),
     "disk emptied": (3, Faults.lose_disk),
+    "disk rolled back": (3, Faults.roll_disk_back),
+    "stutters": (4, Faults.stutter),
+    "starved": (8, Faults.starve),
+    "lull": (3, Faults.lull),
+    "leader moved in vain": (6, Faults.move_in_vain),
     "clock set": (2, Faults.set_clock),
     "suspended": (8, Faults.suspend),
     "cut off": (8, Faults.cut_off),
@@ -223,13 +332,17 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
 }
 
 
-def schedule_of(rnd: random.Random, seconds: float, machines: int) -> list[Fault]:
-    """Return a random schedule of faults for a run of `seconds`."""
-    kinds, weights = list(KINDS), [weight for weight, _ in KINDS.values()]
+def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[Fault]:
+    """Return a random schedule for a run of `seconds`, with some of the kinds of faults."""
+    kinds = [kind for kind in KINDS if has_fsync or not kind.startswith("power")]
+    kinds = rnd.sample(kinds, min(len(kinds), rnd.choice((2, 3, 5, 8, 12, len(kinds)))))
+    weights = [KINDS[kind][0] for kind in kinds]
+    at_leaders, at_changes, in_bursts = (rnd.choice((0.0, 0.2, 0.6)) for _ in range(3))
     schedule: list[Fault] = []
     at, gap = 0.0, rnd.choice(GAPS_SECONDS)
-    while (at := at + rnd.expovariate(1 / gap)) < seconds:
+    while (at := at + rnd.expovariate(1 / (0.3 if rnd.random() < in_bursts else gap))) < seconds:
         [kind] = rnd.choices(kinds, weights)
-        places = tuple(rnd.sample(range(machines), machines))
-        schedule.append(Fault(at, kind, places, rnd.expovariate(1 / LENGTH_SECONDS), rnd.random()))
+        places = (LEADER,) * (rnd.random() < at_leaders) + tuple(rnd.sample(range(MACHINES), MACHINES))
+        length, amount = rnd.expovariate(1 / LENGTH_SECONDS), rnd.random()
+        schedule.append(Fault(at, kind, places, length, amount, rnd.random() < at_changes))
     return schedule

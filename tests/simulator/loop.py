@@ -4,6 +4,8 @@ Each process has a `Loop` of its own, whose turns are events of the `World`. So 
 up or killed between any two callbacks while the others go on. Rules that hold here:
 
 * A turn takes `turn_seconds`, more on a slow machine, so that polling cannot freeze time.
+* On a machine that is starved of CPU, time also passes within a turn: `step_seconds` between two looks at
+  the clock. So work that is sliced by the clock falls behind.
 * Each loop's clock has its own rate and origin, like that of a real machine.
 * A dead loop accepts callbacks and drops them, because a dead process's objects may still be finalized.
 """
@@ -110,6 +112,9 @@ class Loop:
         self._since = world.now
         self._began = began
         self.turn_seconds = turn_seconds
+        self.step_seconds = 0.0
+        self._is_turning = False
+        self._spent = 0.0  # by the steps of this turn
         self._process = process or Process()
         self._ready: list[Handle] = []
         self._turn = _Turn(self)
@@ -124,7 +129,9 @@ class Loop:
     # Time
 
     def time(self) -> float:
-        return self._began + (self._world.now - self._since) * self._rate
+        if self._is_turning:
+            self._spent += self.step_seconds
+        return self._began + (self._world.now + self._spent - self._since) * self._rate
 
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
@@ -178,11 +185,15 @@ class Loop:
         self._turn_asked = False
         if self.dead or self.suspended:
             return
+        if self._world.now < self._free_at:  # it was asked for before the last turn had taken its time
+            self._ask_turn()
+            return
         ready, self._ready = self._ready, []
         self._world.turns += 1
         self._free_at = self._world.now + self.turn_seconds
         self._process.enter()
         self._world.set_running_loop(self)
+        self._is_turning, self._spent = True, 0.0
         try:
             for handle in ready:
                 callback = handle.callback
@@ -200,6 +211,8 @@ class Loop:
                     return
         finally:
             ready.clear()
+            self._free_at += self._spent
+            self._is_turning, self._spent = False, 0.0
             self._process.leave()
         if self._ready:
             self._ask_turn()

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from history import Violation
+
 from pyetcd.cli.etcd.run import run
+from pyetcd.cluster.members import Member as Listed
+from pyetcd.cluster.members import from_json
+from pyetcd.cluster.membership import MEMBERS
 from pyetcd.cluster.urls import parse_urls
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
@@ -20,6 +26,7 @@ from simulator.world import World
 
 PEER_PORT = 2380
 CLIENT_PORT = 2379
+SYNC_SECONDS_MAX = 0.2  # a slower disk counts as unhealthy
 
 
 class Machine:
@@ -41,10 +48,16 @@ class Machine:
         self.member: Member | None = None  # for checks
         self.is_ready = False
         self.waits: list[str] = []  # stacks at which a serving loop blocked on the disk
+        self.member_id = 0  # of the member that it is meant to run
         self.is_out = False  # not a member at the moment
+        self.has_lost_data = False  # its disk was emptied or rolled back under its member
+        self.disk_fails_until = -math.inf
+        self.stutters = False  # it is paused again and again, though not for long enough to be given up
+        self.is_starved = False  # it gets so little CPU that nothing is expected of it
+        self.segment_bytes = 64 << 10
         self.is_removed = False  # its member has learned that it was removed
         self.settings: dict[str, object] = {}  # for the current member
-        self.known: tuple[frozenset[int], ...] = ()  # IDs of published members, at the last two looks
+        self.shared_settings: dict[str, object] = {}  # those of the whole cluster
         self.own_settings: dict[str, object] = {}  # for every member on this machine
         self.exit_code: int | None = None
         self.is_ending = False  # it was told to stop, and a hanging disk may hold it up
@@ -52,14 +65,30 @@ class Machine:
         self.failure: BaseException | None = None
         self.on_exit: Callable[[Machine], object] = lambda machine: None  # requests a restart
         self.on_line: Callable[[Machine, int, bytes], object] = lambda machine, level, line: None
+        self._step_seconds = 0.0
         self._lost: list[tuple[object, object]] = []
         self._end: Callable[[int], None] | None = None
+
+    def __str__(self) -> str:
+        if self.member is None:
+            return f"{self.name} is down: {self.failure!r}"
+        node = self.member.consensus.node
+        return (
+            f"{self.name} is {node.id:x}, {node.role.name} in term {node.term}, led by {node.lead:x}; "
+            f"log to {node.last_index}, committed {node.committed_index}, "
+            f"applied {self.member.applied_index}; {node.config}; "
+            f"{'serves' if self.is_ready else 'does not serve'}"
+        )
 
     # State and start
 
     @property
     def peer_url(self) -> str:
         return f"http://{self.name}:{PEER_PORT}"
+
+    @property
+    def data_dir(self) -> str:
+        return str(self.disk.root / "etcd")
 
     @property
     def is_up(self) -> bool:
@@ -70,15 +99,42 @@ class Machine:
         """Whether its member has ceased to take part, and only closes its files."""
         return self.member is not None and self.member.consensus._ended
 
-    def look(self) -> None:
-        """Record the published members that this member knows. Call it periodically."""
-        if self.member is not None and self.is_ready:
-            now = frozenset(each.id for each in self.member.cluster.list() if each.client_urls)
-            self.known = (*self.known[-1:], now)
+    @property
+    def is_sound(self) -> bool:
+        """Whether its member serves, and no fault keeps it from doing its part."""
+        around, disk = self.around, self.disk
+        return (
+            around is not None
+            and self.is_ready
+            and not (self.is_ending or self.is_starved)
+            and (self.stutters or not around.loop.suspended)
+            and not (disk.is_full or disk.is_broken or disk.hangs)
+            and disk.cut_after < 0
+            and disk.sync_seconds() <= SYNC_SECONDS_MAX
+        )
 
-    def surely_knows(self, id: int) -> bool:
-        """Whether the last two looks both showed that member `id` has served, so that this is on disk."""
-        return len(self.known) == 2 and all(id in known for known in self.known)
+    def stored_members(self) -> Sequence[Listed]:
+        """The member list that its database has on disk."""
+        if self.member is None or not self.is_sound or self.member.installer.in_progress:
+            return []
+        pinned = self.member.backend.pin()
+        try:
+            return sorted(from_json(value)[0] for _, value in pinned.scan(MEMBERS, b""))
+        finally:
+            pinned.close()
+
+    def check_configuration(self) -> None:
+        """Raise Violation if a member that has applied everything counts other voters than it lists."""
+        member = self.member
+        if member is None or member.applied_index != member.committed_index:
+            return
+        counted = member.consensus.node.config.conf_state()
+        listed = (
+            [each.id for each in member.cluster.voters()],
+            [each.id for each in member.cluster.learners()],
+        )
+        if (sorted(counted.voters), sorted(counted.learners)) != listed:
+            raise Violation(f"raft's members differ from the list at {self.name}, at {self.world.now:.3f}")
 
     def start(self) -> None:
         assert self.around is None, "one member at a time"
@@ -87,19 +143,20 @@ class Machine:
         around = self.around = Surroundings(
             self, self.world, lambda level, line: self.on_line(self, level, line)
         )
+        around.loop.step_seconds = self._step_seconds
         around.loop.call_soon(self._run, around, self._config())
 
     def _config(self) -> ServerConfig:
         client, peer = parse_urls([f"http://{self.client_address}"]), parse_urls([self.peer_url])
         config = ServerConfig(
             name=self.name,
-            data_dir=str(self.disk.root / "etcd"),
+            data_dir=self.data_dir,
             listen_client_urls=client,
             advertise_client_urls=client,
             listen_peer_urls=peer,
             initial_advertise_peer_urls=peer,
         )
-        return replace(config, **self.settings, **self.own_settings)  # type: ignore[arg-type]
+        return replace(config, **self.shared_settings | self.own_settings | self.settings)  # type: ignore[arg-type]
 
     def _run(self, around: Surroundings, config: ServerConfig) -> None:
         task = around.loop.create_task(run(config, _Host(self, around)))
@@ -146,9 +203,27 @@ class Machine:
     def empty(self) -> None:
         """Erase the disk."""
         assert self.around is None, "not under a member that runs"
-        self.known = ()
-        self.is_removed = False
+        self.is_removed = self.has_lost_data = False
         self.disk.empty()
+
+    def heal(self) -> None:
+        """End all faults of this machine. A member that is down stays down."""
+        disk = self.disk
+        disk.is_full = disk.is_broken = disk.hangs = self.stutters = False
+        disk.cut_after = -1
+        disk.be_quick()
+        self.disk_fails_until = min(self.disk_fails_until, self.world.now)
+        self.starve(0.0)
+        if self.around is None:
+            self.power_back()
+        elif self.around.loop.suspended:
+            self.around.resume()
+
+    def starve(self, step_seconds: float) -> None:
+        """Let each step of its loop take this much longer, also after a restart. 0 ends that."""
+        self.is_starved, self._step_seconds = bool(step_seconds), step_seconds
+        if self.around is not None:
+            self.around.loop.step_seconds = step_seconds
 
     def power_back(self) -> None:
         """Restore the power, which resets the connections left from before."""

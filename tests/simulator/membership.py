@@ -1,155 +1,235 @@
-"""Replaces members under load: removes one, empties its disk, and adds it again, sometimes as a learner.
+"""An operator who grows and shrinks the cluster under load, and replaces members that have lost their data.
 
-A member that has lost its disk goes first. Like an operator, this module finishes every replacement despite
-failures, so at the end all machines are members again.
+`Staffing` keeps the machines in step with the member list: it starts a member that was added, and clears the
+machine of one that was removed. `Reconfiguring` asks for the changes. It repeats a request whose outcome is
+unknown until the member list shows it, so that no forgotten request strikes later.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import Message
+from history import Violation
+
+from pyetcd.cluster.members import Member
 from pyetcd.proto.rpc_pb2 import (
-    Member,
     MemberAddRequest,
-    MemberAddResponse,
     MemberListRequest,
     MemberListResponse,
     MemberPromoteRequest,
-    MemberPromoteResponse,
     MemberRemoveRequest,
-    MemberRemoveResponse,
+    MemberUpdateRequest,
 )
 from simulator.client import CallFailed, may_have_happened, unary
-from simulator.cluster import Cluster
+from simulator.cluster import MACHINES, Cluster
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
-PAUSE_SECONDS = 12.0
 PATH = "/etcdserverpb.Cluster/Member"
-NEVER_PROPOSED = ("connection refused", "unhealthy cluster")
+LOOK_SECONDS = 0.2
+CALM_SECONDS = 10.0  # the longest wait for the faults to end
+NEVER_PROPOSED = ("connection refused", "unhealthy cluster", "not supported for learner")
+REFUSED_AT_APPLY = (
+    "too many learner",
+    "already exists",
+    "member not found",
+    "can only promote a learner member",
+)
 
 
-class Replacing:
-    """Replaces one member after the other."""
+class Staffing:
+    """Runs for as long as the cluster does."""
 
     def __init__(self, around: Surroundings, cluster: Cluster) -> None:
-        self._around = around
         self._cluster = cluster
         self._random = around.chance
-        self.is_stopped = False
-        self.has_ended = False
-        self.replaced = 0
-        self.trouble = ""  # the latest error
-        self.unanswered: list[float] = []  # when each change was sent that may still be in a log
 
     async def run(self) -> None:
         cluster = self._cluster
-        while not self.is_stopped:
-            await self._pause()
-            if self.is_stopped or len(cluster.machines) == 1:
-                continue
-            machine = cluster.lost or cluster.replaced or self._random.choice(cluster.machines)
-            cluster.replaced = machine
-            try:
-                if (member := await self._member(machine)) is not None:
-                    await self._ask("Remove", MemberRemoveRequest(ID=member.ID), MemberRemoveResponse)
-                await self._complete(machine)
-                cluster.replaced = None
-            except CallFailed as error:
-                # The removal may have succeeded anyway. Until that is known, no other member may lose its
-                # disk.
-                self.trouble = str(error)
-        for _ in range(2):  # an unacknowledged removal may be applied late
-            for machine in cluster.machines:
-                await self._complete(machine)
-            await asyncio.sleep(1.0)
+        while True:
+            await asyncio.sleep(LOOK_SECONDS)
+            cluster.look()
+            for machine in () if cluster.is_abandoned else cluster.pool:
+                self._tend(machine, cluster.listed(machine))
+
+    def _tend(self, machine: Machine, listed: Member | None) -> None:
+        cluster = self._cluster
+        if listed is None:
+            if not machine.is_out and self._random.random() < 0.1:  # a removed member lingers
+                cluster.retire(machine)
+        elif listed.id != machine.member_id:
+            if self._random.random() < 0.5:
+                cluster.retire(machine)
+                cluster.join(machine, listed.id)
+        elif machine.is_removed and not machine.is_up:
+            # It asked a peer with a stale member list, and so took its predecessor's ID.
+            cluster.join(machine, listed.id)
+        elif "initial_cluster_state" in machine.settings:
+            machine.settings["initial_cluster"] = cluster.initial_cluster()  # in case it has not begun yet
+
+
+class Reconfiguring:
+    """Changes the membership until `is_stopped` is set. Unless `is_busy`, it only replaces lost members."""
+
+    def __init__(self, around: Surroundings, cluster: Cluster, is_busy: bool) -> None:
+        self._around = around
+        self._cluster = cluster
+        self._random = around.chance
+        self._is_busy = is_busy
+        self._pause_seconds = self._random.choice((0.5, 3.0, 10.0))
+        self._wanted = self._random.randint(1, MACHINES)  # members
+        self.is_stopped = False
+        self.has_ended = False
+        self.trouble = ""  # the latest error
+
+    async def run(self) -> None:
+        cluster = self._cluster
+        while not self.is_stopped or cluster.lost is not None:
+            await self._pause(self._random.choice((0.0, 2 * self._pause_seconds * self._random.random())))
+            cluster.look()
+            cluster.is_changing = True
+            if cluster.lost is not None:
+                await self._replace_lost(cluster.lost)
+            elif self._is_busy and not self.is_stopped:
+                await self._next_deed()()
+            cluster.is_changing = False
+        while learners := self._learners():
+            await self._promote(learners[0])
+            await asyncio.sleep(LOOK_SECONDS)
         self.has_ended = True
 
-    async def _pause(self) -> None:
-        seconds = PAUSE_SECONDS * 2 * self._random.random()
+    async def _pause(self, seconds: float) -> None:
+        await asyncio.sleep(0.02)
         while seconds > 0 and not self.is_stopped:
             await asyncio.sleep(min(seconds, 1.0))
             seconds -= 1.0
 
-    async def _complete(self, machine: Machine) -> None:
-        """Make a machine a member again if it was removed or has lost its disk."""
-        while True:
-            try:
-                member = await self._member(machine)
-                if member is not None and machine is not self._cluster.lost:
-                    return
-                if member is not None:
-                    await self._ask("Remove", MemberRemoveRequest(ID=member.ID), MemberRemoveResponse)
-                break
-            except CallFailed as error:
-                self.trouble = str(error)
-                await asyncio.sleep(0.5)
-        await self._bring_back(machine)
-        self.replaced += 1
+    def _next_deed(self) -> Callable[[], Awaitable[None]]:
+        size, learners = len(self._cluster.roster), self._learners()
+        if size == self._wanted:
+            self._wanted = self._random.randint(1, MACHINES)
+        deeds = [self._update, self._blunder, self._list]
+        deeds += (
+            [self._grow] * 8 if size < self._wanted else [self._shrink] * 8 if size > self._wanted else []
+        )
+        deeds += [lambda: self._promote(self._random.choice(learners))] * (6 if learners else 0)
+        return self._random.choice(deeds)
 
-    async def _ask(self, what: str, request: object, answer: type) -> object:  # type: ignore[type-arg]
-        """Send a membership request to a random member."""
-        address = self._random.choice(self._cluster.machines).client_address
-        sent = self._around.world.now
+    def _learners(self) -> Sequence[Member]:
+        self._cluster.look()
+        return [member for member in self._cluster.roster if member.is_learner]
+
+    # The deeds
+
+    async def _grow(self) -> None:
+        """Add a member, or several at the same moment."""
+        spare = [
+            machine for machine in self._cluster.pool if machine.is_out and not self._cluster.listed(machine)
+        ]
+        self._random.shuffle(spare)
+        await asyncio.gather(*map(self._add, spare[: self._random.choice((1, 1, 2))]))
+
+    async def _add(self, machine: Machine) -> None:
+        request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=self._random.random() < 0.65)
+        await self._change("Add", request, lambda: self._cluster.listed(machine) is not None)
+
+    async def _promote(self, learner: Member) -> None:
+        def is_done() -> bool:
+            return all(member.id != learner.id for member in self._learners())
+
+        await self._change("Promote", MemberPromoteRequest(ID=learner.id), is_done)
+
+    async def _shrink(self) -> None:
+        cluster = self._cluster
+        member = self._random.choice(cluster.roster)
+        voters = sum(not each.is_learner for each in cluster.roster)
+        if member.is_learner or voters > 2:
+            await self._remove(member.id)
+        elif voters == 2:
+            await self._remove_in_a_calm(member.id)
+
+    async def _remove(self, id: int) -> None:
+        def is_done() -> bool:
+            return all(member.id != id for member in self._cluster.roster)
+
+        await self._change("Remove", MemberRemoveRequest(ID=id), is_done)
+
+    async def _remove_in_a_calm(self, id: int) -> None:
+        """Of two voters, the one that stays needs the other until it knows that the removal is committed. As
+        in etcd, it is stuck if the other leaves before that. So no fault may interfere."""
+        cluster = self._cluster
+        cluster.is_spared = True
+        end = cluster.world.now + CALM_SECONDS
+        while not cluster.is_calm() and cluster.world.now < end:
+            await asyncio.sleep(LOOK_SECONDS)
+        if cluster.is_calm():
+            await self._remove(id)
+            await asyncio.sleep(1.0)
+        cluster.is_spared = False
+
+    async def _replace_lost(self, machine: Machine) -> None:
+        cluster = self._cluster
+        await self._remove(machine.member_id)
+        if cluster.listed(machine) is None:
+            cluster.retire(machine)
+            await self._add(machine)
+
+    async def _update(self) -> None:
+        """Give a member the peer URL that it has."""
+        member = self._random.choice(self._cluster.roster)
+        await self._change("Update", MemberUpdateRequest(ID=member.id, peerURLs=member.peer_urls), None)
+
+    async def _blunder(self) -> None:
+        """Ask for a change that must be refused."""
+        voter = self._random.choice([member for member in self._cluster.roster if not member.is_learner])
+        what, request = self._random.choice(
+            (
+                ("Remove", MemberRemoveRequest(ID=1)),
+                ("Promote", MemberPromoteRequest(ID=1)),
+                ("Promote", MemberPromoteRequest(ID=voter.id)),
+                ("Update", MemberUpdateRequest(ID=1, peerURLs=["http://10.0.9.9:2380"])),
+                ("Update", MemberUpdateRequest(ID=voter.id, peerURLs=["nowhere"])),
+                ("Add", MemberAddRequest(peerURLs=["nowhere"])),
+            )
+        )
+        if await self._change(what, request, None):
+            raise Violation(f"a wrong change of the membership has succeeded: {what} {request}")
+
+    async def _list(self) -> None:
+        """Check that a linearizable member list lacks the members whose removal was applied before."""
+        cluster = self._cluster
+        gone, address = set(cluster.removed), self._random.choice(cluster.machines).client_address
+        request = MemberListRequest(linearizable=True)
         try:
-            return await unary(self._around, address, PATH + what, request, answer, 3.0)  # type: ignore[arg-type, type-var]
-        except CallFailed as error:
-            if what != "List" and may_have_happened(error) and not error.message.endswith(NEVER_PROPOSED):
-                self.unanswered.append(sent)
-            raise
+            answer = await unary(self._around, address, PATH + "List", request, MemberListResponse, 3.0)
+        except CallFailed:
+            return
+        if stale := [f"{member.ID:x}" for member in answer.members if member.ID in gone]:
+            raise Violation(f"a linearizable member list from {address} has removed members: {stale}")
 
-    async def _members(self) -> Sequence[Member]:
-        answer = await self._ask("List", MemberListRequest(linearizable=True), MemberListResponse)
-        assert isinstance(answer, MemberListResponse)
-        return answer.members
+    # Requests
 
-    async def _member(self, machine: Machine) -> Member | None:
-        return next((each for each in await self._members() if machine.peer_url in each.peerURLs), None)
-
-    async def _bring_back(self, machine: Machine) -> None:
-        """Add and start a new member on the same machine."""
-        machine.is_out = True
-        machine.kill()
-        machine.empty()
+    async def _change(self, what: str, request: Message, is_done: Callable[[], bool] | None) -> bool:
+        """Ask any member, and return whether it has agreed. Once an outcome is unknown, ask until `is_done`.
+        None stands for a change that does no harm when it comes late."""
+        cluster, is_unknown = self._cluster, False
         while True:
+            address = self._random.choice(cluster.machines).client_address
+            cluster.changing()
             try:
-                added = await self._added(machine)
-                break
+                await unary(self._around, address, PATH + what, request, Empty, 3.0)
+                cluster.look()
+                return True
             except CallFailed as error:
                 self.trouble = str(error)
-                await asyncio.sleep(0.5)
-        names = {each.peer_url: each.name for each in self._cluster.machines}
-        urls = [url for each in added for url in each.peerURLs]
-        machine.settings = {
-            "initial_cluster": ",".join(f"{names[url]}={url}" for url in urls),
-            "initial_cluster_state": "existing",
-        }
-        machine.is_out = False
-        if machine is self._cluster.lost:
-            self._cluster.lost = None
-        self._cluster.start(machine)
-        while True:
-            if machine.is_removed and not machine.is_up:
-                # It asked a peer with a stale member list, and so took the old member's ID.
-                machine.empty()
-                self._cluster.start(machine)
-            try:
-                member = await self._member(machine)
-                assert member is not None, "nobody else removes members"
-                if not member.isLearner and (machine.is_ready or not machine.is_removed):
-                    return
-                await self._ask("Promote", MemberPromoteRequest(ID=member.ID), MemberPromoteResponse)
-            except CallFailed as error:
-                self.trouble = str(error)
-                await asyncio.sleep(0.5)
-
-    async def _added(self, machine: Machine) -> Sequence[Member]:
-        """Add the machine unless it is listed already, and return the member list."""
-        members = await self._members()
-        if any(machine.peer_url in each.peerURLs for each in members):
-            return members
-        request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=self._random.random() < 0.5)
-        answer = await self._ask("Add", request, MemberAddResponse)
-        assert isinstance(answer, MemberAddResponse)
-        return answer.members
+                is_refused = any(text in error.message for text in REFUSED_AT_APPLY)
+                may_be_logged = may_have_happened(error) and not error.message.endswith(NEVER_PROPOSED)
+                cluster.journal.doubtful_changes += is_refused or may_be_logged
+                is_unknown = (is_unknown or may_be_logged) and "too many learner" not in error.message
+            await asyncio.sleep(LOOK_SECONDS)
+            cluster.look()
+            if is_done is None or is_done() or not is_unknown:
+                return False

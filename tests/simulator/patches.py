@@ -16,7 +16,7 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import lru_cache, partial
+from functools import lru_cache
 from importlib import import_module
 from types import SimpleNamespace
 from typing import Any
@@ -31,7 +31,7 @@ from pyetcd.listen import Sockets
 from pyetcd.logs import lines
 from pyetcd.member import loop_lag
 from pyetcd.member.member import Member
-from pyetcd.member.opening import open_member
+from pyetcd.member.opening import Opened, open_member
 from pyetcd.peer import wire as peer_wire
 from pyetcd.storage import threads
 from simulator import limits
@@ -41,7 +41,6 @@ from simulator.wire import Server, Wake
 
 CORES = 2  # on every machine, because it decides how many passwords are hashed at once
 LAG_SECONDS = 2.0  # interval of the loop lag timer, which also gathers metrics
-SEGMENT_BYTES = 64 << 10  # small, because a start reads a whole log segment
 
 
 class _Sink:
@@ -78,14 +77,14 @@ class _Sockets(Sockets):
 
 def install(level: str = "warn") -> None:
     """Patch the production modules. Call once per Python process, before creating any member."""
-    limits.lower()
+    limits.real()
     os.cpu_count = lambda: CORES
     run.OsFiles = lambda: current().files  # type: ignore[attr-defined, assignment]
     run.ThreadPoolExecutor = lambda *_: Threads(current())  # type: ignore[attr-defined, assignment]
     run.Appender = lambda wake: Appender(current(), wake)  # type: ignore[attr-defined, assignment]
     run.Sockets = _Sockets  # type: ignore[attr-defined, misc]
     run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)  # type: ignore[attr-defined, assignment]
-    run.open_member = partial(open_member, segment_bytes=SEGMENT_BYTES)  # type: ignore[attr-defined]
+    run.open_member = _open_member  # type: ignore[attr-defined]
     loop_lag.INTERVAL_SECONDS = LAG_SECONDS  # type: ignore[misc]
     run.Member = _member  # type: ignore[attr-defined, assignment, misc]
     chance = SimpleNamespace(Random=_random, SystemRandom=_random)
@@ -118,6 +117,10 @@ def _aside() -> Iterator[None]:
     around.logs_aside = True
     yield
     around.logs_aside = False
+
+
+def _open_member(*arguments: Any, **options: Any) -> Opened:
+    return open_member(*arguments, **options, segment_bytes=current().machine.segment_bytes)
 
 
 def _member(*arguments: Any) -> Member:

@@ -127,7 +127,7 @@ async def starts_behind_snapshots(stage: Stage) -> None:
         await stage.serves()
         await stage.leader()
     await stage.all_alike()
-    assert [line for _, _, level, line in stage.cluster.lines if level >= logs.ERROR] == []
+    assert [line for _, _, level, line in stage.cluster.journal.lines if level >= logs.ERROR] == []
 
 
 async def read_at_the_compacted_revision(stage: Stage) -> None:

@@ -1,4 +1,5 @@
-"""`make simulate-proof`: puts each defect into a copy of the code and simulates until it is found.
+"""`make simulate-proof`: puts each defect into a copy of the code, and says whether fresh random seeds
+find it, and whether its named schedule does.
 
 python tests/simulator/proof.py [--seconds 300] [--workers 2] [WORDS OF A DEFECT'S NAME]
 """
@@ -26,25 +27,27 @@ from simulator.defects import DEFECTS, Defect  # noqa: E402
 
 
 def main() -> int:
-    """Exit code: 0 when all were found."""
+    """Exit code: 0 when each was found by its schedule, or by random runs if it has none."""
     parser = argparse.ArgumentParser(description="Does the simulator find known faults?")
     parser.add_argument("words", nargs="*", help="of the names of those to try")
     parser.add_argument("--seconds", type=float, default=SECONDS, help="after which one counts as missed")
     parser.add_argument("--workers", type=int, default=os.cpu_count())
     options = parser.parse_args()
     missed = 0
-    print(f"{'defect':<66} caught after", flush=True)
     for defect in DEFECTS:
         if " ".join(options.words) not in defect.name:
             continue
-        found = search(defect, options.seconds, options.workers)
-        missed += found is None
-        print(f"{defect.name:<66} {found or f'NOT within {options.seconds:.0f} s'}", flush=True)
+        by_chance, by_schedule = search(defect, options.seconds, options.workers)
+        missed += not (by_schedule if defect.schedule else by_chance)
+        print(f"{defect.name}\n    random runs: {by_chance or f'NOT within {options.seconds:.0f} s'}")
+        if defect.schedule:
+            print(f"    {defect.schedule}: {by_schedule or 'does NOT fail'}")
+        sys.stdout.flush()
     return 1 if missed else 0
 
 
-def search(defect: Defect, seconds: float, workers: int) -> str | None:
-    """Return how soon and by what the defect was found, or None if it was not."""
+def search(defect: Defect, seconds: float, workers: int) -> tuple[str, str]:
+    """Return how random runs and the schedule fail with the defect. Empty means that they do not."""
     with tempfile.TemporaryDirectory(prefix="defect-") as directory:
         copy = Path(directory) / "pyetcd"
         compiled = [change.file for change in defect.changes if _compiled(SOURCE / change.file)]
@@ -54,29 +57,26 @@ def search(defect: Defect, seconds: float, workers: int) -> str | None:
         for change in defect.changes:
             place = copy / change.file
             place.write_text(change.applied_to(place.read_text()))
-        began = time.monotonic()
-        found = _played(defect, directory) or _simulated(defect, directory, seconds, workers)
-        return f"{time.monotonic() - began:4.0f} s, {found}" if found else None
+        return _simulated(directory, seconds, workers), _played(defect, directory)
 
 
 def _played(defect: Defect, directory: str) -> str:
-    """Play the defect's schedule. Return its name if it fails, otherwise an empty string."""
     if not defect.schedule:
         return ""
     run = _run(directory, "simulator/schedules.py", defect.schedule)
-    return f"schedule {defect.schedule}: {run.stderr.splitlines()[-1]}"[:140] if run.returncode else ""
+    return run.stderr.splitlines()[-1][:110] if run.returncode else ""
 
 
-def _simulated(defect: Defect, directory: str, seconds: float, workers: int) -> str:
-    """Simulate, and return the first violation or an empty string."""
-    arguments = str(seconds), "--as-it-is", f"--workers={workers}", f"--first={defect.seed}"
-    run = _run(directory, "simulator", *arguments)
+def _simulated(directory: str, seconds: float, workers: int) -> str:
+    began = time.monotonic()
+    run = _run(directory, "simulator", str(seconds), "--as-it-is", f"--workers={workers}")
+    took = time.monotonic() - began
     if run.returncode == 0:
         return ""
-    seed = re.search(r"seed (\d+) fails", run.stdout)
+    seed = re.search(r"seed (\d+) fails.*", run.stdout)
     if seed and _run(str(SOURCE.parent), "simulator", "--seed", seed[1], "--as-it-is").returncode:
-        raise SystemExit(f"{seed[0]} even without a defect")
-    return next((line for line in run.stdout.splitlines() if " fails: " in line), "a member's error")[:110]
+        raise SystemExit(f"even without a defect, {seed[0]}")
+    return f"after {took:.0f} s, {seed[0] if seed else run.stderr.splitlines()[-1]}"[:240]
 
 
 def _run(directory: str, script: str, *arguments: str) -> subprocess.CompletedProcess[str]:

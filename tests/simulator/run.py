@@ -7,23 +7,27 @@ import marshal
 import random
 import shutil
 import tempfile
+import traceback
 from collections import Counter
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from history import Violation
 
-from pyetcd.member.config import ArchiveConfig
+from simulator import limits, plan
 from simulator.availability import Availability
 from simulator.cluster import CLIENTS, START_SECONDS, Cluster
-from simulator.faults import Fault, Faults, schedule_of
+from simulator.disaster import Disaster
+from simulator.echo import Echo
+from simulator.faults import Fault, Faults
 from simulator.leases import Holder
 from simulator.load import Client, Operation, Watcher
 from simulator.machine import Machine
-from simulator.membership import Replacing
+from simulator.membership import Reconfiguring, Staffing
+from simulator.modelled import Modelled
 from simulator.settling import Settling
 from simulator.story import story
 from simulator.surroundings import Surroundings
@@ -31,9 +35,11 @@ from simulator.upkeep import Operator
 from simulator.users import Users
 from simulator.world import World
 
-PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
-TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
-QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
+WATCHERS = 3
+BEFORE_A_DISASTER = 0.25  # the share of a run's time
+STEP_SECONDS = 0.5
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,29 +59,27 @@ class Run:
 
     def __init__(self, seed: int, seconds: float, schedule: Sequence[Fault] | None = None) -> None:
         self.seed = seed
+        self.plan = drawn = plan.draw(seed, seconds)
+        self.schedule = list(drawn.schedule if schedule is None else schedule)
+        limits.apply(drawn.limits)
         self._seconds = seconds
         self._root = Path(tempfile.mkdtemp(prefix=f"seed-{seed}-"))
+        self._choice = random.Random(-seed)
+        self._tasks: list[list[Any]] = []
         self.world = World(seed)
-        choice = random.Random(seed)
-        size = choice.choice((1, 3, 3, 3, 3, 3, 3, 5))
-        self.schedule = schedule_of(choice, seconds, size) if schedule is None else list(schedule)
-        has_quotas = choice.random() < 0.25
-        quotas = [choice.randrange(*QUOTAS_BYTES) for _ in range(size)] if has_quotas else []
-        self.cluster = Cluster(self.world, self._root, size, _settings(choice) | _archiving(seed), quotas)
-        for machine in self.cluster.machines:
-            machine.turn_seconds = choice.choice(TURNS_SECONDS)
+        self.cluster = cluster = Cluster(self.world, self._root, drawn.size, dict(drawn.settings))
+        for machine, own, turn in zip(cluster.pool, drawn.own_settings, drawn.turns_seconds, strict=True):
+            machine.own_settings, machine.turn_seconds = dict(own), turn
+            machine.segment_bytes = drawn.segment_bytes
         self.around = self._outside(CLIENTS, "clients")
         self._prober = self._outside("10.0.1.2", "prober")
-        around, machines = self.around, self.cluster.machines
-        pace = choice.choice(PACES)  # one for each run
-        self.clients = [Client(around, machines, number, *pace) for number in range(4)]
-        self.watchers = [Watcher(around, machine, 1) for machine in machines]
-        self.holders = [Holder(around, machines, number) for number in range(3)]
-        self.operator = Operator(around, machines, self.watchers)
-        self.users = Users(around, self._prober, machines) if choice.random() < 0.3 else None
-        self.replacing = Replacing(around, self.cluster)
-        self.availability = Availability(self._prober, self.cluster)
-        self._quiet_seconds = choice.choice((0.0, 0.0, 0.0, 10.0))
+        self.first = 1  # the revision behind which the watchers begin
+        self.clients: list[Client] = []
+        self.holders: list[Holder] = []
+        self.watchers: list[Watcher] = []
+        self.modelled: Modelled | None = None
+        self.operator = Operator(self.around, cluster.machines, self._seen, drawn.value_bytes_max)
+        self.reconfiguring = Reconfiguring(self.around, cluster, "membership" in drawn.loads)
 
     def _outside(self, name: str, directory: str) -> Surroundings:
         """Create a machine that runs no member."""
@@ -83,7 +87,7 @@ class Run:
         return Surroundings(place, self.world, lambda level, line: None)
 
     def close(self) -> None:
-        for machine in self.cluster.machines:
+        for machine in self.cluster.pool:
             machine.kill()
         self.around.kill()
         self._prober.kill()
@@ -91,31 +95,87 @@ class Run:
 
     def go(self) -> Report:
         """Run the simulation and its checks. Raises Violation."""
-        cluster, world = self.cluster, self.world
+        cluster = self.cluster
+        if self.plan.disaster:
+            cluster.first_settings = Disaster.settings_before(self._choice.choice)
+        cluster.found()
         if not cluster.until(lambda: all(machine.is_ready for machine in cluster.machines), START_SECONDS):
             raise Violation("the cluster does not start")
-        busy: list[Any] = [*self.clients, *self.holders, self.operator, self.replacing]
-        if self.users is not None:
-            self._log_in(self.users)
-            busy.append(self.users)
-        working = [self.begin(watcher.run) for watcher in self.watchers]
-        working.append(self.begin(self.availability.run, self._prober))
-        faults = Faults(cluster, self.schedule)
-        if self._quiet_seconds:
-            working.append(self.begin(partial(self.operator.come_and_go, self._quiet_seconds)))
-            world.advance(world.now + self._quiet_seconds)
-            working.pop()
-        working += [self.begin(each.run) for each in busy]
-        world.advance(world.now + self._seconds - self._quiet_seconds)
-        for [task] in working:
-            if task.done():
-                raise task.exception() or AssertionError("a client has ended")
-        for each in (*busy, self.availability):
-            each.is_stopped = True
-        faults.stop()
-        cluster.heal()
+        cluster.look()
+        self._keep(Staffing(self._prober, cluster).run, self._prober)
+        begin = self._seconds * BEFORE_A_DISASTER if self.plan.disaster else 0.0
+        if self.plan.disaster:
+            self._recover(begin)
+        self._load(begin)
         Settling(self).check()
         return self._report()
+
+    def _recover(self, seconds: float) -> None:
+        """Let the cluster live for `seconds`, and rebuild it."""
+        disaster = Disaster(self._prober, self.cluster)
+        reconfiguring = Reconfiguring(self._prober, self.cluster, "membership" in self.plan.loads)
+        self._keep(disaster.write, self._prober)
+        changes = self._keep(reconfiguring.run, self._prober)
+        self._with_faults(0.0, seconds)
+        reconfiguring.is_stopped = True
+        self._await(disaster.force if self.plan.disaster == "force" else disaster.restore, changes)
+        self.first = self._await(disaster.clear)
+
+    def _load(self, begin: float) -> None:
+        """Run the loads of the plan, with the faults from `begin` on."""
+        around, cluster, machines, loads = self.around, self.cluster, self.cluster.machines, self.plan.loads
+        availability = Availability(self._prober, cluster)
+        busy: list[Any] = [self.reconfiguring]
+        if "users" in loads:
+            users = Users(around, self._prober, machines)
+            self._await(users.enable, around=around)
+            busy.append(users)
+        self.watchers += [Watcher(around, machines[at % len(machines)], self.first) for at in range(WATCHERS)]
+        cluster.on_retired = self._move_watchers
+        if "clients" in loads:
+            self.clients += [Client(around, machines, number, *self.plan.pace) for number in range(4)]
+        if "leases" in loads:
+            self.holders += [Holder(around, machines, number) for number in range(3)]
+        if "model" in loads:
+            bytes_max = self.plan.value_bytes_max
+            self.modelled = Modelled(around, machines, self._choice, self.first, bytes_max, self._watched)
+            busy.append(self.modelled)
+        busy += [*self.clients, *self.holders]
+        busy += [Echo(around, cluster)] if "echo" in loads else []
+        busy += [self.operator] if "upkeep" in loads else []
+        for watcher in self.watchers:
+            self._keep(watcher.run)
+        self._keep(availability.run, self._prober)
+        if self._choice.random() < 0.2:
+            self._await(partial(self.operator.come_and_go, self._seconds / 6), around=around)
+        for each in busy:
+            self._keep(each.run)
+        self._with_faults(begin, self._seconds)
+        for each in (*busy, availability):
+            each.is_stopped = True
+
+    def _with_faults(self, begin: float, end: float) -> None:
+        """Play this part of the schedule, and heal the cluster."""
+        part = [fault for fault in self.schedule if begin <= fault.at < end]
+        faults = Faults(self.cluster, part, begin, self.around, self._prober)
+        until = self.world.now + end - begin
+        while self.world.now < until:
+            self.world.advance(min(self.world.now + STEP_SECONDS, until))
+            self.raise_failures()
+        faults.stop()
+
+    def _watched(self) -> int:
+        return min(watcher.last for watcher in self.watchers)
+
+    def _seen(self) -> int:
+        """The revision up to which a compaction takes nothing that a check still needs."""
+        return self._watched() if self.modelled is None else min(self._watched(), self.modelled.seen)
+
+    def _move_watchers(self, retired: Machine) -> None:
+        for watcher in self.watchers:
+            if watcher.member is retired:
+                voters = [each for each in self.cluster.machines if self.cluster.is_voter(each)]
+                watcher.member = self._choice.choice(voters or self.cluster.machines)
 
     def begin(
         self, work: Callable[[], Coroutine[Any, Any, object]], around: Surroundings | None = None
@@ -126,20 +186,52 @@ class Run:
         loop.call_soon(lambda: tasks.append(loop.create_task(work())))
         return tasks
 
-    def _log_in(self, users: Users) -> None:
-        tasks = self.begin(users.enable)
-        self.cluster.until(lambda: bool(tasks) and tasks[0].done(), START_SECONDS)
-        tasks[0].result()
+    def _keep(
+        self, work: Callable[[], Coroutine[Any, Any, object]], around: Surroundings | None = None
+    ) -> list[Any]:
+        """`begin` a coroutine whose failure ends the run."""
+        self._tasks.append(self.begin(work, around))
+        return self._tasks[-1]
+
+    def _await(
+        self,
+        work: Callable[[], Coroutine[Any, Any, T]],
+        meanwhile: Sequence[Any] = (),
+        around: Surroundings | None = None,
+    ) -> T:
+        """Run a coroutine that ends by itself. Then cancel the tasks that ran `meanwhile`."""
+        tasks = self._keep(work, around or self._prober)
+        while not (tasks and tasks[0].done()):
+            self.world.advance(self.world.now + 0.05)
+            self.raise_failures()
+        for task in meanwhile:
+            task.cancel()
+        return tasks[0].result()
+
+    def raise_failures(self) -> None:
+        """Raise what a load has raised, or a Violation for a member that has failed without a cause."""
+        for tasks in self._tasks:
+            error = tasks[0].exception() if tasks and tasks[0].done() and not tasks[0].cancelled() else None
+            if isinstance(error, Violation):
+                raise error
+            if error is not None:
+                raise Violation(f"a load has failed: {error!r}\n{''.join(traceback.format_exception(error))}")
+        self.cluster.journal.check_errors()
 
     def story(self, violation: str) -> list[str]:
-        """Return a timeline of the faults, log lines, and requests for keys that the violation names."""
-        told = self.cluster.story()
+        """Return the plan; a timeline of the faults, log lines, and requests for keys that the violation
+        names; and where each member stands."""
+        told = self.cluster.journal.story()
         for operation in (operation for client in self.clients for operation in client.done):
             if repr(operation.key) in violation and "refused" not in operation.error:
                 outcome = f"revision {operation.revision}" if operation.revision else operation.error
                 what = f"{operation.kind.value} {operation.key.decode()} {operation.value.decode()}"
                 told.append(f"{operation.invoked:9.4f} client asks {operation.asked}: {what}: {outcome}")
-        return story(violation, map(str, self.schedule), told)
+        return [
+            str(self.plan),
+            *story(violation, self.cluster.journal.faults, told),
+            *map(str, self.cluster.machines),
+        ]
 
     def _report(self) -> Report:
         operations = [operation for client in self.clients for operation in client.done]
@@ -151,11 +243,11 @@ class Run:
         outcomes = Counter(operation.outcome.value for operation in operations)
         return Report(
             self.seed,
-            len(self.cluster.machines),
+            self.plan.size,
             self.world.now,
             digest.hexdigest()[:16],
             outcomes,
-            len(self.schedule),
+            len(self.cluster.journal.faults),
         )
 
 
@@ -165,22 +257,3 @@ def _trace(operation: Operation) -> tuple[object, ...]:
     told = (operation.outcome.value, operation.revision, operation.changed, operation.error)
     found = [tuple(state) for state in operation.found]
     return asked, told, found, operation.invoked, operation.returned, operation.never_left
-
-
-def _archiving(seed: int) -> dict[str, object]:
-    """In every fourth run the members archive, in half of those with little memory for it."""
-    if seed % 4 != 3:
-        return {}
-    return {"archive": ArchiveConfig("simulated", 1.0, 20.0, 0.0, 20_000 if seed % 8 == 7 else 1 << 30)}
-
-
-def _settings(choice: random.Random) -> dict[str, object]:
-    """Choose the `ServerConfig` fields for all members."""
-    return {
-        "snapshot_count": choice.choice((20, 100, 10_000)),
-        "snapshot_catchup_entries": choice.choice((5, 50, 5_000)),
-        "compact_hash_check_time_seconds": choice.choice((3.0, 60.0)),
-        "corrupt_check_time_seconds": choice.choice((5.0, 0.0)),
-        "compaction_batch_limit": 100,
-        "bcrypt_cost": 4,
-    }

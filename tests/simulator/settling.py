@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from history import Violation, check, merge
 
-from pyetcd import logs
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.replay import Wish
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
@@ -25,6 +23,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from simulator import leases
 from simulator.client import CallFailed, unary
+from simulator.journal import OF_DISKS
 from simulator.load import PREFIX, Operation
 from simulator.machine import Machine
 
@@ -33,20 +32,10 @@ if TYPE_CHECKING:
 
 LEADER_SECONDS = 5.0
 STOP_SECONDS = 10.0  # a leader tries for 7 s to hand over
+JOINING_SECONDS = 30.0  # if the quorum needs a new member, each peer lets one of its questions time out
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
-LATE_ERROR_SECONDS = 5.0  # after healing, a slow disk may still report an earlier failure for this long
-FORESEEN = frozenset(
-    (
-        "discovery failed",  # a start on a disk that is full, or was emptied
-        "the member cannot go on",  # the same, later
-        "the data directory cannot be used",  # it is marked as having been emptied
-        "rejecting promote learner: learner is not ready",
-    )
-)
-REFUSED_CHANGE = "Validation on configuration change failed"
-OF_DISKS = b"No space left on device", b"Input/output error"
 
 T = TypeVar("T")
 
@@ -59,7 +48,11 @@ class Settling:
         self.world = run.world
         self.cluster = run.cluster
         self._around = run.around
-        self._healed_at = run.world.now
+
+    def _until(self, holds: Callable[[], bool], seconds: float) -> bool:
+        has_come = self.cluster.until(holds, seconds * self.cluster.slowness)
+        self._run.raise_failures()
+        return has_come
 
     def _ask(self, work: Callable[[], Coroutine[Any, Any, T]], what: str) -> T:
         """Retry `work`, and raise Violation if it still fails after `SETTLE_SECONDS`. A single attempt may
@@ -78,27 +71,34 @@ class Settling:
     def check(self) -> None:
         run, cluster = self._run, self.cluster
         # A member that is still obeying a SIGTERM is a fault that has not ended. The quorum may need it.
-        if not cluster.until(self._have_stopped, STOP_SECONDS):
+        if not self._until(self._have_stopped, STOP_SECONDS):
             raise Violation(f"{STOP_SECONDS} s after all is sound a member has not obeyed its SIGTERM")
-        if not cluster.until(self._has_leader, LEADER_SECONDS):
+        if not self._until(lambda: all(map(self._has_joined, cluster.machines)), JOINING_SECONDS):
+            raise Violation(f"{JOINING_SECONDS} s after all is sound a new member has not joined")
+        if not self._until(self._has_leader, LEADER_SECONDS):
             raise Violation(f"{LEADER_SECONDS} s after all is sound nobody leads")
         self._ask(run.operator.call_off, "the end of a downgrade")
-        if not cluster.until(lambda: run.replacing.has_ended, SETTLE_SECONDS):
-            trouble = run.replacing.trouble
-            raise Violation(
-                f"a member that is being replaced does not come back though all is sound: {trouble}"
-            )
-        if not cluster.until(lambda: all(machine.is_ready for machine in cluster.machines), SERVING_SECONDS):
+        if not self._until(lambda: run.reconfiguring.has_ended, SETTLE_SECONDS):
+            trouble = run.reconfiguring.trouble
+            raise Violation(f"a change of the membership does not end though all is sound: {trouble}")
+        if not self._until(cluster.is_calm, SERVING_SECONDS):
             down = {m.name: repr(m.failure) for m in cluster.machines if not m.is_ready}
             raise Violation(f"{SERVING_SECONDS} s after all is sound these do not serve: {down}")
+        if run.modelled is not None:
+            self._ask(run.modelled.finish, "a last look at the model's keys")
         self._ask(run.operator.make_room, "making room")
         self._check_leases_end()
         last = max(self._revision(machine) for machine in cluster.machines)
         for watcher in run.watchers:
-            if not cluster.until(lambda watcher=watcher: watcher.last >= last, SETTLE_SECONDS):
+            if not self._until(lambda watcher=watcher: watcher.last >= last, SETTLE_SECONDS):
                 told = f"came to {watcher.last} instead of {last} ({watcher.trouble})"
                 raise Violation(f"the watcher of {watcher.member.name} {told}")
-        log = merge(1, last, {watcher.member.name: watcher.seen for watcher in run.watchers}, {})
+        log = merge(
+            run.first,
+            last,
+            {f"{each.member.name} ({at})": each.seen for at, each in enumerate(run.watchers)},
+            {},
+        )
         operations = [operation for client in run.clients for operation in client.done]
         check(log, operations, PREFIX)
         leases.check(run.holders, run.watchers)
@@ -109,8 +109,10 @@ class Settling:
         self._check_databases()
         if "archive" in cluster.settings:
             self._check_archive(last)
-        self._check_lines()
-        for machine in cluster.machines:
+        self._check_rest()
+        run.raise_failures()
+        cluster.journal.check_refused_changes()
+        for machine in cluster.pool:
             if machine.waits:
                 raise Violation(f"the loop of {machine.name} has waited for its disk at {machine.waits[0]}")
 
@@ -127,18 +129,22 @@ class Settling:
                 store.restore(Wish(window.end.revision, compares_hashes=True), [window.catalog])
         except ArchiveError as error:
             raise Violation(f"the archive cannot be restored: {error}") from None
-        for *_, line in self.cluster.lines:
+        for *_, line in self.cluster.journal.lines:
             if b"failed to archive" in line and not any(text in line for text in (*OF_DISKS, b"abandoned")):
                 raise Violation(f"the archive has failed: {line.decode()}")
 
     def _have_stopped(self) -> bool:
         return not any(machine.is_up and machine.is_ending for machine in self.cluster.machines)
 
+    def _has_joined(self, machine: Machine) -> bool:
+        is_new = "initial_cluster_state" in machine.settings and self.cluster.is_voter(machine)
+        return machine.member is not None or not is_new or machine is self.cluster.lost
+
     def _has_leader(self) -> bool:
         """Whether a majority follows the same running member."""
         members = [machine.member for machine in self.cluster.machines if machine.member is not None]
         led = [member.leader for member in members if member.leader]
-        return any(2 * led.count(member.id) > len(self.cluster.machines) for member in members)
+        return any(2 * led.count(member.id) > len(member.cluster.voters()) for member in members)
 
     def _check_leases_end(self) -> None:
         """Check that, without renewals, leases expire with their keys and the lock becomes free."""
@@ -215,25 +221,11 @@ class Settling:
 
         return self._ask(ask, f"the whole hash of {machine.name}")
 
-    def _check_lines(self) -> None:
-        """Check that no member has logged an unexpected error.
-
-        A change of the membership that got no answer may be committed beside its retry. Members refuse the
-        second of the two, and log an error as etcd does. So each such change explains one refused entry.
-        """
-        refused: set[int] = set()
-        for now, name, level, line in self.cluster.lines:
-            if level < logs.ERROR:
-                continue
-            fields = json.loads(line)
-            is_expected = fields["msg"] in FORESEEN
-            if any(text in line for text in OF_DISKS):
-                is_expected = now < self._healed_at + LATE_ERROR_SECONDS
-            if fields["msg"] == REFUSED_CHANGE:
-                refused.add(fields["index"])
-                is_expected = len(refused) <= sum(sent < now for sent in self._run.replacing.unanswered)
-            if not is_expected:
-                raise Violation(f"{name} logged at {now:.3f}: {line.decode()[:2000]}")
+    def _check_rest(self) -> None:
+        """Check that, with the loads gone, every member gives back all that it holds for them."""
+        for machine in self.cluster.machines:
+            if not self._until(lambda machine=machine: not _held(machine), SETTLE_SECONDS):
+                raise Violation(f"{machine.name} does not come to rest: {_held(machine)}")
 
     def _revision(self, machine: Machine) -> int:
         """Return the revision of a linearizable read."""
@@ -256,6 +248,23 @@ class Settling:
             return answer.hash
 
         return self._ask(ask, f"the hash of {machine.name}")
+
+
+def _held(machine: Machine) -> dict[str, object]:
+    """The queues and budgets of a member that are in use."""
+    member = machine.member
+    assert member is not None, "all members serve"
+    counts = {
+        "proposals": member.pending_proposals,
+        "bytes of waiters": member._waiters.bytes,
+        "bytes of queued proposals": member.consensus.waiting_bytes,
+        "reads": len(member.reads),
+        "jobs": len(member.jobs),
+        "revocations": member.leases.revoker._under_way,
+        "a snapshot to take": not member.retention._settled.is_set(),
+        "unapplied entries": member.committed_index - member.applied_index,
+    }
+    return {name: count for name, count in counts.items() if count}
 
 
 def _is_done(tasks: Sequence[Any]) -> bool:

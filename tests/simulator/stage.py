@@ -38,6 +38,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from simulator import limits
 from simulator.client import CallFailed, Stream, unary
 from simulator.cluster import CLIENTS, START_SECONDS, Cluster
 from simulator.machine import Machine
@@ -50,6 +51,8 @@ SECONDS_MAX = 300.0
 ELECTION_SECONDS = 5.0
 KV = "/etcdserverpb.KV/"
 MEMBERS = "/etcdserverpb.Cluster/Member"
+SLICED = ("containers.", "lease.lease.", "member.joining.", "mvcc.", "storage.bolt.", "storage.defrag.")
+LIMITS = {name: tiny for group in limits.TINY for name, tiny in group.items() if name.startswith(SLICED)}
 MANY, MANY_END = b"many/", b"many0"
 
 Answer = TypeVar("Answer", bound=Message)
@@ -60,8 +63,12 @@ class Stage:
 
     def __init__(self, root: Path, size: int, settings: dict[str, object], quotas: Sequence[int]) -> None:
         self.world = World(1)
-        self.cluster = Cluster(self.world, root, size, settings, quotas)
+        limits.apply(LIMITS)
+        self.cluster = Cluster(self.world, root, size, settings)
         self.machines = self.cluster.machines
+        for machine, quota in zip(self.machines, quotas, strict=False):
+            machine.own_settings["quota_backend_bytes"] = quota
+        self.cluster.found()
         place = Machine(self.world, self.cluster.network, CLIENTS, root / "clients")
         self.around = Surroundings(place, self.world, lambda level, line: None)
         self._user: Headers = ()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -13,8 +14,9 @@ import pytest
 
 from pyetcd._native import CANCEL, UNARY
 
-sys.path.append(str(Path(__file__).parents[1]))
+sys.path.extend(str(Path(__file__).parents[1] / folder) for folder in ("", "clusters"))
 
+from simulator import limits
 from simulator.defects import DEFECTS, Defect
 from simulator.disk import SECTOR, Disk, SimulatedFiles
 from simulator.story import LINES_MAX, story
@@ -71,6 +73,13 @@ def test_a_defect_still_fits_the_source(defect: Defect) -> None:
         ast.parse(change.applied_to((SOURCE / change.file).read_text()))
     if defect.schedule:
         assert any(f"async def {defect.schedule}(" in file.read_text() for file in HERE.glob("*.py"))
+
+
+def test_no_drawn_limit_is_a_constant_that_compiled_code_would_inline() -> None:
+    for path in limits.real():
+        module, _, name = path.rpartition(".")
+        source = (SOURCE / f"{module.replace('.', '/')}.py").read_text()
+        assert not re.search(rf"^{name}: Final", source, re.MULTILINE), path
 
 
 def test_a_call_that_is_given_up_before_it_begins_does_not_begin() -> None:

@@ -9,7 +9,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from mypy_extensions import mypyc_attr
 
 from simulator.disk import PowerCut
 from simulator.loop import DirectExecutor
@@ -23,6 +26,32 @@ START_SECONDS: Final = 50e-6
 AnyFuture: TypeAlias = "Future[Any] | asyncio.Future[Any]"
 
 
+@mypyc_attr(native_class=False)
+class _Submitted(Future[Any]):
+    """Work that another thread may wait for. Nothing can wait here, so it is then done at once."""
+
+    def __init__(self, work: Callable[[], Any]) -> None:
+        super().__init__()
+        self._work: Callable[[], Any] | None = work
+        self._outcome: tuple[object, BaseException | None] = (None, None)
+
+    def perform(self) -> object:
+        """Do the work unless it has been done, and return its result."""
+        work, self._work = self._work, None
+        if work is not None:
+            try:
+                self._outcome = (work(), None)
+            except BaseException as error:
+                self._outcome = (None, error)
+        result, failure = self._outcome
+        if failure is not None:
+            raise failure
+        return result
+
+    def result(self, timeout: float | None = None) -> Any:
+        return super().result() if self.done() else self.perform()
+
+
 class Threads(DirectExecutor):
     """An executor of one process."""
 
@@ -30,8 +59,8 @@ class Threads(DirectExecutor):
         self._around = around
 
     def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]:
-        future: Future[Any] = Future()
-        self._around.later(START_SECONDS, self._work, future, work, args)
+        future = _Submitted(partial(work, *args))
+        self._around.later(START_SECONDS, self._work, future, future.perform, ())
         return future
 
     def start(self, future: asyncio.Future[Any], work: Callable[..., Any], args: tuple[Any, ...]) -> None:

@@ -4,7 +4,7 @@ to alarms, and bulk writes and deletions."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 
 from pyetcd.proto.rpc_pb2 import (
@@ -30,11 +30,11 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from simulator.availability import KEY as PROBE
 from simulator.client import UNKNOWN, CallFailed, unary
-from simulator.load import Watcher
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
 BULK, BULK_END = b"bulk/", b"bulk0"
+LARGE_BYTES = 12 << 20  # of large values in one run
 PUT = "/etcdserverpb.KV/Put"
 TXN = "/etcdserverpb.KV/Txn"
 MAINTENANCE = "/etcdserverpb.Maintenance/"
@@ -47,12 +47,16 @@ def _bulk_write(first: int, value: bytes) -> TxnRequest:
 
 
 class Operator:
-    """Performs one random action at a time. It never compacts revisions that a watcher has yet to see."""
+    """Performs one random action at a time. It never compacts beyond the revision `seen()`."""
 
-    def __init__(self, around: Surroundings, members: Sequence[Machine], watchers: Sequence[Watcher]) -> None:
+    def __init__(
+        self, around: Surroundings, members: Sequence[Machine], seen: Callable[[], int], value_bytes_max: int
+    ) -> None:
+        self._value_bytes_max = value_bytes_max
+        self._large_bytes_left = LARGE_BYTES
         self._around = around
         self._members = members
-        self._watchers = watchers
+        self._seen = seen
         self._random = around.chance
         self._count = 0
         self.is_stopped = False
@@ -76,6 +80,7 @@ class Operator:
         deeds = (
             *[self._write] * 4,
             *[self._write_if_all_are_there] * 2,
+            *[self._write_large] * (4 if self._value_bytes_max > 500 else 0),
             *[self._delete] * 2,
             *[self._compact] * 4,
             *[self._defragment] * 2,
@@ -83,6 +88,8 @@ class Operator:
             self._downgrade,
             *[self._answer_alarm] * 2,
         )
+        omitted = {deed for deed in dict.fromkeys(deeds[1:]) if self._random.random() < 0.3} - {self._write}
+        deeds = tuple(deed for deed in deeds if deed not in omitted)
         while not self.is_stopped:
             await asyncio.sleep(2 * self._random.random())
             try:
@@ -97,6 +104,21 @@ class Operator:
             first = 12 * at if count > 12 else self._random.randrange(100)
             request = _bulk_write(first, value)
             await unary(self._around, member.client_address, TXN, request, TxnResponse, 3.0)
+
+    async def _write_large(self, member: Machine) -> None:
+        """Write several values at once. The largest are around the limit of a request."""
+        sizes = [
+            self._value_bytes_max
+            - self._random.choice((0, 100, self._random.randrange(self._value_bytes_max)))
+            for _ in range(self._random.choice((1, 4)))
+        ]
+        self._large_bytes_left -= sum(sizes)
+        if self._large_bytes_left > 0:
+            puts = (
+                PutRequest(key=BULK + b"large-%d" % at, value=b"v" * size) for at, size in enumerate(sizes)
+            )
+            calls = (unary(self._around, member.client_address, PUT, put, PutResponse, 3.0) for put in puts)
+            await asyncio.gather(*calls, return_exceptions=True)
 
     async def _write_if_all_are_there(self, member: Machine) -> None:
         """Run a transaction whose comparison covers many keys, and so takes several turns."""
@@ -116,9 +138,8 @@ class Operator:
 
     async def _compact(self, member: Machine, kept: int | None = None) -> None:
         """Compact all but the last `kept` revisions."""
-        seen = min(watcher.last for watcher in self._watchers)
         kept = self._random.choice((0, 10, 300)) if kept is None else kept
-        request = CompactionRequest(revision=max(1, seen - kept))
+        request = CompactionRequest(revision=max(1, self._seen() - kept))
         path = "/etcdserverpb.KV/Compact"
         try:
             await unary(self._around, member.client_address, path, request, CompactionResponse, 3.0)
@@ -171,7 +192,7 @@ class Operator:
         probe, path = DeleteRangeRequest(key=PROBE), "/etcdserverpb.KV/DeleteRange"
         deleted = await unary(self._around, member.client_address, path, probe, DeleteRangeResponse, 3.0)
         await asyncio.sleep(1.0)
-        is_seen = all(watcher.last >= deleted.header.revision for watcher in self._watchers)
+        is_seen = self._seen() >= deleted.header.revision
         await self._compact(member, 0)
         await asyncio.sleep(1.0)
         for each in self._members:

@@ -1,0 +1,239 @@
+"""Rebuilds a cluster that has lost its quorum, as the manual describes: with `--force-new-cluster` on a
+survivor, or from a snapshot.
+
+Both may lose acknowledged writes, which the other loads would report. So a disaster comes before them, after
+a short life of the cluster with a load of its own. The check is that the new cluster has exactly the writes
+up to the revision that the survivor or the snapshot had.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from history import Violation
+
+from pyetcd.cli.etcdutl.new_member import new_member
+from pyetcd.cli.etcdutl.restore import Restoration, Wanted
+from pyetcd.proto.rpc_pb2 import (
+    DeleteRangeRequest,
+    DeleteRangeResponse,
+    PutRequest,
+    PutResponse,
+    RangeRequest,
+    RangeResponse,
+    SnapshotRequest,
+    SnapshotResponse,
+)
+from pyetcd.storage.files import OsFiles
+from simulator.client import CallFailed, Stream, unary
+from simulator.cluster import START_SECONDS, Cluster
+from simulator.machine import Machine
+from simulator.surroundings import Surroundings
+
+KV = "/etcdserverpb.KV/"
+LEDGER, LEDGER_END = b"ledger/", b"ledger0"
+COMPACTIONS = (("periodic", "0"), ("periodic", "2s"), ("revision", "20"), ("size", "200000"))
+
+T = TypeVar("T")
+
+
+class Disaster:
+    """Run `write` first. Then `force` or `restore` raise Violation unless the cluster recovers."""
+
+    def __init__(self, around: Surroundings, cluster: Cluster) -> None:
+        self._around = around
+        self._cluster = cluster
+        self._random = around.chance
+        self._written: dict[bytes, int] = {}  # acknowledged keys, with their revisions
+        self.is_stopped = False
+
+    @staticmethod
+    def settings_before(choose: Callable[[Sequence[tuple[str, str]]], tuple[str, str]]) -> dict[str, object]:
+        """Flags for the life before the disaster. Only that has no watcher that must see every revision."""
+        mode, retention = choose(COMPACTIONS)
+        return {"auto_compaction_mode": mode, "auto_compaction_retention": retention}
+
+    async def write(self) -> None:
+        count = 0
+        while not self.is_stopped:
+            await asyncio.sleep(self._random.random() / 10)
+            count += 1
+            key, address = (
+                LEDGER + b"%05d" % count,
+                self._random.choice(self._cluster.machines).client_address,
+            )
+            request = PutRequest(key=key, value=key.ljust(self._random.choice((20, 2000))))
+            try:
+                answer = await unary(self._around, address, KV + "Put", request, PutResponse, 0.5)
+            except CallFailed:
+                continue
+            self._written[key] = answer.header.revision
+
+    # --force-new-cluster
+
+    async def force(self) -> None:
+        cluster = self._cluster
+        survivor = await self._survivor()
+        revision = survivor.member.store.revision if survivor.member is not None else 0
+        if self._random.random() < 0.4 and await self._has_forgotten(survivor):
+            revision = 0
+        self._lose_all_but(survivor)
+        await asyncio.sleep(self._random.random() * 3)
+        await self._stop(survivor)
+        cluster.begin_anew([survivor])
+        survivor.settings["force_new_cluster"] = True
+        while self._random.random() < 0.3 and not cluster.settings.get("unsafe_no_fsync"):
+            survivor.disk.cut_after = self._random.randrange(30)
+            cluster.start(survivor)
+            await asyncio.sleep(0.5)
+            survivor.lose_power()
+            survivor.power_back()
+        await self._start([survivor], "with --force-new-cluster")
+        revision = await self._check(survivor, revision)
+        del survivor.settings["force_new_cluster"]
+        if self._random.random() < 0.5:
+            await self._stop(survivor)
+        survivor.kill()
+        await self._start([survivor], "after --force-new-cluster")
+        await self._check(survivor, revision)
+
+    async def _survivor(self) -> Machine:
+        """Return a member that serves, and that no log removes."""
+        cluster = self._cluster
+
+        def candidates() -> list[Machine]:
+            members = [each for each in cluster.machines if each.is_ready and each is not cluster.lost]
+            return [each for each in members if cluster.listed(each) is not None and not each.is_ending]
+
+        await self._until(lambda: bool(candidates()) and not cluster.is_changing, "no member serves")
+        return self._random.choice(candidates())
+
+    async def _has_forgotten(self, survivor: Machine) -> bool:
+        """Try to roll a member's disk back, so that it notices and leaves. It may become the last copy."""
+        cluster, image = self._cluster, survivor.disk.image()
+        await asyncio.sleep(0.5)
+        self.is_stopped = True
+        await asyncio.sleep(1.0)
+        if not cluster.may_lose(survivor):
+            return False
+        cluster.roll_back(survivor, image)
+        cluster.start(survivor)
+        await asyncio.sleep(5.0)
+        return True
+
+    def _lose_all_but(self, survivor: Machine | None) -> None:
+        self.is_stopped = True
+        self._cluster.is_abandoned = True
+        for machine in self._cluster.pool:
+            if machine is not survivor:
+                machine.is_out = True
+                machine.kill()
+                machine.empty()
+
+    # A snapshot
+
+    async def restore(self) -> None:
+        cluster = self._cluster
+        revision, snapshot = await self._insist(self._snapshot, "saving a snapshot")
+        await asyncio.sleep(self._random.random())
+        self._lose_all_but(None)
+        await asyncio.sleep(1.0)
+        machines = self._random.sample(cluster.pool, self._random.choice((1, 3)))
+        cluster.begin_anew(machines)
+        initial = ",".join(f"{machine.name}={machine.peer_url}" for machine in machines)
+        bump = self._random.choice((0, 1000))
+        for machine in machines:
+            file = machine.disk.root / "snapshot.db"
+            file.write_bytes(snapshot)
+            wanted = Wanted(str(file), machine.data_dir, f"{machine.data_dir}/member/wal", False, 0, bump)
+            Restoration(
+                OsFiles(), wanted, new_member(machine.name, machine.peer_url, initial, "restored")
+            ).run()
+        await self._start(machines, "from a snapshot")
+        for machine in machines:
+            await self._check(machine, revision, bump)
+
+    async def _snapshot(self) -> tuple[int, bytes]:
+        """Return a snapshot, and a revision that it must hold."""
+        machine = await self._survivor()
+        revision = machine.member.store.revision if machine.member is not None else 0
+        stream = Stream(self._around, machine.client_address, "/etcdserverpb.Maintenance/Snapshot")
+        stream.send(SnapshotRequest())
+        stream.call.half_close()
+        parts: list[bytes] = []
+        try:
+            while True:
+                parts.append(SnapshotResponse.FromString(await stream.receive(5.0)).blob)
+        except CallFailed as error:
+            if error.code:
+                raise
+        finally:
+            stream.close()
+        return revision, b"".join(parts)
+
+    # Steps of both
+
+    async def _stop(self, machine: Machine) -> None:
+        machine.is_out = True  # nothing restarts it
+        machine.stop()
+        await self._until(lambda: not machine.is_up, f"{machine.name} does not stop")
+        machine.is_out = False
+
+    async def _start(self, machines: Sequence[Machine], how: str) -> None:
+        for machine in machines:
+            self._cluster.start(machine)
+        await self._until(lambda: all(machine.is_ready for machine in machines), f"no start {how}")
+        self._cluster.is_abandoned = False
+        self._cluster.look()
+
+    async def _check(self, machine: Machine, least: int, bump: int = 0) -> int:
+        """Check the members and the keys of a recovered member. Return its revision."""
+        cluster, request = self._cluster, RangeRequest(key=LEDGER, range_end=LEDGER_END)
+        found = await self._insist(
+            lambda: unary(self._around, machine.client_address, KV + "Range", request, RangeResponse, 3.0),
+            "a read after the recovery",
+        )
+        if {member.id for member in cluster.roster} != {each.member_id for each in cluster.machines}:
+            raise Violation(f"the recovered cluster has other members: {cluster.roster}")
+        revision = found.header.revision - bump
+        if revision < least:
+            raise Violation(f"the recovered cluster is at revision {revision}, and its source was at {least}")
+        there = {kv.key: kv.mod_revision for kv in found.kvs if kv.key in self._written}
+        due = {key: written for key, written in self._written.items() if written <= revision}
+        if there != due or any(kv.value.rstrip() != kv.key for kv in found.kvs):
+            odd = sorted(there.items() ^ due.items())[:5]
+            raise Violation(f"the recovered cluster at revision {revision} has other keys: {odd}")
+        return revision
+
+    async def clear(self) -> int:
+        """Delete all keys, and return the revision from which the other loads begin."""
+        request, address = (
+            DeleteRangeRequest(key=b"\0", range_end=b"\0"),
+            self._cluster.machines[0].client_address,
+        )
+        answer = await self._insist(
+            lambda: unary(self._around, address, KV + "DeleteRange", request, DeleteRangeResponse, 3.0),
+            "a deletion after the recovery",
+        )
+        return answer.header.revision
+
+    async def _until(self, holds: Callable[[], bool], otherwise: str) -> None:
+        world = self._around.world
+        end = world.now + 2 * START_SECONDS
+        while not holds():
+            if world.now > end:
+                failures = {each.name: repr(each.failure) for each in self._cluster.machines if each.failure}
+                raise Violation(f"the recovery fails at {world.now:.3f}: {otherwise}: {failures}")
+            await asyncio.sleep(0.05)
+
+    async def _insist(self, work: Callable[[], Awaitable[T]], what: str) -> T:
+        trouble = None
+        for _ in range(20):
+            try:
+                return await work()
+            except CallFailed as error:
+                trouble = error
+            await asyncio.sleep(0.5)
+        raise Violation(f"{what} fails though all is sound: {trouble}")

@@ -1,0 +1,96 @@
+"""What the members have logged and which faults have struck, and the check that no error is unexplained."""
+
+from __future__ import annotations
+
+import json
+
+from history import Violation
+
+from pyetcd import logs
+from simulator.machine import Machine
+from simulator.world import World
+
+LATE_ERROR_SECONDS = 5.0  # a disk that is sound again may still report an earlier failure for this long
+REMOVED = b"data-dir used by this member must be removed"
+REFUSED_CHANGE = "Validation on configuration change failed"
+NOT_READY = "rejecting promote learner: learner is not ready"
+OF_DISKS = b"o space left on device", b"nput/output error"  # Go begins them in lower case
+OF_LOST_DATA = (
+    b"has lost what it had acknowledged",
+    b"may have lost entries",
+    b"has already been bootstrapped",
+)
+HAS_SERVED = b"has served in this cluster before"
+OF_JOINING = (  # the peers are out of reach, lag behind, or are being downgraded
+    HAS_SERVED,
+    b"cannot fetch cluster info",
+    b"error validating peerURLs",
+    b"incompatible with current running cluster",
+)
+NOISE = (
+    "closed TCP ",
+    "dropped internal Raft message ",
+    "lost TCP ",
+    "peer became ",
+    "prober ",
+    "simple token ",
+    "waiting for ReadIndex ",
+)
+
+
+class Journal:
+    """`lines` has the time, the machine, the level and the text of each log line.
+
+    A change of the membership that got no answer may be committed beside its retry. Members refuse the second
+    of the two, and log an error as etcd does. So each of the `doubtful_changes` explains one refused entry.
+    """
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.lines: list[tuple[float, str, int, bytes]] = []
+        self.faults: list[str] = []
+        self.doubtful_changes = 0
+        self._refused: dict[int, str] = {}  # the first line about each refused change, by its index
+        self._unexplained: list[str] = []
+
+    def add(self, machine: Machine, level: int, line: bytes) -> None:
+        self.lines.append((self._world.now, machine.name, level, line))
+        if REMOVED in line:
+            machine.is_removed = True
+        if level < logs.ERROR:
+            return
+        fields, told = (
+            json.loads(line),
+            f"{machine.name} logged at {self._world.now:.3f}: {line.decode()[:2000]}",
+        )
+        if fields["msg"] == REFUSED_CHANGE:
+            self._refused.setdefault(fields["index"], told)
+        elif fields["msg"] != NOT_READY and not self._is_explained(machine, line):
+            self._unexplained.append(told)
+
+    def _is_explained(self, machine: Machine, line: bytes) -> bool:
+        if any(text in line for text in OF_DISKS):
+            return self._world.now < machine.disk_fails_until + LATE_ERROR_SECONDS
+        if machine.has_lost_data and any(text in line for text in (*OF_LOST_DATA, HAS_SERVED)):
+            return True
+        return "initial_cluster_state" in machine.settings and any(text in line for text in OF_JOINING)
+
+    def check_errors(self) -> None:
+        """Raise Violation if a member has logged an error that no fault explains."""
+        if self._unexplained:
+            raise Violation(self._unexplained[0])
+
+    def check_refused_changes(self) -> None:
+        if len(self._refused) > self.doubtful_changes:
+            raise Violation([*self._refused.values()][-1])
+
+    def story(self) -> list[str]:
+        """Return the members' log lines, without the noise about unreachable peers."""
+        told = []
+        for now, name, _, line in self.lines:
+            fields = json.loads(line)
+            message, level = fields.pop("msg"), fields.pop("level")
+            if not message.startswith(NOISE):
+                rest = {key: value for key, value in fields.items() if key not in ("ts", "caller")}
+                told.append(f"{now:9.4f} {name} {level}: {message} {json.dumps(rest) if rest else ''}")
+        return told

@@ -1,0 +1,148 @@
+"""Draws the world of one seed: its cluster, flags, limits, loads and faults.
+
+A seed has only some of the loads and kinds of faults. With all of them at once, the common ones would hide
+what needs a rare one, or what needs their absence.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from pyetcd.member.config import ArchiveConfig
+from pyetcd.member.features import FeatureGates
+from simulator import faults, limits
+from simulator.cluster import MACHINES
+
+T = TypeVar("T")
+
+LOADS = {  # with the share of the runs that have each
+    "clients": 0.85,
+    "echo": 0.4,
+    "model": 0.6,
+    "leases": 0.7,
+    "upkeep": 0.8,
+    "users": 0.25,
+    "membership": 0.65,
+}
+PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
+TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
+QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
+TIMINGS_MS = ((100, 1000), (100, 1000), (100, 1000), (100, 500), (50, 600), (200, 2000))
+GATES = (
+    "CompactHashCheck",
+    "FastLeaseKeepAlive",
+    "InitialCorruptCheck",
+    "LeaseCheckpoint",
+    "PriorityRequest",
+    "StopGRPCServiceOnDefrag",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """`settings` are `ServerConfig` fields for all members, and `own_settings` those of each machine.
+    `disaster` names how the cluster is rebuilt before the main part of the run, if at all."""
+
+    size: int
+    settings: Mapping[str, Any]
+    own_settings: Sequence[Mapping[str, Any]]
+    turns_seconds: Sequence[float]
+    segment_bytes: int
+    limits: limits.Limits
+    loads: frozenset[str]
+    pace: tuple[float, int]
+    value_bytes_max: int
+    disaster: str
+    schedule: Sequence[faults.Fault]
+
+    def __str__(self) -> str:
+        return "\n".join(
+            (
+                f"members: {self.size}; disaster: {self.disaster or 'none'}",
+                f"loads: {', '.join(sorted(self.loads))}; values up to {self.value_bytes_max} bytes",
+                f"flags: {_listed(self.settings)}",
+                *(f"  machine {at}: {_listed(own)}" for at, own in enumerate(self.own_settings, 1)),
+                f"lowered limits: {_listed(self.limits)}",
+            )
+        )
+
+
+def _listed(values: Mapping[str, object]) -> str:
+    return ", ".join(f"{name}={value}" for name, value in values.items())
+
+
+def draw(seed: int, seconds: float) -> Plan:
+    """Return the plan of a run that lasts `seconds`."""
+    choice = random.Random(seed)
+    settings = _settings(choice)
+    value_bytes_max = choice.choice((20, 500, 500, 500, 20_000, settings["max_request_bytes"]))
+    has_quotas = value_bytes_max <= 500 and choice.random() < 0.3
+    return Plan(
+        size=choice.choice((1, 1, 2, 3, 3, 3, 3, 3, 3, 5)),
+        settings=settings,
+        own_settings=[_own_settings(choice, has_quotas) for _ in range(MACHINES)],
+        turns_seconds=[choice.choice(TURNS_SECONDS) for _ in range(MACHINES)],
+        segment_bytes=choice.choice((16 << 10, 64 << 10, 1 << 20)),  # a start reads a whole segment
+        limits=limits.draw(choice),
+        loads=frozenset(name for name, share in LOADS.items() if choice.random() < share),
+        pace=choice.choice(PACES),
+        value_bytes_max=value_bytes_max,
+        disaster=choice.choice(("", "", "", "", "", "", "force", "restore")),
+        schedule=faults.schedule_of(choice, seconds, has_fsync=not settings["unsafe_no_fsync"]),
+    )
+
+
+def _usually(choice: random.Random, usual: T, *others: T) -> T:
+    return usual if choice.random() < 0.7 else choice.choice(others)
+
+
+def _settings(choice: random.Random) -> dict[str, Any]:
+    """The flags that the members of a cluster share."""
+    heartbeat_ms, election_ms = choice.choice(TIMINGS_MS)
+    gates = {name: choice.random() < 0.5 for name in GATES if choice.random() < 0.5}
+    settings = {
+        "heartbeat_interval_ms": heartbeat_ms,
+        "election_timeout_ms": election_ms,
+        "pre_vote": _usually(choice, True, False),
+        "strict_reconfig_check": choice.random() < 0.5,
+        "max_learners": choice.choice((1, 2, 4)),
+        "auto_promote_learners": _usually(choice, False, True),
+        "snapshot_count": choice.choice((5, 20, 100, 10_000)),
+        "snapshot_catchup_entries": choice.choice((1, 5, 50, 5_000)),
+        "compact_hash_check_time_seconds": choice.choice((3.0, 60.0)),
+        "corrupt_check_time_seconds": choice.choice((5.0, 0.0)),
+        "downgrade_check_time_seconds": _usually(choice, 5.0, 0.0, 1.0),
+        "max_request_bytes": _usually(choice, 1_572_864, 32 << 10, 256 << 10),
+        "watch_progress_notify_interval_seconds": choice.choice((0.0, 0.5, 3.0)),
+        "auth_token_ttl_seconds": _usually(choice, 300, 5),
+        "password_cache_ttl_seconds": _usually(choice, 0.0, 10.0),
+        "unsafe_no_fsync": choice.random() < 0.04,
+        "features": FeatureGates(gates),
+        "bcrypt_cost": 4,
+    }
+    if choice.random() < 0.2:
+        pending_bytes = choice.choice((20_000, 1 << 30))
+        source = _usually(choice, "leader", "follower")
+        settings["archive"] = ArchiveConfig("simulated", 1.0, 20.0, 0.0, pending_bytes, source=source)
+    return settings
+
+
+def _own_settings(choice: random.Random, has_quota: bool) -> dict[str, Any]:
+    """The flags in which members may differ."""
+    return {
+        "quota_backend_bytes": choice.randrange(*QUOTAS_BYTES) if has_quota else _usually(choice, 0, -1),
+        "auto_disarm": _usually(choice, False, True),
+        "auto_defrag": _usually(choice, False, True),
+        "initial_election_tick_advance": _usually(choice, True, False),
+        "raft_read_timeout_seconds": _usually(choice, 5.0, 8.0),
+        "max_snapshots": _usually(choice, 5, 0, 1),
+        "max_wals": _usually(choice, 5, 0, 1),
+        "backend_batch_interval_seconds": _usually(choice, 0.0, 0.01, 2.0, 20.0),
+        "backend_batch_limit": _usually(choice, 0, 1, 20),
+        "bootstrap_defrag_threshold_megabytes": _usually(choice, 0, 1),
+        "compaction_batch_limit": choice.choice((0, 20, 100)),
+        "compaction_sleep_interval_seconds": _usually(choice, 0.0, 0.001, 0.05),
+    }
