@@ -248,6 +248,14 @@ ONCE_THERE = (  # faults that pyetcd has had
         ("member/joining.py", "refusals.append(refusal)", "raise refusal"),
         schedule="join_past_a_peer_that_lags",
     ),
+    _defect(
+        "the purge removes a received database that waits to be installed",
+        (
+            "member/retention.py",
+            "purge_databases(keep, self._consensus.applied_index)",
+            "purge_databases(keep)",
+        ),
+    ),
 )
 
 IMAGINED = (

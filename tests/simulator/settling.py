@@ -261,7 +261,7 @@ def _held(machine: Machine) -> dict[str, object]:
         "reads": len(member.reads),
         "jobs": len(member.jobs),
         "revocations": member.leases.revoker._under_way,
-        "a snapshot to take": not member.retention._settled.is_set(),
+        "a forced snapshot": member.retention._forced,
         "unapplied entries": member.committed_index - member.applied_index,
     }
     return {name: count for name, count in counts.items() if count}

@@ -102,6 +102,14 @@ def test_only_so_many_received_databases_are_kept(snapshots: Snapshots, tmp_path
     assert snapshots.purge_databases(5) == []
 
 
+def test_a_received_database_that_may_still_be_installed_is_kept(
+    snapshots: Snapshots, tmp_path: Path
+) -> None:
+    for index in range(1, 5):
+        (tmp_path / f"{index:016x}.snap.db").write_bytes(b"")
+    assert [Path(path).name[:16] for path in snapshots.purge_databases(1, below=2)] == [f"{1:016x}"]
+
+
 def test_a_file_says_how_long_it_took(snapshots: Snapshots) -> None:
     times = iter([1.0, 2.0, 4.0, 8.0, 16.0])
     saved = snapshots.save(snapshot(1), lambda: next(times))

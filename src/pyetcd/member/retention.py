@@ -284,7 +284,7 @@ class Retention:
         """Runs in the executor."""
         try:
             if keep := self._config.max_snapshots:
-                self._snapshots.purge_databases(keep)
+                self._snapshots.purge_databases(keep, self._consensus.applied_index)
                 self._snapshots.purge(keep)
             if keep := self._config.max_wals:
                 self._wal.purge(keep)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import NamedTuple
 
 from pyetcd import logs
@@ -172,16 +173,17 @@ class Snapshots:
             if match is not None and int(match[1], 16) < index:
                 path = f"{self._directory}/{name}"
                 _log.info("found orphaned .snap.db file; deleting", {"path": path})
-                self._files.unlink(path)
+                with suppress(FileNotFoundError):  # a purge runs in another thread
+                    self._files.unlink(path)
 
     def purge(self, keep: int) -> list[str]:
         """Remove the oldest files until `keep` (1 or more) are left. Returns the paths of those removed."""
         return self._purge(self.names()[keep:])
 
-    def purge_databases(self, keep: int) -> list[str]:
-        """Like `purge`, for received databases."""
+    def purge_databases(self, keep: int, below: int = 1 << 64) -> list[str]:
+        """Like `purge`, for received databases. Those from the index `below` on may still be installed."""
         names = [name for name in self._files.listdir(self._directory) if _DATABASE.fullmatch(name)]
-        return self._purge(names[::-1][keep:])
+        return self._purge([name for name in names[::-1][keep:] if int(name[:16], 16) < below])
 
     def _purge(self, names: list[str]) -> list[str]:
         gone = [f"{self._directory}/{name}" for name in reversed(names)]
