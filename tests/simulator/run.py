@@ -79,6 +79,7 @@ class Run:
         self.watchers: list[Watcher] = []
         self.modelled: Modelled | None = None
         self.operator = Operator(self.around, cluster.machines, self._seen, drawn.value_bytes_max)
+        self.operator.may_downgrade = "membership" not in drawn.loads
         self.reconfiguring = Reconfiguring(self.around, cluster, "membership" in drawn.loads)
 
     def _outside(self, name: str, directory: str) -> Surroundings:

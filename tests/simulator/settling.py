@@ -73,7 +73,7 @@ class Settling:
         # A member that is still obeying a SIGTERM is a fault that has not ended. The quorum may need it.
         if not self._until(self._have_stopped, STOP_SECONDS):
             raise Violation(f"{STOP_SECONDS} s after all is sound a member has not obeyed its SIGTERM")
-        if not self._until(lambda: all(map(self._has_joined, cluster.machines)), JOINING_SECONDS):
+        if not self._until(self._have_joined, JOINING_SECONDS):
             raise Violation(f"{JOINING_SECONDS} s after all is sound a new member has not joined")
         if not self._until(self._has_leader, LEADER_SECONDS):
             raise Violation(f"{LEADER_SECONDS} s after all is sound nobody leads")
@@ -136,9 +136,12 @@ class Settling:
     def _have_stopped(self) -> bool:
         return not any(machine.is_up and machine.is_ending for machine in self.cluster.machines)
 
-    def _has_joined(self, machine: Machine) -> bool:
-        is_new = "initial_cluster_state" in machine.settings and self.cluster.is_voter(machine)
-        return machine.member is not None or not is_new or machine is self.cluster.lost
+    def _have_joined(self) -> bool:
+        """Whether the new voters have begun, or the cluster does without them."""
+        cluster = self.cluster
+        new = [each for each in cluster.machines if "initial_cluster_state" in each.settings]
+        awaited = [each for each in new if cluster.is_voter(each) and each is not cluster.lost]
+        return self._has_leader() or all(machine.member is not None for machine in awaited)
 
     def _has_leader(self) -> bool:
         """Whether a majority follows the same running member."""

@@ -59,6 +59,7 @@ class Operator:
         self._seen = seen
         self._random = around.chance
         self._count = 0
+        self.may_downgrade = True  # meanwhile no member can join, even if the quorum needs it
         self.is_stopped = False
 
     async def come_and_go(self, seconds: float) -> None:
@@ -85,7 +86,7 @@ class Operator:
             *[self._compact] * 4,
             *[self._defragment] * 2,
             *[self._move] * 2,
-            self._downgrade,
+            *[self._downgrade] * self.may_downgrade,
             *[self._answer_alarm] * 2,
         )
         omitted = {deed for deed in dict.fromkeys(deeds[1:]) if self._random.random() < 0.3} - {self._write}
