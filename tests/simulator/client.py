@@ -117,7 +117,7 @@ async def unary(
     try:
         return answer.FromString(await call.receive(timeout_seconds))
     except CallFailed as error:
-        if error.code == UNAUTHENTICATED:
+        if error.code == UNAUTHENTICATED and not metadata:
             around.metadata = ()  # makes `Users` log in again
         raise
     finally:

@@ -6,7 +6,8 @@ both, so that the model can judge such responses as strictly as the others.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import asyncio
+from collections.abc import Awaitable, Iterable
 from typing import NamedTuple
 
 from google.protobuf import text_format
@@ -16,7 +17,7 @@ from history import Violation
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import ResponseHeader
-from simulator.client import UNAUTHENTICATED, CallFailed, Stream, may_have_happened
+from simulator.client import UNAUTHENTICATED, Answer, CallFailed, Stream, may_have_happened
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 from simulator.wire import Headers
@@ -24,6 +25,7 @@ from simulator.wire import Headers
 KV = "/etcdserverpb.KV/"
 LEASE = "/etcdserverpb.Lease/"
 WATCH = "/etcdserverpb.Watch/Watch"
+TIMEOUT_SECONDS = 2.0
 TEXT_CHARACTERS_MAX = 700
 OF_TOKENS = (errors.INVALID_AUTH_TOKEN, errors.USER_EMPTY, errors.AUTH_OLD_REVISION)
 OF_MEMBERS = (errors.NOT_SUPPORTED_FOR_LEARNER, errors.NOT_CAPABLE, errors.CORRUPT)
@@ -94,6 +96,33 @@ class Call:
         if not is_its or not 0 < header.raft_term <= member.term or header.revision > member.store.revision:
             raise Violation(f"{self} responded with a header that is not its own: {text(header)}")
         header.cluster_id = header.member_id = header.raft_term = 0
+
+
+async def exchange(
+    around: Surroundings,
+    machine: Machine,
+    path: str,
+    request: Message,
+    kind: type[Answer],
+    user: Headers = (),
+) -> tuple[Call, Answer | CallFailed]:
+    """Make a unary call. Return it with its response or refusal. Raise CallFailed for other failures."""
+    call = Call(around, machine, path, request, TIMEOUT_SECONDS, user)
+    try:
+        return call, kind.FromString(await call.receive(TIMEOUT_SECONDS))
+    except CallFailed as error:
+        if is_circumstantial(error):
+            raise
+        return call, error
+    finally:
+        call.close()
+
+
+async def together(*calls: Awaitable[object]) -> None:
+    """Wait for all calls, whether or not they fail. Anything but CallFailed is raised."""
+    for outcome in await asyncio.gather(*calls, return_exceptions=True):
+        if isinstance(outcome, BaseException) and not isinstance(outcome, CallFailed):
+            raise outcome
 
 
 def is_circumstantial(error: CallFailed) -> bool:

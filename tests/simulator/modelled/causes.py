@@ -9,6 +9,7 @@ values, so several may fit; the revisions and their causes are then matched as a
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
@@ -23,12 +24,16 @@ from simulator.world import World
 
 PREFIX = b"~"  # of our keys. No other load's keys follow them, so a deletion may go without an end.
 
+Verdicts = Callable[[int, bool], set[bool]]
+"""Whether a request may have been allowed and denied at a revision, given whether it then wrote the next."""
+
 
 @dataclass(eq=False, slots=True)
 class Write:
     request: Request
     floor: int  # a revision that was known when it was sent
     sent_at: float
+    verdicts: Verdicts | None = None  # root needs none
 
 
 @dataclass(eq=False, slots=True)
@@ -41,6 +46,11 @@ class Lease:
     ended_at: float = NEVER  # it had ended by then
     ended_by: float = NEVER  # and by this revision
     revocations: int = 0  # that were sent
+    ttl_seconds: int = 0  # as granted
+
+    def lasts(self, begun: float, ended: float) -> bool:
+        """Whether it has surely existed all the time between these two."""
+        return self.granted_at < begun and ended < self.lives_until
 
 
 class Causes:
@@ -62,10 +72,12 @@ class Causes:
         self._under_way[write] = None
         return write
 
-    def end(self, write: Write, is_unknown: bool = False) -> None:
+    def note_unknown(self, write: Write, verdicts: Verdicts | None) -> None:
+        write.verdicts = verdicts
+        self._unknown.append(write)
+
+    def end(self, write: Write) -> None:
         del self._under_way[write]
-        if is_unknown:
-            self._unknown.append(write)
         self._explain_ripe()
 
     def claim(self, revision: int) -> None:
@@ -126,7 +138,9 @@ class Causes:
             execution.run(write.request)
         except EtcdError:
             return []
-        return execution.events
+        return (
+            execution.events if write.verdicts is None or True in write.verdicts(revision - 1, True) else []
+        )
 
     def _match(self, revision: int, tried: set[Write | Lease]) -> bool:
         """Give a revision one of its causes. One that is taken is freed if its revision has another."""

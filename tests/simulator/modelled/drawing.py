@@ -99,6 +99,14 @@ class Drawing:
         )
         return max(near + self.choice.choice((-20, -3, -1, -1, 0, 0, 0, 1, 1, 4)), self._store.first + 1)
 
+    def rewritten_revision(self) -> int:
+        """The latest of the recent revisions that changed a key twice, or 0."""
+        for revision in range(self._store.revision, max(self._store.revision - 50, self._store.first), -1):
+            events = self._store.events[revision]
+            if len({event.kv.key for event in events}) < len(events):
+                return revision
+        return 0
+
     # Requests
 
     def range(self) -> RangeRequest:
@@ -155,6 +163,11 @@ class Drawing:
 
         compares = [self.compare() for _ in range(self.choice.choice((0, 1, 1, 1, 2)))]
         return TxnRequest(compare=compares, success=operations(), failure=operations())
+
+    def guarded(self, put: PutRequest) -> TxnRequest:
+        revision = self._some_version(put.key).mod_revision
+        guard = Compare(key=put.key, target=Compare.MOD, mod_revision=revision)
+        return TxnRequest(compare=[guard], success=branch(put), failure=branch(RangeRequest(key=put.key)))
 
     def rewrite(self) -> TxnRequest:
         """Write a key before or after a deletion that takes it. etcd allows that if the range has no end."""

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from itertools import product
 from operator import attrgetter
+from typing import Protocol
 
-from history import Violation
+from history import NEVER, Violation
 
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -47,6 +49,42 @@ TIMEOUTS_SECONDS = (0.05, 0.5, 1.0, 2.0)
 ENTRY_BYTES_MAX = 128  # that a log entry has beside its request
 
 
+class User(Protocol):
+    """A caller other than root."""
+
+    metadata: Headers
+
+    def verdicts(
+        self, request: Request, times: tuple[float, float], revision: int, writes: bool
+    ) -> set[bool]:
+        """Whether it may have been allowed and denied a request between these times, at this revision."""
+
+
+@dataclass(slots=True)
+class Asked:
+    """A request and its call. `floor` is the lowest revision that it may see."""
+
+    request: Request
+    floor: int
+    call: Call
+    user: User | None = None
+    write: Write | None = None
+    is_streamed: bool = False
+    told_at: float = NEVER
+
+    def __str__(self) -> str:
+        return f"{self.call} was asked {text(self.request)}"
+
+    def invalidity(self) -> str | None:
+        if self.is_streamed:
+            return _error_of(partial(validate_streamed, self.request))
+        return _error_of(partial(validate, self.request, self.call.served_by.config.max_txn_ops))
+
+    def verdicts(self, revision: int, writes: bool) -> set[bool]:
+        times = self.call.sent_at, self.told_at
+        return {True} if self.user is None else self.user.verdicts(self.request, times, revision, writes)
+
+
 class Judge:
     """Its methods raise CallFailed as the call does, and Violation. A check may also fail later, in
     `Chronicle.run`."""
@@ -64,31 +102,35 @@ class Judge:
     def any_machine(self) -> Machine:
         return self._choice.choice(self.machines)
 
-    async def ask(self, request: Request, machine: Machine | None = None, user: Headers = ()) -> Response:
-        """Make one unary call. The caller judges whether a `user` was rightly let in or denied."""
+    async def ask(
+        self, request: Request, machine: Machine | None = None, user: User | None = None
+    ) -> Response:
+        """Make one unary call."""
         method, kind = METHODS[type(request)]
-        timeout = self._choice.choice(TIMEOUTS_SECONDS)
-        floor = 0 if may_be_stale(request) else self.chronicle.newest
-        write = None if is_read_only(request) else self.causes.begin(request)
-        call = Call(self.around, machine or self.any_machine(), KV + method, request, timeout, user)
+        timeout, metadata = self._choice.choice(TIMEOUTS_SECONDS), user.metadata if user is not None else ()
+        call = Call(self.around, machine or self.any_machine(), KV + method, request, timeout, metadata)
+        asked = Asked(request, 0 if may_be_stale(request) else self.chronicle.newest, call, user)
+        if not is_read_only(request):
+            asked.write = self.causes.begin(request)
         try:
             response = kind.FromString(await call.receive(timeout))
         except CallFailed as error:
-            is_denied = bool(user) and error.message == errors.PERMISSION_DENIED.message
-            if not is_denied and not is_circumstantial(error):
-                self._refused(call, request, floor, error, partial(_validate, call, request))
-            if write is not None:
-                self.causes.end(write, may_have_happened(error) and "connection refused" not in error.message)
+            if not is_circumstantial(error):
+                self._refused(asked, error)
+            if asked.write is not None:
+                if may_have_happened(error) and "connection refused" not in error.message:
+                    self.causes.note_unknown(asked.write, None if user is None else asked.verdicts)
+                self.causes.end(asked.write)
             raise
         finally:
             call.close()
-        self._answered(call, request, floor, response, write, partial(_validate, call, request))
+        self._answered(asked, response)
         return response
 
     async def stream(self, request: RangeRequest, on_open: Callable[[Call], object]) -> RangeResponse:
         """Call RangeStream, and return its messages as one."""
-        floor = 0 if request.serializable else self.chronicle.newest
         call = Call(self.around, self.any_machine(), KV + "RangeStream")
+        asked = Asked(request, 0 if request.serializable else self.chronicle.newest, call, is_streamed=True)
         call.stream.send(request)
         call.stream.call.half_close()
         on_open(call)
@@ -102,105 +144,87 @@ class Judge:
                 if is_overtaken and call.before.revision < call.look().compact_revision:
                     raise
                 if not is_circumstantial(error):
-                    self._refused(call, request, floor, error, partial(validate_streamed, request))
+                    self._refused(asked, error)
                 raise
         finally:
             call.close()
         whole = _joined(call, request, parts)
-        by_key = RangeRequest()
-        by_key.CopyFrom(request)
-        by_key.sort_target = RangeRequest.KEY
-        self._answered(call, by_key, floor, whole, None, partial(validate_streamed, request))
+        self._answered(asked, whole)
         return whole
 
     # Responses
 
-    def _answered(
-        self,
-        call: Call,
-        request: Request,
-        floor: int,
-        response: Response,
-        write: Write | None,
-        validation: Callable[[], None],
-    ) -> None:
-        call.check_header(response.header)
-        if (due := _error_of(validation)) is not None:
-            raise Violation(f"{call} served {text(request)} where the model has {due}")
-        revision = response.header.revision
-        if revision < max(floor, call.before.revision):
-            raise Violation(f"{call} answered at {revision} after {floor} was known: {text(request)}")
-        self.chronicle.once(revision, partial(self._check, call, request, response, write))
+    def _answered(self, asked: Asked, response: Response) -> None:
+        asked.told_at, revision = self.around.world.now, response.header.revision
+        asked.call.check_header(response.header)
+        if (due := asked.invalidity()) is not None:
+            raise Violation(f"{asked} and served it, where the model has {due}")
+        if revision < max(asked.floor, asked.call.before.revision):
+            raise Violation(f"{asked} and answered at {revision}, after {asked.floor} was known")
+        self.chronicle.once(revision, partial(self._check, asked, response))
 
-    def _check(self, call: Call, request: Request, response: Response, write: Write | None) -> None:
-        revision = response.header.revision
+    def _check(self, asked: Asked, response: Response) -> None:
+        revision, request = response.header.revision, asked.request
         has_changed = _tells_a_change(response)
-        given = Given(call.before.compact_revision, partial(self._may_exist, call))
+        if True not in asked.verdicts(revision - has_changed, has_changed):
+            raise Violation(f"{asked} and served it at {revision}, without the rights for it")
+        if asked.is_streamed:
+            request = RangeRequest.FromString(request.SerializeToString())
+            request.sort_target = RangeRequest.KEY
+        given = Given(asked.call.before.compact_revision, partial(self._may_exist, asked))
         execution = Execution(self.store, revision - has_changed, given)
-        asked = f"{call} was asked {text(request)}"
         try:
             due = execution.run(request)
         except EtcdError as error:
-            raise Violation(f"{asked} and served it at {revision} where the model has {error}") from None
+            raise Violation(f"{asked} and served it at {revision}, where the model has {error}") from None
         if response != due:
             raise Violation(f"{asked} and answered at {revision} {difference(response, due)}")
-        if write is None:
-            return
         if has_changed:
-            if revision <= write.floor:
+            if revision <= asked.floor:
                 raise Violation(f"{asked} and wrote revision {revision}, which was known before")
-            if self.store.events[revision] != execution.events:
-                raise Violation(
-                    f"{asked} and did {difference(self.store.events[revision], execution.events)}"
-                )
+            if (done := self.store.events[revision]) != execution.events:
+                raise Violation(f"{asked} and did {difference(done, execution.events)}")
             self.causes.claim(revision)
-        self.causes.end(write)
+        if asked.write is not None:
+            self.causes.end(asked.write)
 
-    def _may_exist(self, call: Call, id: int) -> bool:
+    def _may_exist(self, asked: Asked, id: int) -> bool:
         lease = self.causes.leases.get(id)
-        return lease is not None and call.sent_at <= lease.ended_at
+        return lease is not None and asked.call.sent_at <= lease.ended_at
+
+    def _must_exist(self, asked: Asked, id: int) -> bool:
+        lease = self.causes.leases.get(id)
+        return lease is not None and lease.lasts(asked.call.sent_at, asked.told_at)
 
     # Refusals
 
-    def _refused(
-        self, call: Call, request: Request, floor: int, error: CallFailed, validation: Callable[[], None]
-    ) -> None:
-        limit = call.served_by.config.max_request_bytes
-        if error.message == errors.REQUEST_TOO_LARGE.message and request.ByteSize() + ENTRY_BYTES_MAX > limit:
+    def _refused(self, asked: Asked, error: CallFailed) -> None:
+        asked.told_at, call = self.around.world.now, asked.call
+        is_large = asked.request.ByteSize() + ENTRY_BYTES_MAX > call.served_by.config.max_request_bytes
+        if is_large and error.message == errors.REQUEST_TOO_LARGE.message:
             return
-        due = _error_of(validation)
+        due, after = asked.invalidity(), call.look()
         if due is None:
-            after, now = call.look(), self.around.world.now
-            self.chronicle.once(
-                after.revision, partial(self._check_refusal, call, request, floor, error, after, now)
-            )
+            self.chronicle.once(after.revision, partial(self._check_refusal, asked, error, after))
         elif due != str(error):
-            raise Violation(f"{call} refused {text(request)} with {error} where the model has {due}")
+            raise Violation(f"{asked} and refused it with {error}, where the model has {due}")
 
-    def _check_refusal(
-        self, call: Call, request: Request, floor: int, error: CallFailed, after: Look, told_at: float
-    ) -> None:
-        def must_exist(id: int) -> bool:
-            lease = self.causes.leases.get(id)
-            return lease is not None and lease.granted_at < call.sent_at and told_at < lease.lives_until
-
-        revisions = range(max(floor, call.before.revision), after.revision + 1)
-        compactions = (call.before.compact_revision, after.compact_revision)
-        leases = (partial(self._may_exist, call), must_exist)
+    def _check_refusal(self, asked: Asked, error: CallFailed, after: Look) -> None:
+        before = asked.call.before
+        revisions = range(max(asked.floor, before.revision, self.store.first), after.revision + 1)
+        compactions = (before.compact_revision, after.compact_revision)
         due = None
-        for revision, compacted, has_lease in product(revisions, compactions, leases):
-            due = _error_of(
-                partial(Execution(self.store, revision, Given(compacted, has_lease)).run, request)
-            )
+        for revision, compacted, exists in product(
+            revisions, compactions, (self._may_exist, self._must_exist)
+        ):
+            verdicts = asked.verdicts(revision, False)
+            if False in verdicts and error.message == errors.PERMISSION_DENIED.message:
+                return
+            execution = Execution(self.store, revision, Given(compacted, partial(exists, asked)))
+            due = _error_of(partial(execution.run, asked.request)) if True in verdicts else "a denial"
             if due == str(error):
                 return
-        raise Violation(
-            f"{call} refused {text(request)} with {error} where the model has {due} in {revisions}"
-        )
-
-
-def _validate(call: Call, request: Request) -> None:
-    validate(request, call.served_by.config.max_txn_ops)
+        raise Violation(f"{asked} and refused it with {error}, where the model has {due} in {revisions}")
 
 
 def _error_of(work: Callable[[], object]) -> str | None:

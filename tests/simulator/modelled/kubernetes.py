@@ -16,9 +16,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
     WatchCreateRequest,
 )
+from simulator.modelled.calls import together
 from simulator.modelled.drawing import MANY, PODS, Drawing, branch, end_of
 from simulator.modelled.judge import Judge
-from simulator.modelled.loads import together
 from simulator.modelled.watching import PROGRESS, Watching
 
 OBJECTS = 20

@@ -1,4 +1,4 @@
-"""Clients of the KV and Lease services. Each method of `Loads` is one round of one client."""
+"""Clients of the KV service. Each method of `Loads` is one round of one client."""
 
 from __future__ import annotations
 
@@ -6,47 +6,34 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from history import Violation
-
-from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
-    LeaseGrantRequest,
-    LeaseGrantResponse,
-    LeaseRevokeRequest,
-    LeaseRevokeResponse,
     PutRequest,
     RangeRequest,
     TxnRequest,
 )
-from simulator.client import CallFailed
-from simulator.modelled.calls import LEASE, Call, is_circumstantial, text
-from simulator.modelled.causes import PREFIX, Lease
+from simulator.modelled.calls import Call, together
+from simulator.modelled.causes import PREFIX
 from simulator.modelled.drawing import LARGE, MANY, SMALL_VALUE_BYTES, Drawing, branch, end_of
 from simulator.modelled.judge import Judge
+from simulator.modelled.leasing import Leasing
 from simulator.modelled.store import NO_END, Request
 
 LARGE_BYTES_MAX = (
     7 << 20
 )  # written in one run. Members store them, and watchers are sent them, several times.
-CLOCK_ERROR = 0.01  # the share by which a member's clock may be fast
-LEASES_KEPT = 3
-
-
-async def together(*calls: Awaitable[object]) -> None:
-    """Wait for all calls, whether or not they fail. Anything but CallFailed is raised."""
-    for outcome in await asyncio.gather(*calls, return_exceptions=True):
-        if isinstance(outcome, BaseException) and not isinstance(outcome, CallFailed):
-            raise outcome
 
 
 class Loads:
     """`compact` compacts as much as all oracles allow. Each method may raise CallFailed."""
 
-    def __init__(self, judge: Judge, draw: Drawing, compact: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, judge: Judge, draw: Drawing, leasing: Leasing, compact: Callable[[], Awaitable[None]]
+    ) -> None:
         self._judge = judge
         self._draw = draw
         self._choice = draw.choice
+        self._leasing = leasing
         self._compact = compact
         self._large_bytes = 0
 
@@ -81,7 +68,7 @@ class Loads:
     async def come_and_go(self) -> None:
         """Write hundreds of keys, and delete them at once while other requests concern them."""
         draw, judge = self._draw, self._judge
-        lease = await self._grant() if draw.chance(0.5) else None
+        lease = await self._leasing.grant() if draw.chance(0.5) else None
         await self._fill(lease.id if lease is not None else 0)
         await asyncio.sleep(self._choice.random())
         if draw.chance(0.3):
@@ -93,8 +80,11 @@ class Loads:
         machine = judge.any_machine()
         others = self._choice.choices((draw.range, draw.put, draw.txn), k=self._choice.randrange(1, 6))
         await together(
-            judge.ask(deletion, machine) if lease is None or draw.chance(0.3) else self._revoke(lease),
+            judge.ask(deletion, machine)
+            if lease is None or draw.chance(0.3)
+            else self._leasing.revoke(lease),
             *(self._soon(request()) for request in others),
+            *([self._leasing.look_up(lease)] if lease is not None else []),
             self._compact(),
         )
 
@@ -130,61 +120,3 @@ class Loads:
     async def clear(self) -> None:
         """Delete all our keys."""
         await self._judge.ask(DeleteRangeRequest(key=PREFIX, range_end=NO_END))
-
-    # Leases
-
-    async def move_between_leases(self) -> None:
-        """Grant or revoke a lease. The puts of all clients use the latest few, and move keys between them."""
-        draw = self._draw
-        if draw.leases and draw.chance(0.3):
-            await self._revoke(self._judge.causes.leases[self._choice.choice(draw.leases)])
-        elif not draw.leases or draw.chance(0.4):
-            await self._grant()
-        await together(*(self._judge.ask(draw.put()) for _ in range(3)))
-
-    async def _grant(self) -> Lease:
-        judge, world = self._judge, self._judge.around.world
-        ttl = self._choice.choice((2, 4, 8))
-        lease = Lease(self._choice.randrange(1 << 32, 1 << 62), world.now + ttl * (1 - CLOCK_ERROR))
-        judge.causes.leases[lease.id] = lease
-        self._draw.leases = [*self._draw.leases[1 - LEASES_KEPT :], lease.id]
-        request = LeaseGrantRequest(ID=lease.id, TTL=ttl)
-        call = Call(judge.around, judge.any_machine(), LEASE + "LeaseGrant", request, 2.0)
-        try:
-            response = LeaseGrantResponse.FromString(await call.receive(2.0))
-        except CallFailed as error:
-            if not is_circumstantial(error):
-                raise Violation(f"{call} refused to grant {text(request)}: {error}") from None
-            raise
-        finally:
-            call.close()
-        call.check_header(response.header)
-        if response != LeaseGrantResponse(header=response.header, ID=lease.id, TTL=max(response.TTL, ttl)):
-            raise Violation(f"{call} was asked to grant {text(request)} and answered {text(response)}")
-        lease.granted_at = world.now
-        return lease
-
-    async def _revoke(self, lease: Lease) -> None:
-        judge, world = self._judge, self._judge.around.world
-        promised, lease.lives_until = lease.lives_until, min(lease.lives_until, world.now)
-        lease.revocations += 1
-        call = Call(
-            judge.around, judge.any_machine(), LEASE + "LeaseRevoke", LeaseRevokeRequest(ID=lease.id), 2.0
-        )
-        try:
-            response = LeaseRevokeResponse.FromString(await call.receive(2.0))
-        except CallFailed as error:
-            was_granted = lease.granted_at < call.sent_at
-            must_exist = was_granted and world.now < promised and lease.revocations == 1
-            if error.message == errors.LEASE_NOT_FOUND.message and not must_exist:
-                if was_granted:
-                    judge.causes.note_end(lease, call.look().revision)
-            elif not is_circumstantial(error):
-                raise Violation(f"{call} refused to revoke {lease}: {error}") from None
-            raise
-        finally:
-            call.close()
-        call.check_header(response.header)
-        if lease.ended_at < call.sent_at:
-            raise Violation(f"{call} has revoked {lease} once more")
-        judge.causes.note_end(lease, response.header.revision)

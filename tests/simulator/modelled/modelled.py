@@ -5,18 +5,23 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import Any
 
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import CompactionRequest, CompactionResponse, RangeRequest
 from simulator.client import CallFailed, unary
 from simulator.machine import Machine
-from simulator.modelled.calls import KV
+from simulator.modelled.calls import KV, together
 from simulator.modelled.causes import PREFIX
 from simulator.modelled.drawing import Drawing
+from simulator.modelled.eviction import evict
+from simulator.modelled.hashes import Hashes
 from simulator.modelled.judge import Judge
 from simulator.modelled.kubernetes import Kubernetes
-from simulator.modelled.loads import Loads, together
+from simulator.modelled.leasing import Leasing
+from simulator.modelled.loads import Loads
+from simulator.modelled.rights import Rights
 from simulator.modelled.store import NO_END
 from simulator.modelled.watching import Watching
 from simulator.surroundings import Surroundings
@@ -53,19 +58,22 @@ class Modelled:
         self._choice = choice = random.Random(choice.random())
         self._judge = judge = Judge(around, machines, choice, first_revision)
         draw = Drawing(judge, choice, value_bytes_max)
-        self._loads = loads = Loads(judge, draw, self._compact)
+        leasing = Leasing(judge, draw)
+        self._loads = loads = Loads(judge, draw, leasing, self._compact)
         self._watching = watching = Watching(judge, draw, self._start)
         kubernetes = Kubernetes(judge, draw, watching)
         # Each group's clients take part together. A client is its round and its mean pause in seconds.
         writers: list[list[tuple[Round, float]]] = [
             [(loads.anything, 0.3), (loads.anything, 0.3)],
             [(loads.come_and_go, 3.0)],
-            [(loads.move_between_leases, 0.7)],
+            [(leasing.move_keys, 0.7)],
             [(kubernetes.write, 0.3), (kubernetes.cache, 0.5), (kubernetes.list, 2.0)],
         ]
         others: list[list[tuple[Round, float]]] = [
             [(loads.large, 5.0), (watching.large, 0.5)],
             [(loads.read, 0.2)],
+            [(Hashes(judge, draw).ask, 3.0)],
+            [(partial(evict, machines, choice), 1.0)],
             [(watching.come_and_go, 0.3), (watching.come_and_go, 0.3)],
             [(watching.read_slowly, 0.3)],
             [(watching.crowd, 2.0)],
@@ -75,6 +83,7 @@ class Modelled:
         self._clients = [
             (work, pause * choice.choice((0.5, 1, 2))) for group in groups for work, pause in group
         ]
+        self._rights = Rights(judge, draw)
         self._compacts = choice.random() < 0.7
         self._busy = 0  # clients that are in a round
         self._tasks: dict[asyncio.Task[None], None] = {}
@@ -89,6 +98,8 @@ class Modelled:
         self._start(self._judge.chronicle.run())
         for work, pause_seconds in self._clients:
             self._start(self._repeat(work, pause_seconds))
+        if self._around.metadata:
+            self._start(self._repeat(self._rights.change, 2.0))
         while not self.is_stopped:
             await self._pause()
         self._watching.is_stopped = True

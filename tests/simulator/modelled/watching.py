@@ -17,10 +17,9 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from simulator.client import UNAVAILABLE, CallFailed
 from simulator.machine import Machine
-from simulator.modelled.calls import WATCH, Call, is_circumstantial
+from simulator.modelled.calls import WATCH, Call, is_circumstantial, together
 from simulator.modelled.drawing import LARGE, Drawing, end_of
 from simulator.modelled.judge import Judge
-from simulator.modelled.loads import together
 from simulator.modelled.watch_judge import WatchJudge
 
 WATCHERS_MAX = 8  # on a stream whose watchers come and go
@@ -34,7 +33,6 @@ class WatchStream:
     def __init__(self, judge: Judge, machine: Machine) -> None:
         self.call = Call(judge.around, machine, WATCH)
         self.judge = WatchJudge(judge.chronicle, self.call)
-        self.on_response: Callable[[WatchResponse], object] | None = None
         self.has_ended = False
 
     def send(self, request: WatchRequest) -> None:
@@ -55,10 +53,7 @@ class WatchStream:
     async def read(self) -> None:
         try:
             while True:
-                response = WatchResponse.FromString(await self.call.receive(None))
-                self.judge.told(response)
-                if self.on_response is not None:
-                    self.on_response(response)
+                self.judge.told(WatchResponse.FromString(await self.call.receive(None)))
         except CallFailed as error:
             is_overrun = error.message == OVERRUN and self.call.stream.call.times_full > 0
             if not self.has_ended and not is_overrun and not is_circumstantial(error):
@@ -67,7 +62,7 @@ class WatchStream:
             self.close()
 
     def close(self) -> None:
-        self.has_ended, self.on_response = True, None
+        self.has_ended = True
         self.call.close()
 
 

@@ -1,0 +1,186 @@
+"""An administrator who changes the rights of a user while that user reads and writes.
+
+Each round has a new user and a new role, and ends at the first change whose outcome is unknown. So all but
+the last change have a known place among the revisions, and `accounts` can tell what each request deserved.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from itertools import count
+from typing import Any
+
+from google.protobuf.message import Message
+from history import Violation
+
+from pyetcd.proto import errors, rpc_pb2
+from pyetcd.proto.auth_pb2 import Permission
+from pyetcd.proto.errors import KnownError
+from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, TxnRequest
+from simulator.client import CallFailed
+from simulator.modelled.accounts import Account, Change, Permissions, Span
+from simulator.modelled.calls import exchange, text, together
+from simulator.modelled.causes import PREFIX
+from simulator.modelled.drawing import FEW, MANY, Drawing, branch, end_of
+from simulator.modelled.judge import Judge
+from simulator.modelled.store import NO_END, Request
+from simulator.modelled.validity import may_be_stale
+from simulator.wire import Headers
+
+AUTH = "/etcdserverpb.Auth/"
+PASSWORD = "u"
+CHANGES = 6  # in a round
+# No two begin with the same key, because etcd may then list one twice.
+SPANS: tuple[Span, ...] = (
+    (PREFIX, NO_END),
+    (FEW, end_of(FEW)),
+    (FEW + b"0", FEW + b"4"),
+    (FEW + b"4", MANY + b"020"),
+    (FEW + b"5", b""),
+    (MANY, end_of(MANY)),
+    (MANY + b"020", NO_END),
+)
+
+Mistake = tuple[str, dict[str, Any], type[KnownError]]
+"""A method of the Auth service, the fields of a request, and the error that it deserves."""
+
+
+class Rights:
+    """Use it only while authentication is on."""
+
+    def __init__(self, judge: Judge, draw: Drawing) -> None:
+        self._judge = judge
+        self._draw = draw
+        self._choice = draw.choice
+        self._numbers = count()
+
+    async def change(self) -> None:
+        """One round. Raises CallFailed."""
+        name, choice = f"user-{self._judge.store.first}-{next(self._numbers)}", self._choice
+        await self._ask("UserAdd", name=name, password=PASSWORD)
+        await self._ask("RoleAdd", name=name)
+        await self._ask("UserGrantRole", user=name, role=name)
+        token = (await self._ask("Authenticate", name=name, password=PASSWORD)).token
+        account = Account(self._judge.causes, (("token", token),))
+        permissions: dict[Span, int] = {}
+        has_role = True
+        for _ in range(CHANGES):
+            key, end = span = choice.choice(SPANS)
+            if self._draw.chance(0.7 * (not has_role) + 0.1):
+                has_role = not has_role
+                method = "UserGrantRole" if has_role else "UserRevokeRole"
+                fields: dict[str, Any] = {"user" if has_role else "name": name, "role": name}
+            elif permissions and self._draw.chance(0.3):
+                key, end = span = choice.choice(list(permissions))
+                del permissions[span]
+                method, fields = "RoleRevokePermission", {"role": name, "key": key, "range_end": end}
+            else:
+                kind = permissions[span] = choice.choice((*Permission.Type.values(), Permission.READWRITE))
+                perm = Permission(permType=kind, key=key, range_end=end)
+                method, fields = "RoleGrantPermission", {"name": name, "perm": perm}
+            await self._under_requests(account, dict(permissions) if has_role else {}, method, fields)
+            await self._inquire(account, name, permissions, has_role)
+        endings = [
+            ("UserChangePassword", {"name": name, "password": PASSWORD * 2}),
+            ("RoleDelete", {"role": name}),
+        ]
+        choice.shuffle(endings)
+        for method, fields in [*endings[: choice.randrange(3)], ("UserDelete", {"name": name})]:
+            await self._under_requests(account, {}, method, fields)
+
+    async def _under_requests(
+        self, account: Account, permissions: Permissions, method: str, fields: dict[str, Any]
+    ) -> None:
+        """Make a change just before, among or after some requests of the user."""
+        world = self._judge.around.world
+        requests = self._judge.around.loop.create_task(together(*(self._use(account) for _ in range(5))))
+        try:
+            await self._moment()
+            change = Change(permissions, world.now)
+            account.changes.append(change)
+            change.revision = (await self._ask(method, **fields)).header.revision
+            change.told_at = world.now
+        except CallFailed as error:
+            failure: CallFailed | None = error
+        else:
+            failure = None
+        await requests
+        if failure is not None:
+            raise failure
+
+    async def _moment(self) -> None:
+        await asyncio.sleep(self._choice.choice((0.0, 0.002, 0.02, 0.3)) * self._choice.random())
+
+    async def _use(self, account: Account) -> None:
+        draw = self._draw
+        await self._moment()
+        put = PutRequest(key=draw.key(), value=draw.value(), lease=draw.lease())
+        requests: tuple[Request, ...] = (put, TxnRequest(success=branch(put)), draw.put(), draw.delete())
+        request = self._choice.choice((*requests, draw.range(), draw.txn(), draw.guarded(put)))
+        if may_be_stale(request):  # its member may not know of the last changes
+            request = RangeRequest(key=draw.key())
+        await self._judge.ask(request, user=account)
+
+    # Requests that change nothing
+
+    async def _inquire(self, account: Account, name: str, permissions: Permissions, has_role: bool) -> None:
+        user = self._choice.choice(((), account.metadata))
+        kind = self._choice.randrange(6)
+        if kind == 0:
+            roles = (await self._ask("UserGet", user, name=name)).roles
+            _expect(f"the roles of {name}", list(roles), [name] * has_role)
+        elif kind == 1:
+            perms = (await self._ask("RoleGet", user if has_role else (), role=name)).perm
+            told = [((perm.key, perm.range_end), perm.permType) for perm in perms]
+            _expect(f"the permissions of {name}", told, sorted(permissions.items()))
+        elif kind == 2:
+            users, roles = (await self._ask("UserList")).users, (await self._ask("RoleList")).roles
+            _expect(f"the listings of {name}", (list(users).count(name), list(roles).count(name)), (1, 1))
+            _expect("the status", (await self._ask("AuthStatus", user)).enabled, True)
+        elif kind == 3:
+            method, fields = self._choice.choice(
+                (
+                    ("UserList", {}),
+                    ("UserGet", {"name": "root"}),
+                    ("RoleGet", {"role": "root"}),
+                    ("AuthDisable", {}),
+                )
+            )
+            await self._ask(method, account.metadata, errors.PERMISSION_DENIED, **fields)
+        else:
+            method, fields, error = self._choice.choice(list(_mistakes(name)))
+            await self._ask(method, (), error, **fields)
+
+    async def _ask(
+        self, method: str, user: Headers = (), due: type[KnownError] | None = None, /, **fields: Any
+    ) -> Any:
+        """Call the Auth service. Raise Violation unless it fails with `due`, or succeeds if there is none."""
+        name = method if method.startswith("Auth") else "Auth" + method
+        request: Message = getattr(rpc_pb2, name + "Request")(**fields)
+        judge, kind = self._judge, getattr(rpc_pb2, name + "Response")
+        call, told = await exchange(judge.around, judge.any_machine(), AUTH + method, request, kind, user)
+        refusal = told.message if isinstance(told, CallFailed) else None
+        _expect(f"{call}, {method} of {text(request)}", refusal, due and due.message)
+        return told
+
+
+def _mistakes(name: str) -> Iterator[Mistake]:
+    yield "UserAdd", {"name": name, "password": PASSWORD}, errors.USER_ALREADY_EXISTS
+    yield "RoleAdd", {"name": name}, errors.ROLE_ALREADY_EXISTS
+    yield "RoleAdd", {}, errors.ROLE_EMPTY
+    yield "UserGet", {"name": "nobody"}, errors.USER_NOT_FOUND
+    yield "UserGrantRole", {"user": name, "role": "none"}, errors.ROLE_NOT_FOUND
+    yield "UserRevokeRole", {"name": name, "role": "root"}, errors.ROLE_NOT_GRANTED
+    yield "RoleRevokePermission", {"role": name, "key": b"none"}, errors.PERMISSION_NOT_GRANTED
+    yield "RoleGrantPermission", {"name": name}, errors.PERMISSION_NOT_GIVEN
+    for key, end in ((b"", b""), (b"b", b"a")):
+        perm = Permission(key=key, range_end=end)
+        yield "RoleGrantPermission", {"name": name, "perm": perm}, errors.INVALID_AUTH_MANAGEMENT
+    yield "Authenticate", {"name": name, "password": "wrong"}, errors.AUTH_FAILED
+    yield "Authenticate", {"name": "nobody", "password": PASSWORD}, errors.AUTH_FAILED
+
+
+def _expect(what: str, told: object, due: object) -> None:
+    if told != due:
+        raise Violation(f"{what}: {told} where the model has {due}")
