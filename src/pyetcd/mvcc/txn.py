@@ -18,8 +18,8 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import TypeAlias, TypeVar
 
-from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, Work, finish, started
-from pyetcd.mvcc.ranges import Parts, Ranges, resolve, upper_end
+from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, Work, started
+from pyetcd.mvcc.ranges import Parts, Ranges, resolve, run_at_once, upper_end
 from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, PREV_KV, PREV_KVS, value_of
 from pyetcd.mvcc.revision import bound_of, main_of, whole_main
@@ -372,9 +372,7 @@ class Transactions:
             return [b"\x10" + varint(count)] if count else []
         previous = started(self._previous(key, end, before))
         count = writer.delete_range(key, end)
-        if count > AT_ONCE_KEYS:
-            return previous
-        return finish(previous)
+        return previous if count > AT_ONCE_KEYS else run_at_once(previous)  # it may have to wait for pages
 
     def _previous(self, start: bytes, end: bytes | None, bound: int) -> Job[Parts]:
         """Encode the response to a deletion with prev_kv: the key count and the records at `bound`."""
