@@ -17,10 +17,11 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseRevokeResponse,
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
+    RangeRequest,
 )
 from simulator.client import CallFailed
 from simulator.modelled.calls import LEASE, Call, exchange, text, together
-from simulator.modelled.causes import Lease
+from simulator.modelled.causes import PREFIX, Lease
 from simulator.modelled.drawing import Drawing
 from simulator.modelled.judge import Judge
 
@@ -82,23 +83,21 @@ class Leasing:
             self._causes.note_end(lease, call.look().revision)
 
     async def look_up(self, lease: Lease) -> None:
-        judge = self._judge
+        """The leader lists the keys in slices, at revisions that the header does not tell."""
+        judge, first = self._judge, self._judge.chronicle.newest
         request, path = LeaseTimeToLiveRequest(ID=lease.id, keys=True), LEASE + "LeaseTimeToLive"
         call, told = await exchange(judge.around, judge.any_machine(), path, request, LeaseTimeToLiveResponse)
         if isinstance(told, CallFailed) or lease.id != told.ID:
             raise Violation(f"{call} was asked for {lease} and answered {told}")
-        if told.grantedTTL:
-            self._check_later(call, lease, told)
-
-    def _check_later(self, call: Call, lease: Lease, told: LeaseTimeToLiveResponse) -> None:
-        """The leader lists the keys in slices, from the revision in the header on."""
+        call.check_header(told.header)
+        if not told.grantedTTL:
+            return
         if told.grantedTTL < told.TTL or lease.ttl_seconds not in (0, told.grantedTTL):
             raise Violation(f"{call} was asked for {lease} and answered {text(told)}")
-        members = [machine.member for machine in self._judge.machines if machine.member is not None]
-        last = max([told.header.revision, *(member.store.revision for member in members)])
-        self._judge.chronicle.once(last, partial(self._check_keys, call, told, last))
+        last = (await judge.ask(RangeRequest(key=PREFIX))).header.revision
+        judge.chronicle.once(last, partial(self._check_keys, call, told, range(first, last + 1)))
 
-    def _check_keys(self, call: Call, told: LeaseTimeToLiveResponse, last: int) -> None:
-        states = [set(self._causes.keys_of(told.ID, at)) for at in range(told.header.revision, last + 1)]
+    def _check_keys(self, call: Call, told: LeaseTimeToLiveResponse, revisions: range) -> None:
+        states = [set(self._causes.keys_of(told.ID, revision)) for revision in revisions]
         if odd := (set.intersection(*states) - set(told.keys)) | (set(told.keys) - set.union(*states)):
-            raise Violation(f"{call} is wrong about {sorted(odd)[:5]} in {text(told)}")
+            raise Violation(f"{call} is wrong about {sorted(odd)[:5]} in {revisions}: {text(told)}")
