@@ -15,7 +15,7 @@ from queue import SimpleQueue
 
 from mutation.equivalent import EQUIVALENT
 from mutation.mutants import Mutant, named, sample
-from mutation.trials import Copy, Steps, reaching
+from mutation.trials import Copy, Steps, reaching, within
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 PACKAGES = ("raft", "member", "mvcc", "lease", "auth", "peer")
@@ -41,7 +41,7 @@ def main(arguments: list[str], checkout: Path = CHECKOUT) -> int:
         def tried(mutant: Mutant) -> str:
             copy = free.get()
             try:
-                verdict, why = _verdict(copy, mutant, tests[mutant.package], seeds, options.seeds)
+                verdict, why = _verdict(copy, mutant, tests[mutant.package], seeds, options)
             finally:
                 free.put(copy)
             print(f"{verdict:<11}{mutant.name}  {why}", flush=True)
@@ -59,6 +59,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--count", type=int, default=50, help="the most mutants for each name")
     parser.add_argument("--sample", type=int, default=1, help="another number draws other mutants and seeds")
     parser.add_argument("--seeds", type=int, default=3, help="the most runs for a survivor of the tests")
+    parser.add_argument("--test-seconds", type=float, default=30.0, help="of tests, for each mutant")
     parser.add_argument("--tests", action="append", help="a file or folder, instead of the room's tests")
     parser.add_argument("--workers", type=int, default=os.cpu_count())
     return parser
@@ -73,16 +74,21 @@ def _drawn(source: Path, names: Sequence[str], count: int, seed: int) -> list[Mu
     return list(drawn.values())
 
 
-def _verdict(copy: Copy, mutant: Mutant, tests: Steps, seeds: Steps, seeds_max: int) -> tuple[str, str]:
+def _verdict(
+    copy: Copy, mutant: Mutant, tests: Steps, seeds: Steps, options: argparse.Namespace
+) -> tuple[str, str]:
     """Return what became of the mutant, and why."""
     reason = EQUIVALENT.get(mutant.name)
-    tests, seeds = reaching(mutant, tests), reaching(mutant, seeds)
-    seeds = {} if reason else dict(islice(seeds.items(), seeds_max))
+    every = reaching(mutant, tests)
+    tests = within(options.test_seconds, every)
+    seeds = {} if reason else dict(islice(reaching(mutant, seeds).items(), options.seeds))
     if killer := copy.killer(mutant, tests):
         return BY_TESTS, killer + (", although it is listed as equivalent" if reason else "")
     if killer := copy.killer(mutant, seeds):
         return BY_SEEDS, killer
-    return (SAME, reason) if reason else (SURVIVED, f"{len(tests)} tests and {len(seeds)} seeds ran it")
+    if reason:
+        return SAME, reason
+    return SURVIVED, f"{len(tests)} of the {len(every)} tests that reach it, and {len(seeds)} seeds"
 
 
 def _tell(verdicts: Sequence[tuple[Mutant, str]], packages: Sequence[str]) -> None:

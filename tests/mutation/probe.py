@@ -53,6 +53,7 @@ class Probe:
         self._source = self._home / "src" / "pyetcd"
         self._seconds: dict[str, float] = {}
         self._failed: set[str] = set()
+        self._skipped: set[str] = set()
         self._tracer: Coverage | None = None
         if order["record"]:
             include = [f"{self._source / package}/*" for package in order["record"]]
@@ -76,7 +77,7 @@ class Probe:
         if self._tracer is None:
             return
         self._tracer.stop()
-        steps = self._seconds.items()
+        steps = [(name, took) for name, took in self._seconds.items() if name not in self._skipped]
         reach = {name: Reach(failed=name in self._failed, seconds=took, lines={}) for name, took in steps}
         data = self._tracer.get_data()
         for file in data.measured_files():
@@ -126,6 +127,8 @@ class Probe:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
             self._failed.add(report.nodeid)
+        elif report.skipped:
+            self._skipped.add(report.nodeid)
 
 
 def main() -> int:

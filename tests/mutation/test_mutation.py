@@ -12,6 +12,7 @@ sys.path.append(str(Path(__file__).parents[1]))
 
 from mutation import drive, trials
 from mutation.mutants import Mutant, mutants_of, named, sample
+from mutation.probe import Reach
 
 MODULE = "lease/clock.py"
 TEXT = '''\
@@ -109,6 +110,16 @@ def test_a_sample_depends_on_its_seed_and_grows_with_its_count() -> None:
     assert len(drawn(10, 1)) == 10
     assert drawn(10, 1) < drawn(20, 1)
     assert drawn(10, 1) != drawn(10, 2)
+
+
+def test_a_mutant_meets_the_quickest_steps_that_reach_it() -> None:
+    mutant = mutants_of(MODULE, "def f(a):\n    g(\n        a + a)\n    return a")[1]
+    steps = {
+        name: Reach(failed=False, seconds=seconds, lines={MODULE: [line]})
+        for name, seconds, line in (("slow", 9, 3), ("slower", 10, 3), ("elsewhere", 0, 4), ("quick", 1, 2))
+    }
+    assert list(trials.reaching(mutant, steps)) == ["quick", "slow", "slower"]
+    assert list(trials.within(5, trials.reaching(mutant, steps))) == ["quick", "slow"]
 
 
 def test_only_a_failure_that_the_mutant_causes_kills_it(

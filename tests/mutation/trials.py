@@ -17,6 +17,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from importlib.util import cache_from_source
+from itertools import accumulate
 from pathlib import Path
 
 from mutation.mutants import Mutant
@@ -24,6 +25,7 @@ from mutation.probe import START, Order, Reach
 
 COPIED = ("src", "tests", "scripts")
 LINKED = ("pyproject.toml", "bench", "build/go", ".venv")
+PROBE = "tests/mutation/probe.py"
 LIMIT_SECONDS = 4.0  # for each step, and in addition
 LIMIT_FACTOR = 3  # times as long as it took while it was recorded
 
@@ -37,6 +39,7 @@ class Copy:
         self.root = root.resolve()
         self.source = self.root / "src" / "pyetcd"
         self._records = checkout / "build" / "mutate"
+        self._vectors = checkout.parent / "shared" / "raft-vectors"  # where the checkout's tests look
         self._passes: set[str] = set()
         made = shutil.ignore_patterns("__pycache__", "*.cpython-*.so")
         for name in COPIED:
@@ -62,7 +65,7 @@ class Copy:
             own = {step: reach for step, reach in steps.items() if step.startswith(f"{name}::")}
             if name not in new:
                 steps |= json.loads(record.read_text())
-            elif not any(reach["failed"] for reach in own.values()):
+            elif own and not any(reach["failed"] for reach in own.values()):  # else it may run next time
                 record.write_text(json.dumps(own))
         for name in [name for name, reach in steps.items() if reach["failed"]]:
             print(f"{name} fails without a mutant, and is left out", flush=True)
@@ -85,6 +88,7 @@ class Copy:
 
     def _record(self, *key: object) -> Path:
         self._records.mkdir(parents=True, exist_ok=True)
+        key += (_digest(self.root / PROBE),)
         return self._records / f"{hashlib.sha256(repr(key).encode()).hexdigest()[:24]}.json"
 
     def _recorded(self, order: Order) -> Steps | None:
@@ -132,9 +136,10 @@ class Copy:
         (self.root / "step").write_text(START)
         environment = {**os.environ, "PYTHONPATH": str(self.root / "src"), "PYTHONHASHSEED": "0"}
         environment |= {"PYTHONDONTWRITEBYTECODE": "", "TMPDIR": str(self.root / "tmp")}
+        environment.setdefault("RAFT_VECTORS", str(self._vectors))
         with (self.root / "output").open("w") as output:
             process = subprocess.Popen(
-                [sys.executable, "tests/mutation/probe.py"],
+                [sys.executable, PROBE],
                 cwd=self.root,
                 env=environment,
                 stdin=subprocess.DEVNULL,
@@ -160,6 +165,12 @@ def reaching(mutant: Mutant, steps: Steps) -> Steps:
     lines, module = set(mutant.lines), mutant.module
     found = (name for name, reach in steps.items() if lines.intersection(reach["lines"].get(module, ())))
     return {name: steps[name] for name in sorted(found, key=lambda name: steps[name]["seconds"])}
+
+
+def within(seconds: float, steps: Steps) -> Steps:
+    """Return the first step, and those that followed it within so many seconds when they were recorded."""
+    starts = accumulate((reach["seconds"] for reach in steps.values()), initial=0.0)
+    return {name: steps[name] for name, start in zip(steps, starts, strict=False) if start <= seconds}
 
 
 def _rewrite(file: Path, text: str) -> None:
