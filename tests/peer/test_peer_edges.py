@@ -1,0 +1,179 @@
+"""The edges of the peer protocol: odd answers, limits that are just reached, and what follows a stop."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+from types import SimpleNamespace
+
+import pytest
+from fake_peers import URL, FakeMember, Request
+from peer_fakes import Data, FakeRequest, Member, Net, pair
+from test_peer_calls import straight
+from test_peer_endpoints import ask
+from test_peer_served import GOOD, asked
+from test_peer_snapshots import snapshot
+from test_peer_streams import heartbeat
+from virtual_time import run
+
+from pyetcd._native import MESSAGE
+from pyetcd.cluster import members
+from pyetcd.cluster.urls import parse_url
+from pyetcd.peer import message_in, prober
+from pyetcd.peer.entries import read_entry
+from pyetcd.peer.frames import encode_framed
+from pyetcd.peer.wire import PeerWire
+from pyetcd.raft import InvalidMessage, Message
+
+
+@pytest.mark.parametrize(
+    ("founded", "has_served", "lists_it", "known"),
+    [
+        (0xC1, True, False, None),
+        (0xC2, True, False, False),
+        (0xC1, False, False, False),
+        (0xC1, True, True, False),
+    ],
+)
+def test_only_its_own_cluster_that_has_served_and_dropped_a_member_cannot_tell_of_it(
+    founded: int, has_served: bool, lists_it: bool, known: bool | None
+) -> None:
+    member = FakeMember()
+    if not has_served:
+        member.listed = [members.Member(1, ("http://a:2380",))]
+    if lists_it:
+        member.listed.append(members.Member(2, ("http://b:2380",)))
+    assert asyncio.run(straight(member).is_known([URL], 2, 1, founded)) is known
+
+
+@pytest.mark.parametrize(
+    ("revision", "status"), [(-(1 << 63) - 1, 400), (-(1 << 63), 200), ((1 << 63) - 1, 200), (1 << 63, 400)]
+)
+def test_the_revision_of_a_hash_has_64_bits(revision: int, status: int) -> None:
+    request = Request("GET", "/members/hashkv", body=b'{"revision":%d}' % revision)
+    assert ask(FakeMember(), request)[0] == status
+
+
+def test_no_other_field_is_taken_for_the_index_of_an_entry() -> None:
+    with pytest.raises(InvalidMessage):
+        read_entry(b"\x10\x01\x19\x05", 0, 4)
+
+
+def test_the_piece_that_would_pass_the_bound_on_all_bodies_is_refused(
+    net: Net, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(message_in, "GATHERED_BYTES_MAX", 100)
+
+    async def work() -> None:
+        server, calls = Member(1).server, []
+        for size in (60, 41, 40):
+            calls.append(server.request(FakeRequest("POST", "/raft", list(GOOD.items()))))
+            server.push(MESSAGE, calls[-1], bytes(size))
+        await asyncio.sleep(0.01)
+        assert {call: answer.status for call, answer in server.answered.items()} == {calls[1]: 503}
+
+    run(work())
+
+
+def test_each_snapshot_that_is_refused_by_its_head_counts_as_a_failure(net: Net) -> None:
+    async def work() -> None:
+        one = Member(1)
+        await asked(one, "GET", "/raft/snapshot")
+        await asked(one, "POST", "/raft/snapshot", x_etcd_cluster_id="7")
+        await asked(one, "POST", "/raft/snapshot")
+        assert one.transport.unknown.snapshot_receive_failures == 3
+
+    run(work())
+
+
+def test_a_failed_probe_is_followed_by_one_at_the_next_url(net: Net) -> None:
+    async def work() -> None:
+        Member(1).transport.add_peer(2, [parse_url(f"http://10.0.0.{host}:2380") for host in (8, 9)])
+        await asyncio.sleep(3.5 * prober.INTERVAL_SECONDS)
+        probed = [target for target, _, path in net.dials if path == prober.PROBING_PATH]
+        assert probed == ["10.0.0.8:2380", "10.0.0.9:2380", "10.0.0.8:2380"]
+
+    run(work())
+
+
+def test_a_peer_whose_answer_to_a_probe_has_no_time_is_not_healthy(net: Net) -> None:
+    async def work() -> None:
+        one, two = await pair()
+        two.wire.on_request = lambda call, *_: two.server.http_reply(call, 200, (), b'{"OK":true}')
+        await asyncio.sleep(1.5 * prober.INTERVAL_SECONDS)
+        assert one.transport._peers[2]._prober.error == "probing answer has no time"
+
+    run(work())
+
+
+def test_a_peer_that_asks_for_our_streams_is_active_though_it_answers_nothing(net: Net) -> None:
+    async def work() -> None:
+        one, two = Member(1), Member(2)
+        net.silent.add(two.url.host)
+        one.knows(two)
+        await asyncio.sleep(0.01)
+        assert one.transport.active_since(2) is None
+        two.knows(one)
+        await asyncio.sleep(0.01)
+        assert one.transport.active_since(2) is not None
+
+    run(work())
+
+
+def test_the_rest_of_a_chunk_is_dropped_once_its_sender_is_removed(net: Net) -> None:
+    async def work() -> None:
+        one, two = await pair()
+
+        def process(message: Message) -> None:
+            two.raft.got.append(message)
+            two.transport.remove_peer(1)
+
+        two.raft.process = process  # type: ignore[method-assign]
+        net.whole = True
+        chunk = b"".join(part for commit in (1, 2) for part in encode_framed(heartbeat(commit))[0])
+        one.server.send_many([(one.transport._peers[2]._messages._call or 0, chunk)])
+        await asyncio.sleep(0.01)
+        assert two.raft.got == [heartbeat(1)]
+
+    run(work())
+
+
+def test_nothing_is_kept_of_a_snapshot_that_was_sent(net: Net) -> None:
+    async def work() -> None:
+        one, _ = await pair()
+        before = asyncio.all_tasks()
+        one.transport.send_snapshot(snapshot(), Data(100))
+        [sending] = map(weakref.ref, asyncio.all_tasks() - before)
+        await asyncio.sleep(1)
+        assert one.raft.reports == [(2, True)]
+        gc.collect()
+        assert sending() is None
+
+    run(work())
+
+
+def test_a_member_with_certificates_dials_a_plain_url_without_them(net: Net) -> None:
+    async def work() -> None:
+        tls, used = object(), []
+        wire = PeerWire(asyncio.get_running_loop(), tls=tls, dial_timeout_seconds=1.0)  # type: ignore[arg-type]
+        wire.server.dial = lambda *_, tls, **__: used.append(tls)  # type: ignore[method-assign]
+        for scheme in ("https", "http"):
+            wire.dial(parse_url(f"{scheme}://10.0.0.2:2380"), "GET", "/", (), SimpleNamespace())
+        assert used == [tls, None]
+
+    run(work())
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_request_that_could_not_start_fails_unless_the_wire_is_closed(net: Net, is_closed: bool) -> None:
+    async def work() -> None:
+        wire, events = Member(1).wire, []
+        wire.cut_off([URL.text])
+        wire.dial(URL, "GET", "/", (), SimpleNamespace(on_event=lambda *event: events.append(event)))
+        if is_closed:
+            await wire.close()
+        await asyncio.sleep(0.01)
+        assert len(events) == (0 if is_closed else 1)
+
+    run(work())

@@ -1,0 +1,73 @@
+"""The edges of the log cache and of an entry's encoding, and the texts that describe raft's values."""
+
+from __future__ import annotations
+
+import pytest
+from test_node import VOTERS, Server
+
+from pyetcd.proto.splice import field_bytes
+from pyetcd.raft import (
+    Entry,
+    InvalidMessage,
+    InvariantBroken,
+    LocalMessage,
+    MemoryStorage,
+    MessageType,
+    Snapshot,
+    SnapshotMetadata,
+    SnapshotOutOfDate,
+    codec,
+)
+from pyetcd.raft.types import new_entries
+
+
+@pytest.mark.parametrize("index", [4, 5])
+def test_a_snapshot_that_is_not_newer_leaves_the_log_as_it_is(index: int) -> None:
+    storage = MemoryStorage()
+    storage.apply_snapshot(Snapshot(SnapshotMetadata(5, 1)))
+    storage.append([Entry(1, 6, 0, b"")])
+    with pytest.raises(SnapshotOutOfDate):
+        storage.apply_snapshot(Snapshot(SnapshotMetadata(index, 1)))
+    assert storage.last_index() == 6
+
+
+def test_a_snapshot_is_not_taken_beyond_the_log() -> None:
+    storage = MemoryStorage()
+    storage.append([Entry(1, 1, 0, b"")])
+    with pytest.raises(InvariantBroken, match="out of bound"):
+        storage.create_snapshot(2, None, b"")
+    assert storage.create_snapshot(1, None, b"").index == 1
+
+
+def test_new_entries_know_their_size_where_its_own_length_grows() -> None:
+    for entry in new_entries(1, 1, [bytes(size) for size in (0, 1, 127, 128, 16383, 16384)]):
+        assert entry.size == len(codec.encode_entry(entry))
+
+
+@pytest.mark.parametrize("entry", [b"\x10\x80", b"\x10\x01\x18", b"\x10\x01\x18\x80"])
+def test_a_message_with_an_entry_that_ends_within_a_number_is_refused(entry: bytes) -> None:
+    with pytest.raises(InvalidMessage):
+        codec.decode_message(b"\x08\x03" + field_bytes(7, entry))
+
+
+def test_an_entry_may_have_a_term_of_ten_bytes() -> None:
+    entry = Entry(1 << 63, 1, 0, b"")
+    assert codec.decode_message(b"\x08\x03" + field_bytes(7, codec.encode_entry(entry))).entries == [entry]
+
+
+def test_a_local_message_from_a_peer_is_refused_in_etcds_words() -> None:
+    with pytest.raises(LocalMessage, match="raft: cannot step raft local message"):
+        Server(voters=VOTERS).hear(MessageType.MsgHup, 2)
+
+
+def test_the_description_of_a_ready_has_its_reads_and_messages() -> None:
+    server = Server(voters=VOTERS)
+    server.hear(MessageType.MsgHeartbeat, 2)
+    server.hear(MessageType.MsgReadIndexResp, 2, index=1, entries=[Entry(0, 0, 0, b"\x07")])
+    ready = server.take()
+    assert ready is not None
+    assert ready.describe().splitlines()[-3:] == [
+        "ReadStates [{1 [7]}]",
+        "Messages:",
+        "1->2 MsgHeartbeatResp Term:1 Log:0/0",
+    ]
