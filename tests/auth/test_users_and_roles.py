@@ -249,6 +249,14 @@ def test_a_caller_must_be_known_and_identified_since_the_last_change(member: Mem
     member.store.check_write(Caller("root", now), b"a", b"\0")
 
 
+def test_a_check_tells_where_the_permission_ends_and_for_root_it_ends_nowhere(member: Member) -> None:
+    member.grant(READWRITE, b"a", b"c")
+    for check in (member.store.check_read_from, member.store.check_write_from):
+        assert check(member.alice, b"b") == b"c"
+        assert not permits(check, member.alice, b"c")
+        assert check(Caller("root", member.store.revision), b"c") is None
+
+
 def test_a_user_sees_only_itself_and_its_own_roles(member: Member) -> None:
     assert member.roles("alice", member.alice) == ["staff"]
     assert member.permissions("staff", member.alice) == []

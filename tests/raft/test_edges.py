@@ -44,10 +44,11 @@ def test_new_entries_know_their_size_where_its_own_length_grows() -> None:
         assert entry.size == len(codec.encode_entry(entry))
 
 
-@pytest.mark.parametrize("entry", [b"\x10\x80", b"\x10\x01\x18", b"\x10\x01\x18\x80"])
+@pytest.mark.parametrize("entry", [b"\x22", b"\x10\x80", b"\x10\x01\x18", b"\x10\x01\x18\x80"])
 def test_a_message_with_an_entry_that_ends_within_a_number_is_refused(entry: bytes) -> None:
-    with pytest.raises(InvalidMessage):
-        codec.decode_message(b"\x08\x03" + field_bytes(7, entry))
+    for term in range(1, 10):  # the field after the entry must not complete the number
+        with pytest.raises(InvalidMessage):
+            codec.decode_message(b"\x08\x03" + field_bytes(7, entry) + bytes([0x20, term]))
 
 
 def test_an_entry_may_have_a_term_of_ten_bytes() -> None:

@@ -1,0 +1,101 @@
+"""A store whose database is replaced by a snapshot or does not fit into memory, and what it counts."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+import pytest
+from mvcc_fakes import Background, Book, MemoryBackend
+
+from pyetcd.mvcc.answer import finish
+from pyetcd.mvcc.compaction import CompactionConfig
+from pyetcd.mvcc.restore import restore
+from pyetcd.mvcc.store import Store
+from pyetcd.proto import errors
+from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+
+EVERYTHING = RangeRequest(key=b"\0", range_end=b"\0")
+
+
+class Disk:
+    """Paging that has all records in memory, or none."""
+
+    def __init__(self) -> None:
+        self.is_read = False
+
+    def has(self, bucket: bytes, keys: Sequence[bytes]) -> bool:
+        return self.is_read
+
+    def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool:
+        return self.is_read
+
+
+def written() -> tuple[MemoryBackend, Store]:
+    """Twenty keys, each written twice. The store has started since, so it has cached nothing."""
+    backend = MemoryBackend()
+    store = Store(backend, Book(), Background())
+    for number in range(40):
+        store.put_simple(b"%02d" % (number % 20), b"value")
+    return backend, Store(backend, Book(), Background(), finish(restore(backend)), CompactionConfig(7, 0.0))
+
+
+def test_a_compaction_removes_nothing_from_the_database_that_has_replaced_its_own() -> None:
+    async def run() -> None:
+        backend, store = written()
+        rows, snapshot = backend.scan(b"key", b""), finish(restore(backend))
+        store.compact(store.revision)
+        store.replace(snapshot)
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
+        assert backend.scan(b"key", b"") == rows
+
+    asyncio.run(run())
+
+
+def test_a_stream_ends_when_the_database_is_replaced() -> None:
+    backend, store = written()
+    stream = store.range_stream(EVERYTHING, 1 << 20)
+    assert next(stream) is not None
+    store.replace(finish(restore(backend)))
+    with pytest.raises(errors.LEADER_CHANGED):
+        next(stream)
+
+
+def test_a_compaction_counts_as_one_range_and_a_refused_one_as_none() -> None:
+    async def run() -> None:
+        _, store = written()
+        store.get(b"00")
+        store.get(b"01")
+        store.compact(2)
+        with pytest.raises(errors.COMPACTED):
+            store.compact(2)
+        assert store.counts.ranges == 3
+        await store.close()
+
+    asyncio.run(run())
+
+
+def requests(key: bytes) -> list[Request]:
+    put = PlainPut(key, b"new", 0)
+    return [
+        put,
+        PlainUpdate(1, put, False),
+        PlainPuts([put]),
+        PutRequest(key=key),
+        RangeRequest(key=key),
+        DeleteRangeRequest(key=key),
+        DeleteRangeRequest(key=key, range_end=key + b"\0", prev_kv=True),
+        TxnRequest(compare=[{"key": key}]),
+        TxnRequest(failure=[{"request_range": {"key": key}}]),
+    ]
+
+
+def test_a_request_waits_only_for_a_record_that_is_on_the_disk() -> None:
+    backend, store = written()
+    store.get(b"01")
+    disk = backend.paging = Disk()  # type: ignore[assignment]
+    assert all(map(store.waits_for, requests(b"00")))
+    assert not any(map(store.waits_for, requests(b"01") + requests(b"absent")))
+    disk.is_read = True
+    assert not any(map(store.waits_for, requests(b"00")))
