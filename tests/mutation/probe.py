@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import TypedDict
 
 import pytest
-from coverage import Coverage
 from hypothesis import Phase, settings
+from tracing import Tracer
 
 MEMORY_BYTES = 2 << 30  # an endless loop may also allocate
 START = "start"  # the step before the first: imports, and the collection of tests
@@ -50,15 +50,10 @@ class Probe:
     def __init__(self, order: Order) -> None:
         self._order = order
         self._home = Path.cwd()
-        self._source = self._home / "src" / "pyetcd"
-        self._seconds: dict[str, float] = {}
+        self._reach: dict[str, Reach] = {}
         self._failed: set[str] = set()
         self._skipped: set[str] = set()
-        self._tracer: Coverage | None = None
-        if order["record"]:
-            include = [f"{self._source / package}/*" for package in order["record"]]
-            self._tracer = Coverage(data_file=None, config_file=False, include=include)
-            self._tracer.start()
+        self._tracer = Tracer(self._home / "src" / "pyetcd", order["record"]) if order["record"] else None
 
     @contextmanager
     def step(self, name: str) -> Iterator[None]:
@@ -67,25 +62,16 @@ class Probe:
         if self._tracer is None:  # both end the process, whatever the mutant catches
             signal.setitimer(signal.ITIMER_PROF, limit)
             faulthandler.dump_traceback_later(limit * WAITING_FACTOR, exit=True, file=1)
-        else:
-            self._tracer.switch_context(name)
         began = time.monotonic()
         yield
-        self._seconds[name] = time.monotonic() - began
+        if self._tracer is not None and name not in self._skipped:
+            took = time.monotonic() - began
+            lines = {module: sorted({to for _, to in arcs}) for module, arcs in self._tracer.take().items()}
+            self._reach[name] = Reach(failed=name in self._failed, seconds=took, lines=lines)
 
     def save(self) -> None:
-        if self._tracer is None:
-            return
-        self._tracer.stop()
-        steps = [(name, took) for name, took in self._seconds.items() if name not in self._skipped]
-        reach = {name: Reach(failed=name in self._failed, seconds=took, lines={}) for name, took in steps}
-        data = self._tracer.get_data()
-        for file in data.measured_files():
-            module = str(Path(file).relative_to(self._source))
-            for line, names in data.contexts_by_lineno(file).items():
-                for name in filter(reach.__contains__, names):
-                    reach[name]["lines"].setdefault(module, []).append(line)
-        (self._home / "reach.json").write_text(json.dumps(reach))
+        if self._tracer is not None:
+            (self._home / "reach.json").write_text(json.dumps(self._reach))
 
     def run_tests(self) -> int:
         options = ["-m", "not alone", "-p", "no:cacheprovider", "--tb=line"]
@@ -141,7 +127,6 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.path[0] = str(Path(__file__).parents[1])
     code = main()
     sys.stdout.flush()
     os._exit(code)  # without waiting for threads that a mutant has left

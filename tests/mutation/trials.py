@@ -25,7 +25,7 @@ from mutation.probe import START, Order, Reach
 
 COPIED = ("src", "tests", "scripts")
 LINKED = ("pyproject.toml", "bench", "build/go", ".venv")
-PROBE = "tests/mutation/probe.py"
+PROBE = ("tests/mutation/probe.py", "tests/tracing.py")
 LIMIT_SECONDS = 4.0  # for each step, and in addition
 LIMIT_FACTOR = 3  # times as long as it took while it was recorded
 
@@ -88,7 +88,7 @@ class Copy:
 
     def _record(self, *key: object) -> Path:
         self._records.mkdir(parents=True, exist_ok=True)
-        key += (_digest(self.root / PROBE),)
+        key += tuple(_digest(self.root / file) for file in PROBE)
         return self._records / f"{hashlib.sha256(repr(key).encode()).hexdigest()[:24]}.json"
 
     def _recorded(self, order: Order) -> Steps | None:
@@ -134,12 +134,13 @@ class Copy:
         """Return the step in which the probe failed, or an empty string."""
         (self.root / "order.json").write_text(json.dumps(order))
         (self.root / "step").write_text(START)
-        environment = {**os.environ, "PYTHONPATH": str(self.root / "src"), "PYTHONHASHSEED": "0"}
+        path = os.pathsep.join(str(self.root / name) for name in ("src", "tests"))
+        environment = {**os.environ, "PYTHONPATH": path, "PYTHONHASHSEED": "0"}
         environment |= {"PYTHONDONTWRITEBYTECODE": "", "TMPDIR": str(self.root / "tmp")}
         environment.setdefault("RAFT_VECTORS", str(self._vectors))
         with (self.root / "output").open("w") as output:
             process = subprocess.Popen(
-                [sys.executable, PROBE],
+                [sys.executable, "-m", "mutation.probe"],
                 cwd=self.root,
                 env=environment,
                 stdin=subprocess.DEVNULL,

@@ -33,6 +33,7 @@ if __name__ == "__main__":
     sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
 
 from coverage import Coverage  # noqa: E402
+from tracing import Arc, Arcs, Tracer  # noqa: E402
 
 from simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable  # noqa: E402
 
@@ -42,10 +43,6 @@ MEMORY = Path("/dev/shm")
 PACKAGES = ("raft", "member", "mvcc", "lease", "auth", "peer")
 RUN_SECONDS = 60.0
 
-Arc = tuple[int, int]
-"""A step from one line to another. A negative line is the way into or out of a function."""
-Arcs = dict[str, set[Arc]]
-"""By module, as in `raft/log.py`."""
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -107,13 +104,13 @@ def _fresh(seconds: float) -> Iterator[int]:
 
 def _simulate(seeds: Iterator[int], seconds: float, workers: int, arcs: Arcs) -> int:
     """Run each seed in a process of its own and add to `arcs`. Return how many failed."""
-    tracer = _trace()
+    tracer = Tracer(SOURCE, PACKAGES)
     import simulator.run  # noqa: F401
     from simulator.patches import install, prepare
 
     install()
     prepare()
-    _add(arcs, _traced(tracer))
+    _add(arcs, tracer.stop())
     ended: SimpleQueue[tuple[str, Arcs] | BaseException] = SimpleQueue()
     runs = failed = under_way = 0
     with tempfile.TemporaryDirectory(prefix="simulated-", dir=MEMORY if MEMORY.is_dir() else None) as place:
@@ -144,7 +141,7 @@ def _attempt(seed: int, seconds: float) -> tuple[str, Arcs]:
 
     from simulator.run import Run
 
-    tracer, run, failure = _trace(), None, ""
+    tracer, run, failure = Tracer(SOURCE, PACKAGES), None, ""
     try:
         run = Run(seed, seconds)
         run.go()
@@ -152,23 +149,10 @@ def _attempt(seed: int, seconds: float) -> tuple[str, Arcs]:
         failure = f"seed {seed} fails: {violation}"
     except Exception:
         failure = f"seed {seed} fails: {traceback.format_exc()}"
-    taken = _traced(tracer)
+    taken = tracer.stop()
     if run is not None:
         run.close()
     return failure, taken
-
-
-def _trace() -> Coverage:
-    include = [f"{SOURCE / package}/*" for package in PACKAGES]
-    tracer = Coverage(data_file=None, branch=True, config_file=False, include=include)
-    tracer.start()
-    return tracer
-
-
-def _traced(tracer: Coverage) -> Arcs:
-    tracer.stop()
-    data = tracer.get_data()
-    return {str(Path(file).relative_to(SOURCE)): set(data.arcs(file) or ()) for file in data.measured_files()}
 
 
 def _add(arcs: Arcs, more: Arcs) -> None:

@@ -11,9 +11,10 @@ from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 
 import pytest
-from coverage import Coverage
 
 sys.path.append(str(Path(__file__).parents[1]))
+
+from tracing import Tracer
 
 from simulator.coverage_report import SOURCE, TESTS, Module, analyse, excuse, load, report, save
 from simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable
@@ -48,10 +49,16 @@ def modules(tmp_path: Path) -> dict[str, Module]:
     file.parent.mkdir()
     file.write_text(TEXT)
     (file.parent / "counts.py").write_text("if __name__:\n    pass\n")
-    tracer = Coverage(data_file=None, branch=True, config_file=False, include=[str(file)])
-    with tracer.collect():
+    return traced(file)
+
+
+def traced(file: Path) -> dict[str, Module]:
+    tracer = Tracer(file.parents[1], [file.parent.name])
+    try:
         runpy.run_path(str(file))
-    return analyse(tmp_path, {GATE: set(tracer.get_data().arcs(str(file)) or ())})
+    finally:
+        arcs = tracer.stop()
+    return analyse(file.parents[1], arcs)
 
 
 def shares(lines: list[str]) -> list[list[str]]:
@@ -113,6 +120,32 @@ def test_a_wrong_entry_draws_a_complaint_and_excuses_nothing(
     assert shares(report(modules, ["member"], []))[0] == ["2/10", "2/10"]
 
 
+WAITING = """\
+import asyncio
+async def attempt():
+    try:
+        async with asyncio.timeout(0):
+            await asyncio.Event().wait()
+    except TimeoutError:
+        return False
+async def retry():
+    if not await attempt():
+        await asyncio.sleep(0)
+    if await attempt():
+        return
+asyncio.run(retry())
+"""
+
+
+def test_a_branch_after_a_handled_failure_counts(tmp_path: Path) -> None:
+    file = tmp_path.resolve() / GATE
+    file.parent.mkdir()
+    file.write_text(WAITING)
+    assert traced(file)[GATE].taken == {(9, 10), (11, -8)}
+    file.write_text(WAITING.replace("return False", "return True"))
+    assert traced(file)[GATE].taken == {(9, 11), (11, 12)}
+
+
 def test_earlier_data_is_kept_only_for_unchanged_modules(tmp_path: Path) -> None:
     save(tmp_path / "data", {"a.py": "1", "b.py": "2"}, {"a.py": {(1, 2)}, "b.py": {(3, 4)}})
     assert load(tmp_path / "data", {"a.py": "1", "b.py": "3"}) == {"a.py": {(1, 2)}}
@@ -130,6 +163,7 @@ def test_runs_are_traced_beside_compiled_modules_and_go_on_after_a_violation(
     for folder in (SOURCE, TESTS / "simulator", TESTS / "clusters"):
         copy = tmp_path / folder.relative_to(TESTS.parent)
         shutil.copytree(folder, copy, ignore=shutil.ignore_patterns("*.cpython-*.so"))
+    shutil.copy(TESTS / "tracing.py", tmp_path / "tests")
     (tmp_path / "src/pyetcd/raft" / f"log{EXTENSION_SUFFIXES[0]}").write_text("importing this fails")
     with (tmp_path / "tests/simulator/run.py").open("a") as run:
         run.write(
