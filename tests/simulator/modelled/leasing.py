@@ -92,7 +92,7 @@ class Leasing:
         call.check_header(told.header)
         if not told.grantedTTL:
             return
-        if told.grantedTTL < told.TTL or lease.ttl_seconds not in (0, told.grantedTTL):
+        if lease.ttl_seconds not in (0, told.grantedTTL):  # the time left may be more, under a new leader
             raise Violation(f"{call} was asked for {lease} and answered {text(told)}")
         last = (await judge.ask(RangeRequest(key=PREFIX))).header.revision
         judge.chronicle.once(last, partial(self._check_keys, call, told, range(first, last + 1)))
