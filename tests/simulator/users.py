@@ -31,6 +31,8 @@ from pyetcd.proto.rpc_pb2 import (
     DeleteRangeResponse,
     LeaseGrantRequest,
     LeaseGrantResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
     PutRequest,
     PutResponse,
     RequestOp,
@@ -65,6 +67,7 @@ class Users:
         own = Permission(permType=Permission.READWRITE, key=key, range_end=end)
         steps: tuple[tuple[str, Message, type[Message]], ...] = (
             ("UserAdd", AuthUserAddRequest(name="root", password="r"), AuthUserAddResponse),
+            ("RoleAdd", AuthRoleAddRequest(name="root"), AuthRoleAddResponse),
             ("UserGrantRole", AuthUserGrantRoleRequest(user="root", role="root"), AuthUserGrantRoleResponse),
             ("UserAdd", AuthUserAddRequest(name="somebody", password="s"), AuthUserAddResponse),
             ("RoleAdd", AuthRoleAddRequest(name="some"), AuthRoleAddResponse),
@@ -124,9 +127,10 @@ class Users:
         user = await self.log_in("somebody")
         path = "/etcdserverpb.Lease/LeaseGrant"
         lease = (await unary(around, address, path, LeaseGrantRequest(TTL=5), LeaseGrantResponse, 2.0)).ID
+        step = self._random.choice((1, 10))  # between the keys on the lease
         for first in range(0, SHARED_KEYS, 12):
             puts = [
-                PutRequest(key=SHARED + b"%04d" % key, lease=lease if key % 10 == 0 else 0)
+                PutRequest(key=SHARED + b"%04d" % key, lease=lease if key % step == 0 else 0)
                 for key in range(first, first + 12)
             ]
             request = TxnRequest(success=[RequestOp(request_put=put) for put in puts])
@@ -135,6 +139,7 @@ class Users:
         deleting = asyncio.gather(
             unary(around, address, KV + "DeleteRange", delete, DeleteRangeResponse, 3.0),
             *(self._put(address, user, lease, number) for number in range(5)),
+            self._list(address, user, lease),
             return_exceptions=True,
         )
         await deleting
@@ -143,6 +148,11 @@ class Users:
         await asyncio.sleep(0.002 * number * self._random.random())
         request = PutRequest(key=OWN + b"%d" % number, value=b"%d" % lease, lease=lease)
         await unary(self._around, address, KV + "Put", request, PutResponse, 3.0, user)
+
+    async def _list(self, address: str, user: Headers, lease: int) -> None:
+        await asyncio.sleep(0.01 * self._random.random())
+        request, path = LeaseTimeToLiveRequest(ID=lease, keys=True), "/etcdserverpb.Lease/LeaseTimeToLive"
+        await unary(self._around, address, path, request, LeaseTimeToLiveResponse, 3.0, user)
 
     async def _change_role(self) -> None:
         """Grant read permission for another key, then revoke it."""

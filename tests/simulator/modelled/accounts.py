@@ -18,7 +18,7 @@ Span = tuple[bytes, bytes]
 """A key and a range end, as in a request."""
 Permissions = Mapping[Span, int]
 
-BEYOND = b"\xff" * 8  # follows all keys
+BEYOND = b"\xff"  # follows all keys
 
 
 @dataclass(slots=True)

@@ -59,6 +59,7 @@ class Call:
         self.stream.call.on_opened = self._opened
         self._around = around
         self._is_root = not metadata
+        self._paused_until = 0.0
 
     def __str__(self) -> str:
         return f"at {self.sent_at:.4f} {self.machine.name}"
@@ -84,6 +85,13 @@ class Call:
             if error.code == UNAUTHENTICATED and self._is_root:
                 self._around.metadata = ()  # makes `Users` log in again
             raise
+
+    def dawdle(self, seconds: float) -> None:
+        """Read nothing for so long, unless a pause is under way."""
+        if self._paused_until <= self._around.world.now:
+            self._paused_until = self._around.world.now + seconds
+            self.stream.call.pause()
+            self._around.loop.call_later(seconds, self.stream.call.resume)
 
     def close(self) -> None:
         self.stream.call.on_opened = None

@@ -25,7 +25,7 @@ from simulator.modelled.judge import Judge
 from simulator.modelled.store import COMPARED, NO_END, Request
 
 LARGE, FEW, MANY, PODS = (PREFIX + name for name in (b"big/", b"few/", b"many/", b"pods/"))
-FEW_KEYS = 8
+FEW_KEYS = (*(FEW + b"%d" % number for number in range(7)), FEW + b"1\0", FEW + b"\xff" * 130)
 SMALL_VALUE_BYTES = 2000
 UNKNOWN_LEASE = 7
 FIELDS = {
@@ -61,7 +61,7 @@ class Drawing:
 
     def key(self) -> bytes:
         if self.chance(0.7):
-            return FEW + b"%d" % self.choice.randrange(FEW_KEYS)
+            return self.choice.choice(FEW_KEYS)
         return self.one_of_many(self.choice.randrange(self.many_keys))
 
     def one_of_many(self, number: int) -> bytes:
@@ -151,6 +151,8 @@ class Drawing:
         field = COMPARED[compare.target]
         value = getattr(self._some_version(key if self.chance(0.7) else self.key()), field)
         setattr(compare, field, value if field == "value" else value + self.choice.choice((-1, 0, 0, 0, 1)))
+        if self.chance(0.04):  # etcd takes what it does not know
+            setattr(compare, self.choice.choice(("target", "result")), 9)
         return compare
 
     def txn(self, is_read_only: bool = False, depth: int = 0) -> TxnRequest:

@@ -6,13 +6,19 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from history import Violation
+
+from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
+    CompactionRequest,
+    CompactionResponse,
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
     TxnRequest,
 )
-from simulator.modelled.calls import Call, together
+from simulator.client import CallFailed
+from simulator.modelled.calls import KV, Call, exchange, together
 from simulator.modelled.causes import PREFIX
 from simulator.modelled.drawing import LARGE, MANY, SMALL_VALUE_BYTES, Drawing, branch, end_of
 from simulator.modelled.judge import Judge
@@ -62,8 +68,7 @@ class Loads:
 
     def _dawdle(self, call: Call) -> None:
         if self._draw.chance(0.2):
-            call.stream.call.pause()
-            self._judge.around.loop.call_later(self._choice.random(), call.stream.call.resume)
+            call.dawdle(self._choice.random())
 
     async def come_and_go(self) -> None:
         """Write hundreds of keys, and delete them at once while other requests concern them."""
@@ -84,6 +89,7 @@ class Loads:
             if lease is None or draw.chance(0.3)
             else self._leasing.revoke(lease),
             *(self._soon(request()) for request in others),
+            *(self._stream_old(pause) for pause in (0.002, 0.01, 0.05) if draw.chance(0.3)),
             *([self._leasing.look_up(lease)] if lease is not None else []),
             self._compact(),
         )
@@ -91,6 +97,13 @@ class Loads:
     async def _soon(self, request: Request) -> None:
         await asyncio.sleep(self._choice.choice((0.0, 0.001, 0.01)) * self._choice.random())
         await self._judge.ask(request)
+
+    async def _stream_old(self, pause_seconds: float) -> None:
+        """Stream the many keys at a revision that is about to be compacted."""
+        request = RangeRequest(key=MANY, range_end=end_of(MANY), revision=self._judge.chronicle.newest)
+        request.limit, request.count_only = self._choice.choice((0, 0, -1, 5)), self._draw.chance(0.2)
+        await asyncio.sleep(pause_seconds * self._choice.random())
+        await self._judge.stream(request, self._dawdle)
 
     async def _fill(self, lease: int) -> None:
         draw, machine = self._draw, self._judge.any_machine()
@@ -116,6 +129,16 @@ class Loads:
         request = RangeRequest(key=LARGE, range_end=end_of(LARGE), keys_only=draw.chance(0.3))
         await together(judge.ask(request) if draw.chance(0.5) else judge.stream(request, self._dawdle))
         await judge.ask(DeleteRangeRequest(key=LARGE, range_end=end_of(LARGE), prev_kv=draw.chance(0.3)))
+
+    async def compact_wrongly(self) -> None:
+        judge = self._judge
+        revision, due = self._choice.choice(((1 << 50, errors.FUTURE_REVISION), (-1, errors.COMPACTED)))
+        request = CompactionRequest(revision=revision, physical=self._draw.chance(0.5))
+        call, told = await exchange(
+            judge.around, judge.any_machine(), KV + "Compact", request, CompactionResponse
+        )
+        if not isinstance(told, CallFailed) or told.message != due.message:
+            raise Violation(f"{call} was asked to compact revision {revision} and answered {told}")
 
     async def clear(self) -> None:
         """Delete all our keys."""

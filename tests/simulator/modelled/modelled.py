@@ -71,7 +71,7 @@ class Modelled:
         ]
         others: list[list[tuple[Round, float]]] = [
             [(loads.large, 5.0), (watching.large, 0.5)],
-            [(loads.read, 0.2)],
+            [(loads.read, 0.2), (loads.compact_wrongly, 10.0)],
             [(Hashes(judge, draw).ask, 3.0)],
             [(partial(evict, machines, choice), 1.0)],
             [(watching.come_and_go, 0.3), (watching.come_and_go, 0.3)],

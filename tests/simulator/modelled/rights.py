@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from history import Violation
 
 from pyetcd.proto import errors, rpc_pb2
-from pyetcd.proto.auth_pb2 import Permission
+from pyetcd.proto.auth_pb2 import Permission, UserAddOptions
 from pyetcd.proto.errors import KnownError
 from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, TxnRequest
 from simulator.client import CallFailed
@@ -47,21 +47,44 @@ Mistake = tuple[str, dict[str, Any], type[KnownError]]
 
 
 class Rights:
-    """Use it only while authentication is on."""
+    """Authentication must be on. Now and then it is turned off for a moment."""
 
     def __init__(self, judge: Judge, draw: Drawing) -> None:
         self._judge = judge
         self._draw = draw
         self._choice = draw.choice
         self._numbers = count()
+        self._is_on = True
+        self._may_go_off = False  # a request to disable authentication has got no response
 
     async def change(self) -> None:
         """One round. Raises CallFailed."""
-        name, choice = f"user-{self._judge.store.first}-{next(self._numbers)}", self._choice
+        if self._is_on and self._draw.chance(0.05):
+            self._is_on, self._may_go_off = False, True
+            await self._ask("AuthDisable")
+            self._may_go_off = False
+            await self._ask("Authenticate", (), errors.AUTH_NOT_ENABLED, name="root", password=PASSWORD)
+        if not self._is_on or self._draw.chance(0.1):
+            await self._ask("AuthEnable")
+            self._is_on = True
+        if not self._may_go_off:
+            name = f"user-{self._judge.store.first}-{next(self._numbers)}".ljust(
+                self._choice.choice((0, 0, 150)), "-"
+            )
+            await (self._without_password if self._draw.chance(0.1) else self._with_changes)(name)
+
+    async def _without_password(self, name: str) -> None:
+        await self._ask("UserAdd", name=name, options=UserAddOptions(no_password=True))
+        await self._ask("UserChangePassword", name=name, password=PASSWORD)
+        await self._ask("UserDelete", name=name)
+
+    async def _with_changes(self, name: str) -> None:
+        choice = self._choice
         await self._ask("UserAdd", name=name, password=PASSWORD)
         await self._ask("RoleAdd", name=name)
-        await self._ask("UserGrantRole", user=name, role=name)
-        token = (await self._ask("Authenticate", name=name, password=PASSWORD)).token
+        for _ in range(choice.choice((1, 1, 2))):
+            await self._ask("UserGrantRole", user=name, role=name)
+            token = (await self._ask("Authenticate", name=name, password=PASSWORD)).token
         account = Account(self._judge.causes, (("token", token),))
         permissions: dict[Span, int] = {}
         has_role = True
@@ -137,6 +160,8 @@ class Rights:
         elif kind == 2:
             users, roles = (await self._ask("UserList")).users, (await self._ask("RoleList")).roles
             _expect(f"the listings of {name}", (list(users).count(name), list(roles).count(name)), (1, 1))
+            everything = Permission(permType=Permission.READWRITE, range_end=NO_END)
+            _expect("root's permissions", list((await self._ask("RoleGet", role="root")).perm), [everything])
             _expect("the status", (await self._ask("AuthStatus", user)).enabled, True)
         elif kind == 3:
             method, fields = self._choice.choice(
@@ -169,6 +194,7 @@ def _mistakes(name: str) -> Iterator[Mistake]:
     yield "UserAdd", {"name": name, "password": PASSWORD}, errors.USER_ALREADY_EXISTS
     yield "RoleAdd", {"name": name}, errors.ROLE_ALREADY_EXISTS
     yield "RoleAdd", {}, errors.ROLE_EMPTY
+    yield "UserDelete", {"name": "nobody"}, errors.USER_NOT_FOUND
     yield "UserGet", {"name": "nobody"}, errors.USER_NOT_FOUND
     yield "UserGrantRole", {"user": name, "role": "none"}, errors.ROLE_NOT_FOUND
     yield "UserRevokeRole", {"name": name, "role": "root"}, errors.ROLE_NOT_GRANTED

@@ -136,7 +136,12 @@ class Execution:
         kvs = self._store.range(compare.key, compare.range_end, self._revision)
         if not kvs and compare.target == Compare.VALUE:
             return False
-        field, relation = COMPARED[compare.target], RELATIONS[compare.result]
+        if compare.result >= len(RELATIONS):
+            return True
+        relation = RELATIONS[compare.result]
+        if compare.target >= len(COMPARED):
+            return relation(0, 0)
+        field = COMPARED[compare.target]
         return all(relation(getattr(kv, field), getattr(compare, field)) for kv in kvs or [KeyValue()])
 
     def _branch(self, request: TxnRequest) -> tuple[bool, list[Request]]:

@@ -23,6 +23,7 @@ from simulator.modelled.judge import Judge
 from simulator.modelled.watch_judge import WatchJudge
 
 WATCHERS_MAX = 8  # on a stream whose watchers come and go
+REFUSALS = 100
 LOOK_SECONDS = 0.1
 PROGRESS = WatchRequest(progress_request=WatchProgressRequest())
 
@@ -111,15 +112,16 @@ class Watching:
 
     async def read_slowly(self) -> None:
         """Stop reading now and then, for a moment or for seconds."""
-        stream, longest = self.open(), self._choice.choice((0.1, 0.5, 5.0))
+        stream, longest = self.open(), self._choice.choice((0.1, 0.5, 10.0))
         for _ in range(4):
             stream.create(self._draw.watch())
 
         def act() -> None:
-            wire = stream.call.stream.call
-            wire.pause()
-            self._judge.around.loop.call_later(longest * self._choice.random(), wire.resume)
+            stream.call.dawdle(longest * self._choice.random())
             self._change(stream)
+            if self._draw.chance(0.02):  # the member cuts off a client that asks on, and reads no answers
+                for _ in range(REFUSALS):
+                    stream.create(WatchCreateRequest(start_revision=-1))
 
         await self.keep(stream, act, 1.0)
 
@@ -137,10 +139,8 @@ class Watching:
         )
 
     def _stir(self, stream: WatchStream) -> None:
-        wire = stream.call.stream.call
         if self._draw.chance(0.1):
-            wire.pause()
-            self._judge.around.loop.call_later(self._choice.random(), wire.resume)
+            stream.call.dawdle(self._choice.random())
         if self._draw.chance(0.1):
             stream.cancel(self._choice.randrange(4))
         stream.send(PROGRESS)
