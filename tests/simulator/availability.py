@@ -63,7 +63,7 @@ class Availability:
         ids = {machine.member_id for machine in able}
         has_majority = all(2 * len(ids & set(voters)) > len(voters) for voters in map(_voters, lists))
         leader = cluster.leader()
-        is_dragged = leader is not None and leader.is_starved  # it may lead on, as slowly as it runs
+        is_dragged = leader is not None and leader.drags
         return able if has_majority and cluster.network.is_sound and not is_dragged else []
 
     async def _probe(self) -> None:

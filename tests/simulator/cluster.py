@@ -7,7 +7,9 @@ applied the most, and checks the rules that must hold at every moment.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from history import Violation
 
@@ -32,7 +34,7 @@ class Cluster:
     same list, so that clients can hold it.
     """
 
-    def __init__(self, world: World, root: Path, size: int, settings: dict[str, object]) -> None:
+    def __init__(self, world: World, root: Path, size: int, settings: dict[str, Any]) -> None:
         self.world = world
         self.network = Network(world)
         self.settings = settings
@@ -52,19 +54,26 @@ class Cluster:
         self.is_lulled = False  # nobody writes
         self.is_abandoned = False  # between a disaster and the recovery
         self.changed_at = -1e9  # when a change was last asked for
-        self.on_change: list[Callable[[], object]] = []  # each is called once, as the next is asked for
+        self.awaited: dict[str, list[Callable[[Machine | None], object]]] = {}  # see `announce`
         self.on_retired: Callable[[Machine], object] = lambda machine: None
         self._roster_index = 0
         self._leaders: dict[int, int] = {}  # by term
         for machine in self.pool:
             machine.on_line = self.journal.add
             machine.on_exit = self._restart
+            machine.disk.on_received = partial(self.announce, "snapshot", machine)
             machine.is_out = machine not in self.machines
 
     @property
     def slowness(self) -> float:
-        """The factor by which a long election timeout stretches every bound in time."""
-        return max(1.0, float(self.settings.get("election_timeout_ms", 1000)) / 1000)  # type: ignore[arg-type]
+        """The factor by which slow elections stretch every bound in time. Without pre-votes, a candidate that
+        cannot win keeps resetting the timers of those that can."""
+        rounds = 1 if self.settings.get("pre_vote", True) else 3
+        return rounds * max(1.0, self.election_seconds)
+
+    @property
+    def election_seconds(self) -> float:
+        return self.settings.get("election_timeout_ms", 1000) / 1000
 
     # Starting and clearing machines
 
@@ -92,10 +101,11 @@ class Cluster:
         machine.empty()
         machine.power_back()
         machine.member_id, machine.is_out = id, False
-        machine.settings = {"initial_cluster": self.initial_cluster(), "initial_cluster_state": "existing"}
+        machine.settings = self._joining()
         if machine not in self.machines:
             self.machines.append(machine)
         self.start(machine)
+        self.announce("join", machine)
 
     def retire(self, machine: Machine) -> None:
         """Clear the machine of a member that has been removed."""
@@ -108,6 +118,9 @@ class Cluster:
             self.machines.remove(machine)
             self.on_retired(machine)
 
+    def _joining(self) -> dict[str, object]:
+        return {"initial_cluster": self.initial_cluster(), "initial_cluster_state": "existing"}
+
     def initial_cluster(self) -> str:
         return ",".join(f"{each.name}={each.peer_url}" for each in self.pool if self.listed(each) is not None)
 
@@ -116,6 +129,7 @@ class Cluster:
         self.machines[:] = machines
         self.roster, self.removed, self._roster_index, self.lost = (), frozenset(), 0, None
         self._leaders.clear()
+        self.journal.is_damaged = False
         self.first_settings = {}
         for machine in self.pool:
             machine.member_id, machine.is_out, machine.is_removed = 0, machine not in machines, False
@@ -148,6 +162,8 @@ class Cluster:
         machine.empty()
         machine.disk.put_back(image)
         machine.has_lost_data = True
+        if machine.settings["initial_cluster"] != self.initial_cluster():  # else it would found a cluster
+            machine.settings = self._joining()
 
     # What is known
 
@@ -190,9 +206,12 @@ class Cluster:
     def changing(self) -> None:
         """Note that a change of the membership is being asked for."""
         self.changed_at = self.world.now
-        waiting, self.on_change = self.on_change, []
-        for call in waiting:
-            call()
+        self.announce("change", None)
+
+    def announce(self, moment: str, machine: Machine | None) -> None:
+        """Call, once each, those that wait for a "change", a "join" or a "snapshot" at any machine."""
+        for call in self.awaited.pop(moment, ()):
+            call(machine)
 
     # Time and healing
 
@@ -208,7 +227,7 @@ class Cluster:
     def heal(self) -> None:
         """Repair all links and disks, and start all members."""
         self.network.heal()
-        self.on_change = []
+        self.awaited = {}
         self.is_lulled = False
         for machine in self.pool:
             machine.heal()

@@ -1,5 +1,5 @@
-"""Rebuilds a cluster that has lost its quorum, as the manual describes: with `--force-new-cluster` on a
-survivor, or from a snapshot.
+"""Rebuilds a cluster that has lost its quorum or found damaged data, as the manual describes: with
+`--force-new-cluster` on a survivor, or from a snapshot.
 
 Both may lose acknowledged writes, which the other loads would report. So a disaster comes before them, after
 a short life of the cluster with a load of its own. The check is that the new cluster has exactly the writes
@@ -9,6 +9,7 @@ up to the revision that the survivor or the snapshot had.
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
@@ -29,6 +30,7 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage.files import OsFiles
 from simulator.client import CallFailed, Stream, unary
 from simulator.cluster import START_SECONDS, Cluster
+from simulator.damage import DETECTORS, Damage
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
@@ -40,7 +42,7 @@ T = TypeVar("T")
 
 
 class Disaster:
-    """Run `write` first. Then `force` or `restore` raise Violation unless the cluster recovers."""
+    """Run `write` first. Then `force`, `restore` or `damage` raise Violation unless the cluster recovers."""
 
     def __init__(self, around: Surroundings, cluster: Cluster) -> None:
         self._around = around
@@ -50,9 +52,11 @@ class Disaster:
         self.is_stopped = False
 
     @staticmethod
-    def settings_before(choose: Callable[[Sequence[tuple[str, str]]], tuple[str, str]]) -> dict[str, object]:
+    def settings_before(disaster: str, choice: random.Random) -> dict[str, object]:
         """Flags for the life before the disaster. Only that has no watcher that must see every revision."""
-        mode, retention = choose(COMPACTIONS)
+        if disaster == "damage":
+            return choice.choice(DETECTORS)
+        mode, retention = choice.choice(COMPACTIONS)
         return {"auto_compaction_mode": mode, "auto_compaction_retention": retention}
 
     async def write(self) -> None:
@@ -107,7 +111,7 @@ class Disaster:
             members = [each for each in cluster.machines if each.is_ready and each is not cluster.lost]
             return [each for each in members if cluster.listed(each) is not None and not each.is_ending]
 
-        await self._until(lambda: bool(candidates()) and not cluster.is_changing, "no member serves")
+        await self._until(lambda: bool(candidates()), "no member serves")
         return self._random.choice(candidates())
 
     async def _has_forgotten(self, survivor: Machine) -> bool:
@@ -134,9 +138,17 @@ class Disaster:
 
     # A snapshot
 
+    async def damage(self) -> None:
+        """Save a snapshot, damage a member until that is noticed, and restore the snapshot."""
+        saved = await self._insist(self._snapshot, "saving a snapshot")
+        await Damage(self._around, self._cluster).until_noticed()
+        await self._restore(*saved)
+
     async def restore(self) -> None:
+        await self._restore(*await self._insist(self._snapshot, "saving a snapshot"))
+
+    async def _restore(self, revision: int, snapshot: bytes) -> None:
         cluster = self._cluster
-        revision, snapshot = await self._insist(self._snapshot, "saving a snapshot")
         await asyncio.sleep(self._random.random())
         self._lose_all_but(None)
         await asyncio.sleep(1.0)

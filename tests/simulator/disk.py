@@ -67,6 +67,7 @@ class Disk:
         self.sync_seconds: Callable[[], float] = _quick
         self.cut_after = -1  # changes; -1: never
         self.on_cut: Callable[[], object] = lambda: None
+        self.on_received: Callable[[], object] = lambda: None  # a leader's database has got its name
         self.locks: dict[str, SimulatedFiles] = {}  # by path; an mmap would hold a real lock too long
         self.map_type: type[Map] = WarmMap
         self.is_full = False
@@ -361,6 +362,8 @@ class SimulatedFiles(OsFiles):
                 os.rename(replaced, f"{directory}/{new_name}")
 
         disk.renamed(above, undo)
+        if new_name.endswith(".snap.db"):
+            disk.on_received()
 
     def unlink(self, path: str) -> None:
         self._step()

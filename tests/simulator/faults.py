@@ -2,14 +2,14 @@
 
 A schedule is plain data, made before the run, so that a failure can be replayed with fewer faults
 (`shrinking`). Faults may overlap, and each is undone after its duration. Some are aimed: they hit whoever
-leads, or wait for the next change of the membership.
+leads, or wait for a delicate moment.
 """
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
 
@@ -21,6 +21,7 @@ from simulator.surroundings import Surroundings
 
 GAPS_SECONDS = (1.5, 2.5, 2.5, 8.0)  # mean time between faults; each run picks one
 LENGTH_SECONDS = 4.0  # on average
+MOMENTS = ("change", "change", "join", "snapshot")
 LEADER = -1  # among a fault's machines
 
 
@@ -34,7 +35,7 @@ class Fault:
     machines: tuple[int, ...]
     seconds: float
     amount: float
-    awaits_change: bool = False
+    moment: str = ""  # for which it waits, from `at` on; the machine that has it is the victim
 
 
 class Faults:
@@ -54,11 +55,7 @@ class Faults:
         self._operator = operator
         self._is_on = True
         for fault in schedule:
-            strike = partial(self._strike, fault)
-            if fault.awaits_change:
-                late = partial(cluster.world.after, fault.amount / 100, strike)
-                strike = partial(self._at_next_change, late)
-            cluster.world.after(fault.at - begin, strike)
+            cluster.world.after(fault.at - begin, self._await if fault.moment else self._strike, fault)
 
     def stop(self) -> None:
         """End all faults, and start all members."""
@@ -66,9 +63,17 @@ class Faults:
         self._clients.resume()
         self._cluster.heal()
 
-    def _at_next_change(self, call: Callable[[], object]) -> None:
+    def _await(self, fault: Fault) -> None:
+        cluster = self._cluster
+
+        def has_come(machine: Machine | None) -> None:
+            first = () if machine is None else (cluster.pool.index(machine),)
+            cluster.world.after(
+                fault.amount / 100, self._strike, replace(fault, machines=first + fault.machines)
+            )
+
         if self._is_on:
-            self._cluster.on_change.append(call)
+            cluster.awaited.setdefault(fault.moment, []).append(has_come)
 
     def _strike(self, fault: Fault) -> None:
         cluster = self._cluster
@@ -164,8 +169,7 @@ class Faults:
             return
         pause, burst = 0.3 + fault.amount / 8, 0.02 + fault.seconds % 0.1
         end = cluster.world.now + 10 + 3 * fault.seconds
-        election_seconds = float(cluster.settings["election_timeout_ms"]) / 1000  # type: ignore[arg-type]
-        machine.stutters, machine.is_starved = True, 2 * pause > election_seconds
+        machine.stutters, machine.is_starved = True, 2 * pause > cluster.election_seconds
 
         def hold() -> None:
             if cluster.world.now > end:
@@ -185,6 +189,19 @@ class Faults:
         if not machine.stutters:
             machine.starve(10 ** (-3.5 + 1.8 * fault.amount))
             self._after(2 * fault.seconds, lambda: machine.stutters or machine.starve(0.0))
+
+    def stall(self, fault: Fault) -> None:
+        """One entry takes seconds to apply, as one does that waits for pages of a large database."""
+        machine = self._victim(fault)
+        machine.stall_applying()
+        self._after(2 * fault.seconds, machine.apply_again)
+
+    def fall_behind(self, fault: Fault) -> None:
+        """An overloaded machine first stalls, and then drops off the network for a while."""
+        machine, half = self._victim(fault), replace(fault, seconds=1 + fault.seconds)
+        machine.stall_applying()
+        self._after(1 + fault.amount, partial(self._cut, half, [machine.name]))
+        self._after(3 + fault.amount + fault.seconds, machine.apply_again)
 
     # Clients and operators
 
@@ -209,7 +226,7 @@ class Faults:
         if leader is None or target is None or target.around is None:
             return
         target.around.suspend()
-        self._after(fault.seconds + 2 * cluster.slowness, target.around.resume)
+        self._after(fault.seconds + 2 * cluster.election_seconds, target.around.resume)
         request, path = MoveLeaderRequest(targetID=target.member_id), "/etcdserverpb.Maintenance/MoveLeader"
         for at in range(1 + int(fault.seconds / 0.6)):
             self._after(0.6 * at, partial(Stream, self._operator, leader.client_address, path, (), request))
@@ -312,6 +329,8 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "disk rolled back": (3, Faults.roll_disk_back),
     "stutters": (4, Faults.stutter),
     "starved": (8, Faults.starve),
+    "applying stalls": (6, Faults.stall),
+    "falls behind": (6, Faults.fall_behind),
     "lull": (3, Faults.lull),
     "leader moved in vain": (6, Faults.move_in_vain),
     "clock set": (2, Faults.set_clock),
@@ -337,12 +356,13 @@ def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[
     kinds = [kind for kind in KINDS if has_fsync or not kind.startswith("power")]
     kinds = rnd.sample(kinds, min(len(kinds), rnd.choice((2, 3, 5, 8, 12, len(kinds)))))
     weights = [KINDS[kind][0] for kind in kinds]
-    at_leaders, at_changes, in_bursts = (rnd.choice((0.0, 0.2, 0.6)) for _ in range(3))
+    at_leaders, at_moments, in_bursts = (rnd.choice((0.0, 0.2, 0.6)) for _ in range(3))
     schedule: list[Fault] = []
     at, gap = 0.0, rnd.choice(GAPS_SECONDS)
     while (at := at + rnd.expovariate(1 / (0.3 if rnd.random() < in_bursts else gap))) < seconds:
         [kind] = rnd.choices(kinds, weights)
         places = (LEADER,) * (rnd.random() < at_leaders) + tuple(rnd.sample(range(MACHINES), MACHINES))
         length, amount = rnd.expovariate(1 / LENGTH_SECONDS), rnd.random()
-        schedule.append(Fault(at, kind, places, length, amount, rnd.random() < at_changes))
+        moment = rnd.choice(MOMENTS) if rnd.random() < at_moments else ""
+        schedule.append(Fault(at, kind, places, length, amount, moment))
     return schedule

@@ -27,6 +27,7 @@ OF_JOINING = (  # the peers are out of reach, lag behind, or are being downgrade
     b"error validating peerURLs",
     b"incompatible with current running cluster",
 )
+OF_DAMAGE = b"compaction hash mismatch", b"found data inconsistency"
 NOISE = (
     "closed TCP ",
     "dropped internal Raft message ",
@@ -50,6 +51,7 @@ class Journal:
         self.lines: list[tuple[float, str, int, bytes]] = []
         self.faults: list[str] = []
         self.doubtful_changes = 0
+        self.is_damaged = False  # a member's data has been spoiled
         self._refused: dict[int, str] = {}  # the first line about each refused change, by its index
         self._unexplained: list[str] = []
 
@@ -71,6 +73,8 @@ class Journal:
     def _is_explained(self, machine: Machine, line: bytes) -> bool:
         if any(text in line for text in OF_DISKS):
             return self._world.now < machine.disk_fails_until + LATE_ERROR_SECONDS
+        if self.is_damaged and any(text in line for text in OF_DAMAGE):
+            return True
         if machine.has_lost_data and any(text in line for text in (*OF_LOST_DATA, HAS_SERVED)):
             return True
         return "initial_cluster_state" in machine.settings and any(text in line for text in OF_JOINING)

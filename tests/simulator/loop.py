@@ -221,6 +221,11 @@ class Loop:
         """Block the loop for `seconds`."""
         self._free_at = max(self._free_at, self._world.now) + seconds
 
+    @property
+    def is_held_up(self) -> bool:
+        """Whether it is still in a step that takes more than a moment."""
+        return self._free_at > self._world.now + 0.1
+
     def suspend(self) -> None:
         self.suspended = True
 

@@ -18,6 +18,7 @@ from pyetcd.cluster.membership import MEMBERS
 from pyetcd.cluster.urls import parse_urls
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.raft import Entry
 from simulator.disk import Disk
 from simulator.loop import TURN_SECONDS
 from simulator.network import Network
@@ -66,6 +67,7 @@ class Machine:
         self.on_exit: Callable[[Machine], object] = lambda machine: None  # requests a restart
         self.on_line: Callable[[Machine, int, bytes], object] = lambda machine, level, line: None
         self._step_seconds = 0.0
+        self._stalled: Callable[[], None] | None = None  # ends the stall of applying
         self._lost: list[tuple[object, object]] = []
         self._end: Callable[[int], None] | None = None
 
@@ -106,7 +108,7 @@ class Machine:
         return (
             around is not None
             and self.is_ready
-            and not (self.is_ending or self.is_starved)
+            and not (self.is_ending or self.is_starved or self._stalled is not None or around.loop.is_held_up)
             and (self.stutters or not around.loop.suspended)
             and not (disk.is_full or disk.is_broken or disk.hangs)
             and disk.cut_after < 0
@@ -214,6 +216,7 @@ class Machine:
         disk.be_quick()
         self.disk_fails_until = min(self.disk_fails_until, self.world.now)
         self.starve(0.0)
+        self.apply_again()
         if self.around is None:
             self.power_back()
         elif self.around.loop.suspended:
@@ -224,6 +227,35 @@ class Machine:
         self.is_starved, self._step_seconds = bool(step_seconds), step_seconds
         if self.around is not None:
             self.around.loop.step_seconds = step_seconds
+
+    def stall_applying(self) -> None:
+        """Let the next entry take until `apply_again`, while the log goes on."""
+        if self.member is None or self.around is None or self._stalled is not None:
+            return
+        consensus, loop = self.member.consensus, self.around.loop
+        apply, is_held = consensus._apply, False
+
+        def apply_slowly(entry: Entry) -> bool:
+            nonlocal is_held
+            is_held = apply(entry)
+            return False
+
+        def end() -> None:
+            consensus._apply = apply
+            if is_held:
+                loop.call_soon(consensus.resume)
+
+        consensus._apply, self._stalled = apply_slowly, end
+
+    def apply_again(self) -> None:
+        end, self._stalled = self._stalled, None
+        if end is not None:
+            end()
+
+    @property
+    def drags(self) -> bool:
+        """Whether it may lead on, as slowly as it runs."""
+        return self.is_starved or self._stalled is not None
 
     def power_back(self) -> None:
         """Restore the power, which resets the connections left from before."""
@@ -239,7 +271,7 @@ class Machine:
 
     def _gone(self) -> Surroundings | None:
         around, self.around = self.around, None
-        self._end = self.member = None
+        self._end = self.member = self._stalled = None
         self.is_ready = False
         if around is not None:
             self.uptime = around.loop.time()

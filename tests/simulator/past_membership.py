@@ -41,7 +41,8 @@ async def snapshot_over_waiting_changes(stage: Stage) -> None:
     slow = stage.others(leader)[0]
     assert slow.member is not None
     consensus = slow.member.consensus
-    consensus._busy = True  # as if an entry took very long
+    slow.stall_applying()
+    await stage.put(leader, b"key")
     learner = await joined(stage, leader, stage.cluster.pool[3])
     links = stage.cut_off(slow)
     await stage.ask(leader, MEMBERS + "Promote", MemberPromoteRequest(ID=learner), MemberPromoteResponse)
@@ -50,8 +51,7 @@ async def snapshot_over_waiting_changes(stage: Stage) -> None:
         await stage.put(leader, b"key")
     stage.heal(slow, links)
     await stage.until(lambda: bool(consensus.node.restoring_index), "no snapshot comes")
-    assert slow.around is not None
-    slow.around.loop.call_soon(consensus.resume)
+    slow.apply_again()
     await stage.all_alike()
     assert slow.member.consensus is consensus
     assert len(consensus.node.config.conf_state().voters) == 4
@@ -64,7 +64,8 @@ async def reads_beside_a_learner(stage: Stage) -> None:
     learner = stage.machines[1].member
     assert voter.member is not None
     assert learner is not None
-    voter.member.consensus._busy = True  # as if an entry took very long
+    voter.stall_applying()
+    await stage.put(voter, b"last")
     await failure_of(stage.put(voter, b"key", seconds=0.5))
     assert learner.store.revision > voter.member.store.revision
     assert await failure_of(stage.get(voter, b"key")), "it has answered without the key"

@@ -26,6 +26,8 @@ LOADS = {  # with the share of the runs that have each
     "upkeep": 0.8,
     "users": 0.25,
     "membership": 0.65,
+    "strays": 0.2,
+    "mistakes": 0.1,
 }
 PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
@@ -77,7 +79,8 @@ def _listed(values: Mapping[str, object]) -> str:
 def draw(seed: int, seconds: float) -> Plan:
     """Return the plan of a run that lasts `seconds`."""
     choice = random.Random(seed)
-    settings = _settings(choice)
+    disaster = choice.choice(("",) * 9 + ("force", "force", "restore", "damage"))
+    settings = _settings(choice, may_archive=disaster != "damage")
     value_bytes_max = choice.choice((20, 500, 500, 500, 20_000, settings["max_request_bytes"]))
     has_quotas = value_bytes_max <= 500 and choice.random() < 0.3
     return Plan(
@@ -90,7 +93,7 @@ def draw(seed: int, seconds: float) -> Plan:
         loads=frozenset(name for name, share in LOADS.items() if choice.random() < share),
         pace=choice.choice(PACES),
         value_bytes_max=value_bytes_max,
-        disaster=choice.choice(("", "", "", "", "", "", "force", "restore")),
+        disaster=disaster,
         schedule=faults.schedule_of(choice, seconds, has_fsync=not settings["unsafe_no_fsync"]),
     )
 
@@ -99,7 +102,7 @@ def _usually(choice: random.Random, usual: T, *others: T) -> T:
     return usual if choice.random() < 0.7 else choice.choice(others)
 
 
-def _settings(choice: random.Random) -> dict[str, Any]:
+def _settings(choice: random.Random, *, may_archive: bool) -> dict[str, Any]:
     """The flags that the members of a cluster share."""
     heartbeat_ms, election_ms = choice.choice(TIMINGS_MS)
     gates = {name: choice.random() < 0.5 for name in GATES if choice.random() < 0.5}
@@ -123,7 +126,7 @@ def _settings(choice: random.Random) -> dict[str, Any]:
         "features": FeatureGates(gates),
         "bcrypt_cost": 4,
     }
-    if choice.random() < 0.2:
+    if may_archive and choice.random() < 0.2:
         pending_bytes = choice.choice((20_000, 1 << 30))
         source = _usually(choice, "leader", "follower")
         settings["archive"] = ArchiveConfig("simulated", 1.0, 20.0, 0.0, pending_bytes, source=source)

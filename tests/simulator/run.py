@@ -27,9 +27,11 @@ from simulator.leases import Holder
 from simulator.load import Client, Operation, Watcher
 from simulator.machine import Machine
 from simulator.membership import Reconfiguring, Staffing
+from simulator.mistakes import Mistakes
 from simulator.modelled import Modelled
 from simulator.settling import Settling
 from simulator.story import story
+from simulator.strays import Strays
 from simulator.surroundings import Surroundings
 from simulator.upkeep import Operator
 from simulator.users import Users
@@ -73,6 +75,7 @@ class Run:
             machine.segment_bytes = drawn.segment_bytes
         self.around = self._outside(CLIENTS, "clients")
         self._prober = self._outside("10.0.1.2", "prober")
+        self._misconfigured = Machine(self.world, cluster.network, "10.0.0.9", self._root / "mistakes")
         self.first = 1  # the revision behind which the watchers begin
         self.clients: list[Client] = []
         self.holders: list[Holder] = []
@@ -88,7 +91,7 @@ class Run:
         return Surroundings(place, self.world, lambda level, line: None)
 
     def close(self) -> None:
-        for machine in self.cluster.pool:
+        for machine in (*self.cluster.pool, self._misconfigured):
             machine.kill()
         self.around.kill()
         self._prober.kill()
@@ -98,7 +101,7 @@ class Run:
         """Run the simulation and its checks. Raises Violation."""
         cluster = self.cluster
         if self.plan.disaster:
-            cluster.first_settings = Disaster.settings_before(self._choice.choice)
+            cluster.first_settings = Disaster.settings_before(self.plan.disaster, self._choice)
         cluster.found()
         if not cluster.until(lambda: all(machine.is_ready for machine in cluster.machines), START_SECONDS):
             raise Violation("the cluster does not start")
@@ -119,7 +122,10 @@ class Run:
         changes = self._keep(reconfiguring.run, self._prober)
         self._with_faults(0.0, seconds)
         reconfiguring.is_stopped = True
-        self._await(disaster.force if self.plan.disaster == "force" else disaster.restore, changes)
+        if not self.cluster.until(lambda: not self.cluster.is_changing, 3 * START_SECONDS):
+            raise Violation(f"a change of the membership does not end: {reconfiguring.trouble}")
+        changes[0].cancel()
+        self._await(getattr(disaster, self.plan.disaster))
         self.first = self._await(disaster.clear)
 
     def _load(self, begin: float) -> None:
@@ -143,6 +149,8 @@ class Run:
             busy.append(self.modelled)
         busy += [*self.clients, *self.holders]
         busy += [Echo(around, cluster)] if "echo" in loads else []
+        busy += [Strays(around, cluster)] if "strays" in loads else []
+        busy += [Mistakes(around, cluster, self._misconfigured)] if "mistakes" in loads else []
         busy += [self.operator] if "upkeep" in loads else []
         for watcher in self.watchers:
             self._keep(watcher.run)
@@ -197,16 +205,13 @@ class Run:
     def _await(
         self,
         work: Callable[[], Coroutine[Any, Any, T]],
-        meanwhile: Sequence[Any] = (),
         around: Surroundings | None = None,
     ) -> T:
-        """Run a coroutine that ends by itself. Then cancel the tasks that ran `meanwhile`."""
+        """Run a coroutine that ends by itself."""
         tasks = self._keep(work, around or self._prober)
         while not (tasks and tasks[0].done()):
             self.world.advance(self.world.now + 0.05)
             self.raise_failures()
-        for task in meanwhile:
-            task.cancel()
         return tasks[0].result()
 
     def raise_failures(self) -> None:

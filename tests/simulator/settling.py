@@ -70,13 +70,12 @@ class Settling:
 
     def check(self) -> None:
         run, cluster = self._run, self.cluster
-        # A member that is still obeying a SIGTERM is a fault that has not ended. The quorum may need it.
+        # A member that is still obeying a SIGTERM, or is still in a slow sync of its start, is a fault that
+        # has not ended. The quorum may need it.
+        self._until(lambda: not any(each.around and each.around.loop.is_held_up for each in cluster.pool), 60)
         if not self._until(self._have_stopped, STOP_SECONDS):
             raise Violation(f"{STOP_SECONDS} s after all is sound a member has not obeyed its SIGTERM")
-        if not self._until(self._have_joined, JOINING_SECONDS):
-            raise Violation(f"{JOINING_SECONDS} s after all is sound a new member has not joined")
-        if not self._until(self._has_leader, LEADER_SECONDS):
-            raise Violation(f"{LEADER_SECONDS} s after all is sound nobody leads")
+        self._check_leader()
         self._ask(run.operator.call_off, "the end of a downgrade")
         if not self._until(lambda: run.reconfiguring.has_ended, SETTLE_SECONDS):
             trouble = run.reconfiguring.trouble
@@ -136,12 +135,20 @@ class Settling:
     def _have_stopped(self) -> bool:
         return not any(machine.is_up and machine.is_ending for machine in self.cluster.machines)
 
-    def _have_joined(self) -> bool:
-        """Whether the new voters have begun, or the cluster does without them."""
+    def _check_leader(self) -> None:
+        """Check that there soon is a leader. The time begins anew once a new voter has joined."""
+        while not self._has_leader():
+            if not self._until(lambda: self._has_leader() or not self._awaits_voter(), JOINING_SECONDS):
+                raise Violation(f"{JOINING_SECONDS} s after all is sound a new member has not joined")
+            if not self._until(lambda: self._has_leader() or self._awaits_voter(), LEADER_SECONDS):
+                raise Violation(f"{LEADER_SECONDS} s after all is sound nobody leads")
+
+    def _awaits_voter(self) -> bool:
         cluster = self.cluster
         new = [each for each in cluster.machines if "initial_cluster_state" in each.settings]
-        awaited = [each for each in new if cluster.is_voter(each) and each is not cluster.lost]
-        return self._has_leader() or all(machine.member is not None for machine in awaited)
+        return any(
+            each.member is None and cluster.is_voter(each) and each is not cluster.lost for each in new
+        )
 
     def _has_leader(self) -> bool:
         """Whether a majority follows the same running member."""

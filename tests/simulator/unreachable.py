@@ -6,8 +6,12 @@ about an entry that no longer fits the source, and about one that did run.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Literal
+
+SOURCE = Path(__file__).parents[2] / "src" / "pyetcd"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,8 +30,128 @@ class Unreachable:
     never: Literal["runs", "true", "false"] = "runs"
 
 
+def _functions(module: str, reason: str, *names: str) -> list[Unreachable]:
+    return [Unreachable(module, reason, name) for name in names or ("",)]
+
+
+def _never_true(module: str, reason: str, *conditions: str) -> list[Unreachable]:
+    return [Unreachable(module, reason, text=text, never="true") for text in conditions]
+
+
+def _never_false(module: str, reason: str, *conditions: str) -> list[Unreachable]:
+    return [Unreachable(module, reason, text=text, never="false") for text in conditions]
+
+
+def _broken_invariants() -> Iterator[Unreachable]:
+    for file in (*sorted(SOURCE.glob("raft/*.py")), SOURCE / "member/configuration.py"):
+        for line in dict.fromkeys(map(str.strip, file.read_text().splitlines())):
+            if line.startswith("raise InvariantBroken"):
+                yield Unreachable(str(file.relative_to(SOURCE)), BUG, text=line)
+
+
+BUG = "only a bug gets there, and the run would fail"
+JOINT = "members refuse joint changes, as etcd proposes none"
+LIBRARY = "an option or a call of etcd-raft that the member does not use; its transcripts test it"
+TRANSCRIPTS = "text for etcd-raft's transcripts and for tests"
+OLD = "only etcd before 3.6 writes such data or has such a version; all simulated members are pyetcd"
+GO = "only a Go member does that"
+DISCOVERY = "discovery uses the system's resolver or the native gRPC client, which are not simulated"
+TLS = "the simulated wire has no TLS"
+FIXTURES = "only the pytest fixtures call it"
+
 UNREACHABLE: tuple[Unreachable, ...] = (
-    Unreachable("member/process_metrics.py", "`patches` replaces it: it reads /proc", "ProcessMetrics"),
+    *_broken_invariants(),
+    *_functions("raft/confchange.py", JOINT, "enter_joint", "_enter_joint", "leave_joint"),
+    *_never_true(
+        "raft/confchange.py",
+        JOINT,
+        "if id in self.outgoing:",
+        "for id in config.learners_next:",
+        "if id in outgoing:",
+        "if config.learners_next:",
+        "if config.auto_leave:",
+        "if config.voters.is_joint():",
+        "if change.leaves_joint():",
+        "if change.enters_joint():",
+        "if outgoing:",
+    ),
+    *_never_false("raft/confchange.py", JOINT, "if id not in self.outgoing:", "if not outgoing:"),
+    *_never_true(
+        "raft/confchange.py",
+        BUG,
+        "if id not in progress:",
+        "if id in incoming:",
+        "if not progress[id].is_learner:",
+        "if len(draft.incoming ^ config.voters.incoming) > 1:",
+    ),
+    *_never_true("raft/codec.py", JOINT, "if change is None:"),
+    *_never_false("raft/codec.py", JOINT, "if isinstance(change, ConfChange):"),
+    *_never_false("raft/codec.py", JOINT, "if entry.type == EntryType.EntryConfChange:"),
+    Unreachable("raft/codec.py", JOINT, text="if entry.type == EntryType.EntryConfChangeV2:"),
+    *_never_true(
+        "raft/leader.py",
+        JOINT,
+        "elif config.voters.is_joint() and change.as_v2().changes:",
+        "elif not config.voters.is_joint() and not change.as_v2().changes:",
+    ),
+    *_never_false("raft/quorum.py", JOINT, "if not self.outgoing:"),
+    *_never_true("raft/tracker.py", JOINT, "if self.learners_next:"),
+    *_never_true(
+        "raft/step.py",
+        JOINT,
+        "if config.auto_leave and index >= raft.pending_conf_index and raft.role is Role.StateLeader:",
+    ),
+    *_functions("raft/describe.py", TRANSCRIPTS, "describe_entry", "describe_message"),
+    *_functions("raft/ready.py", TRANSCRIPTS, "Ready.describe"),
+    *_functions("raft/types.py", TRANSCRIPTS, "Entry.__eq__", "HardState.__eq__", "Message.__eq__", "_same"),
+    *_functions("raft/node.py", LIBRARY, "Node.advance"),
+    *_never_true("raft/node.py", LIBRARY, "if not self._async:"),
+    *_never_true("raft/follower.py", LIBRARY, "if raft.disable_proposal_forwarding:", "if raft.lease_reads:"),
+    *_never_true("raft/membership.py", LIBRARY, "if raft.step_down_on_removal:"),
+    *_never_false("raft/step.py", LIBRARY, "if raft.check_quorum:"),
+    *_never_true(
+        "raft/replication.py",
+        LIBRARY,
+        "if uncommitted and payload_bytes and uncommitted + payload_bytes > raft.max_uncommitted_bytes:",
+    ),
+    *_never_true(
+        "raft/leader.py",
+        LIBRARY,
+        "if not append(raft, entries, sum(map(len, payloads))):",
+        "if not number_and_append(raft, entries):",
+    ),
+    *_never_true("raft/config.py", BUG, "if wrong:"),
+    *_never_true("raft/start.py", BUG, "if not peers:", "if raft.log.storage.last_index():"),
+    *_functions("lease/lessor.py", FIXTURES, "Lessor.age"),
+    *_functions("member/process_metrics.py", "`patches` replaces it: it reads /proc", "ProcessMetrics"),
+    *_functions("member/discovery.py", DISCOVERY),
+    *_functions("member/dns_members.py", DISCOVERY),
+    *_functions("member/registry.py", DISCOVERY),
+    *_functions("member/joining.py", DISCOVERY, "_ask_dns", "_Joining._discover"),
+    *_never_true("member/joining.py", DISCOVERY, "if discovers(config):"),
+    *_never_false("member/joining.py", DISCOVERY, "if initial is not None:"),
+    Unreachable("member/joining.py", DISCOVERY, "find_initial", "try:"),
+    *_never_true("member/initial.py", DISCOVERY, "if discovers(config):", "if config.discovery.srv:"),
+    *_never_true("member/joining.py", OLD, "if is_too_old(cluster):"),
+    *_functions("member/old_entries.py", OLD, "tell"),
+    *_never_true("member/old_entries.py", OLD, "if keys:"),
+    *_functions(
+        "member/old_members.py",
+        OLD,
+        "_by_the_log",
+        "differences",
+        "_at_marker",
+        "_follow",
+        "_publish",
+        "_with_attributes",
+    ),
+    *_never_true("member/old_members.py", OLD, "if is_old(cluster.version):"),
+    Unreachable("member/old_members.py", OLD, text="if found := differences(cluster, true):"),
+    *_never_true("member/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
+    *_functions("member/state.py", GO, "ReplicatedState._range"),
+    *_never_true("member/opening.py", GO, "if position.index > replay.last_index:"),
+    *_never_false("member/identity.py", TLS, "if not self._trusts_certificates:"),
+    Unreachable("member/identity.py", TLS, text="names = meta.certificate_names"),
 )
 
 # The modules of `member` that only configure, log or count. All others decide something.

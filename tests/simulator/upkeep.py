@@ -7,6 +7,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from functools import cache, partial
 
+from history import Violation
+
 from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
     AlarmRequest,
@@ -20,6 +22,8 @@ from pyetcd.proto.rpc_pb2 import (
     DeleteRangeResponse,
     DowngradeRequest,
     DowngradeResponse,
+    LeaseGrantRequest,
+    LeaseGrantResponse,
     MoveLeaderRequest,
     MoveLeaderResponse,
     PutRequest,
@@ -86,8 +90,11 @@ class Operator:
             *[self._compact] * 4,
             *[self._defragment] * 2,
             *[self._move] * 2,
+            self._move_twice,
             *[self._downgrade] * self.may_downgrade,
             *[self._answer_alarm] * 2,
+            self._alarm_by_hand,
+            self._ask_for_too_much,
         )
         omitted = {deed for deed in dict.fromkeys(deeds[1:]) if self._random.random() < 0.3} - {self._write}
         deeds = tuple(deed for deed in deeds if deed not in omitted)
@@ -158,10 +165,14 @@ class Operator:
         path = "/etcdserverpb.Maintenance/MoveLeader"
         await unary(self._around, member.client_address, path, request, MoveLeaderResponse, 3.0)
 
+    async def _move_twice(self, member: Machine) -> None:
+        await asyncio.gather(self._move(member), self._move(member), return_exceptions=True)
+
     async def _downgrade(self, member: Machine) -> None:
         """Enable a downgrade, and cancel it after a while."""
         ask = partial(unary, self._around, member.client_address, MAINTENANCE + "Downgrade")
         enable = DowngradeRequest(action=DowngradeRequest.ENABLE, version="3.6.0")
+        await ask(DowngradeRequest(action=DowngradeRequest.VALIDATE, version="3.6.0"), DowngradeResponse, 3.0)
         await ask(enable, DowngradeResponse, 3.0)
         await asyncio.sleep(4 * self._random.random())
         await ask(DowngradeRequest(action=DowngradeRequest.CANCEL), DowngradeResponse, 3.0)
@@ -171,6 +182,20 @@ class Operator:
         ask = partial(unary, self._around, member.client_address, MAINTENANCE + "Alarm")
         if (await ask(AlarmRequest(alarm=NOSPACE), AlarmResponse, 3.0)).alarms:
             await self.make_room()
+
+    async def _alarm_by_hand(self, member: Machine) -> None:
+        """Raise a member's NOSPACE alarm twice, and clear it twice."""
+        ask = partial(unary, self._around, member.client_address, MAINTENANCE + "Alarm")
+        for action in (AlarmRequest.ACTIVATE,) * 2 + (AlarmRequest.DEACTIVATE,) * 2:
+            await ask(
+                AlarmRequest(action=action, memberID=member.member_id, alarm=NOSPACE), AlarmResponse, 3.0
+            )
+            await asyncio.sleep(self._random.random() / 2)
+
+    async def _ask_for_too_much(self, member: Machine) -> None:
+        request, path = LeaseGrantRequest(TTL=1 << 40), "/etcdserverpb.Lease/LeaseGrant"
+        granted = await unary(self._around, member.client_address, path, request, LeaseGrantResponse, 3.0)
+        raise Violation(f"a lease beyond the limit is granted: {granted}")
 
     async def call_off(self) -> None:
         """Cancel any downgrade, which would keep members of this version from joining. Raises CallFailed."""

@@ -1,0 +1,104 @@
+"""Damages one member's data in a way that no checksum shows, and checks that the comparisons notice it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from history import Violation
+
+from pyetcd.member.corruption import Inconsistent
+from pyetcd.member.features import FeatureGates
+from pyetcd.proto.kv_pb2 import KeyValue
+from pyetcd.proto.rpc_pb2 import CompactionRequest, CompactionResponse, PutRequest
+from pyetcd.storage import schema
+from simulator.client import CallFailed, unary
+from simulator.cluster import Cluster
+from simulator.machine import Machine
+from simulator.surroundings import Surroundings
+
+NOTICE_SECONDS = 40.0
+
+
+def _only(gate: str, periodic_seconds: float = 0.0) -> dict[str, object]:
+    gates = {name: name == gate for name in ("InitialCorruptCheck", "CompactHashCheck")}
+    return {
+        "features": FeatureGates(gates),
+        "corrupt_check_time_seconds": periodic_seconds,
+        "compact_hash_check_time_seconds": 3.0,
+    }
+
+
+DETECTORS: Sequence[dict[str, object]] = (
+    _only("", 4.0),
+    _only("CompactHashCheck"),
+    _only("InitialCorruptCheck"),
+)
+"""Flags that each turn one of the three comparisons on."""
+
+
+class Damage:
+    """The members must run with one of the `DETECTORS`."""
+
+    def __init__(self, around: Surroundings, cluster: Cluster) -> None:
+        self._around = around
+        self._cluster = cluster
+
+    async def until_noticed(self) -> None:
+        """Raise Violation if the damage goes unnoticed. Without a sound cluster of voters, do nothing."""
+        cluster = self._cluster
+        await asyncio.sleep(5.0)
+        if (
+            len(cluster.machines) < 2
+            or not cluster.is_calm()
+            or not all(map(cluster.is_voter, cluster.machines))
+        ):
+            return
+        victim = self._around.chance.choice(cluster.machines)
+        assert victim.member is not None, "all serve"
+        assert victim.around is not None, "all serve"
+        config = victim.member.config
+        cluster.journal.is_damaged = True
+        victim.around.loop.call_soon(self._spoil, victim, bool(config.corrupt_check_time_seconds))
+        await asyncio.sleep(1.0)
+        if config.feature("InitialCorruptCheck"):
+            victim.stop()
+            cluster.start(victim)
+        end = cluster.world.now + NOTICE_SECONDS
+        while not self._is_noticed(victim):
+            if cluster.world.now > end:
+                raise Violation(f"the damage of {victim.name} is not noticed by {end:.3f}")
+            if config.feature("CompactHashCheck"):
+                await self._compact()
+            for _ in range(40):
+                if not self._is_noticed(victim):
+                    await asyncio.sleep(0.1)
+
+    def _spoil(self, victim: Machine, may_add: bool) -> None:
+        """Change a stored value, or make a revision that no entry asked for."""
+        member = victim.member
+        assert member is not None, "it serves"
+        rows = member.backend.scan(schema.KEY, b"", None, 1)
+        if may_add and self._around.chance.random() < 0.5:
+            member.store.put(PutRequest(key=b"unasked"))
+        elif rows:
+            record = KeyValue.FromString(rows[0][1])
+            record.value = record.value[::-1]
+            member.backend.put(schema.KEY, rows[0][0], record.SerializeToString())
+            member.backend.commit_soon()
+
+    def _is_noticed(self, victim: Machine) -> bool:
+        members = [machine.member for machine in self._cluster.machines if machine.member is not None]
+        return isinstance(victim.failure, Inconsistent) or any(member.alarms.corrupt for member in members)
+
+    async def _compact(self) -> None:
+        machine = self._around.chance.choice(self._cluster.machines)
+        if machine.member is not None:
+            request, path = (
+                CompactionRequest(revision=machine.member.store.revision),
+                "/etcdserverpb.KV/Compact",
+            )
+            try:
+                await unary(self._around, machine.client_address, path, request, CompactionResponse, 3.0)
+            except CallFailed:
+                pass
