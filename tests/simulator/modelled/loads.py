@@ -83,12 +83,12 @@ class Loads:
         if draw.chance(0.3):
             deletion = TxnRequest(success=branch(draw.range(), deletion, draw.put(), draw.range()))
         machine = judge.any_machine()
-        others = self._choice.choices((draw.range, draw.put, draw.txn), k=self._choice.randrange(1, 6))
+        others = self._choice.choices((draw.range, draw.put, draw.txn), k=self._choice.randrange(4))
         await together(
             judge.ask(deletion, machine)
             if lease is None or draw.chance(0.3)
             else self._leasing.revoke(lease),
-            *(self._soon(request()) for request in others),
+            *(self._soon(request()) for request in (*others, draw.put, draw.put)),
             *(self._stream_old(pause) for pause in (0.002, 0.01, 0.05) if draw.chance(0.3)),
             *([self._leasing.look_up(lease)] if lease is not None else []),
             self._compact(),

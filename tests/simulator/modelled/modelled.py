@@ -65,7 +65,7 @@ class Modelled:
         # Each group's clients take part together. A client is its round and its mean pause in seconds.
         writers: list[list[tuple[Round, float]]] = [
             [(loads.anything, 0.3), (loads.anything, 0.3)],
-            [(loads.come_and_go, 3.0)],
+            [(loads.come_and_go, 2.0), (watching.keep_up, 0.1), (watching.keep_up, 0.1)],
             [(leasing.move_keys, 0.7)],
             [(kubernetes.write, 0.3), (kubernetes.cache, 0.5), (kubernetes.list, 2.0)],
         ]

@@ -18,12 +18,14 @@ from pyetcd.proto.rpc_pb2 import (
 from simulator.client import UNAVAILABLE, CallFailed
 from simulator.machine import Machine
 from simulator.modelled.calls import WATCH, Call, is_circumstantial, together
-from simulator.modelled.drawing import LARGE, Drawing, end_of
+from simulator.modelled.drawing import LARGE, MANY, Drawing, end_of
 from simulator.modelled.judge import Judge
 from simulator.modelled.watch_judge import WatchJudge
 
 WATCHERS_MAX = 8  # on a stream whose watchers come and go
 REFUSALS = 100
+HITCH_EVENTS = 10  # a response with more takes a prompt client a moment
+HITCH_SECONDS = 0.1
 LOOK_SECONDS = 0.1
 PROGRESS = WatchRequest(progress_request=WatchProgressRequest())
 
@@ -34,6 +36,7 @@ class WatchStream:
     def __init__(self, judge: Judge, machine: Machine) -> None:
         self.call = Call(judge.around, machine, WATCH)
         self.judge = WatchJudge(judge.chronicle, self.call)
+        self.on_events: Callable[[int], object] | None = None  # with their number in a response
         self.has_ended = False
 
     def send(self, request: WatchRequest) -> None:
@@ -54,7 +57,10 @@ class WatchStream:
     async def read(self) -> None:
         try:
             while True:
-                self.judge.told(WatchResponse.FromString(await self.call.receive(None)))
+                response = WatchResponse.FromString(await self.call.receive(None))
+                self.judge.told(response)
+                if self.on_events is not None:
+                    self.on_events(len(response.events))
         except CallFailed as error:
             is_overrun = error.message == OVERRUN and self.call.stream.call.times_full > 0
             if not self.has_ended and not is_overrun and not is_circumstantial(error):
@@ -63,7 +69,7 @@ class WatchStream:
             self.close()
 
     def close(self) -> None:
-        self.has_ended = True
+        self.has_ended, self.on_events = True, None
         self.call.close()
 
 
@@ -144,6 +150,15 @@ class Watching:
         if self._draw.chance(0.1):
             stream.cancel(self._choice.randrange(4))
         stream.send(PROGRESS)
+
+    async def keep_up(self) -> None:
+        """Watch the many keys from now on at one member, and read with at most a short hitch."""
+        stream, draw = self.open(), self._draw
+        for _ in range(self._choice.choice((1, 3, 10))):
+            stream.create(WatchCreateRequest(key=MANY, range_end=end_of(MANY), prev_kv=draw.chance(0.7)))
+        if draw.chance(0.5):
+            stream.on_events = lambda count: count > HITCH_EVENTS and stream.call.dawdle(HITCH_SECONDS)
+        await self.keep(stream, lambda: None, 1.0)
 
     async def large(self) -> None:
         """Watch the large values, mostly in fragments."""
