@@ -14,7 +14,7 @@ import random
 from collections.abc import Callable
 from typing import Final
 
-ENTRIES_MAX: Final = 10_000
+ENTRIES_MAX = 10_000
 SALT_BYTES: Final = 16
 KEY_BYTES: Final = 32
 

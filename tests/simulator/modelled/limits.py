@@ -7,6 +7,7 @@ from collections.abc import Mapping
 LIMITS: Mapping[str, Mapping[str, int]] = {
     "api.server": {"STREAM_BACKLOG_BYTES": 256, "GRPC_OVERHEAD_BYTES": 64},  # the second sizes fragments
     "auth.entries": {"CALLERS_MAX": 1},
+    "auth.remembered": {"ENTRIES_MAX": 1},
     "auth.store": {"CACHED_MAX": 1},
     "mvcc.births_and_deaths": {"KEEP": 8, "KEEP_BLOCKS": 1},
     "mvcc.hash": {"HASHES_KEPT": 2},

@@ -149,7 +149,7 @@ class Rights:
 
     async def _inquire(self, account: Account, name: str, permissions: Permissions, has_role: bool) -> None:
         user = self._choice.choice(((), account.metadata))
-        kind = self._choice.randrange(6)
+        kind = self._choice.randrange(7)
         if kind == 0:
             roles = (await self._ask("UserGet", user, name=name)).roles
             _expect(f"the roles of {name}", list(roles), [name] * has_role)
@@ -173,6 +173,9 @@ class Rights:
                 )
             )
             await self._ask(method, account.metadata, errors.PERMISSION_DENIED, **fields)
+        elif kind == 4:
+            token = self._choice.choice(("none", "unknown.1", "unknown.x", account.metadata[0][1][1:]))
+            await together(self._use(Account(self._judge.causes, (("token", token),))))
         else:
             method, fields, error = self._choice.choice(list(_mistakes(name)))
             await self._ask(method, (), error, **fields)
