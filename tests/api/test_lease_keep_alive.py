@@ -323,22 +323,14 @@ def test_a_checkpoint_is_taken_back_before_a_renewal_is_answered() -> None:
     assert line.leases.lessor.remaining_seconds(lease) == 1000
 
 
-def test_a_renewal_is_answered_also_when_its_checkpoint_cannot_be_taken_back() -> None:
+def test_a_renewal_fails_when_its_checkpoint_cannot_be_taken_back() -> None:
     line = primary("LeaseCheckpoint=true")
-    line.grant(*range(1, 3001), ttl=1000)
-    for lease in range(1, 3001):
-        line.leases.lessor.checkpoint(lease, 400)
-    line.backlog = BACKLOG_BYTES + 1
-    line.ask(1)
-    line.apply()
+    line.grant(1, ttl=1000)
+    line.leases.lessor.checkpoint(1, 400)
     line.refuses = True
-    line.ask(*range(2, 3001))
-    line.backlog = 0
-    line.stream.on_writable()
-    assert [ttl for _, ttl in line.answers] == [1000] * 3000
-    last = line.leases.lessor.lookup(3000)
-    assert last is not None
-    assert line.leases.lessor.remaining_seconds(last) == 400
+    line.ask(1)
+    assert line.answers == []
+    assert line.end is not None
 
 
 def test_a_stream_whose_client_has_closed_its_side_ends_when_all_is_answered() -> None:

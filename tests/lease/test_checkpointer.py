@@ -5,7 +5,7 @@ from __future__ import annotations
 from lease_fakes import World
 
 from pyetcd.lease.checkpointer import BATCH_MAX, Checkpointer, Done
-from pyetcd.lease.lessor import CHECKPOINT_INTERVAL_SECONDS
+from pyetcd.lease.lessor import CHECKPOINT_INTERVAL_SECONDS, NotRenewed
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest
 
@@ -99,3 +99,14 @@ def test_a_member_that_does_not_lead_or_has_stopped_notes_nothing() -> None:
     log.checkpointer.stop()
     log.world.loop.advance(SOON)
     assert not log.under_way
+
+
+def test_a_renewal_does_not_pass_a_checkpoint_that_is_only_proposed() -> None:
+    log = Log()
+    log.world.lessor.grant(1, TTL)
+    log.world.loop.advance(SOON)
+    assert log.world.lessor.renew(1) is NotRenewed.CHECKPOINTED
+    log.checkpointer.take_back(1, lambda error: None)
+    log.apply()
+    log.apply()
+    assert log.world.lessor.renew(1) == TTL

@@ -2,7 +2,8 @@
 
 As in etcd, this requires the feature gate LeaseCheckpoint. A lease that lives longer than five minutes is
 checkpointed every five minutes, and one entry carries many checkpoints. A renewal clears the checkpoint, also
-through the log, before it is answered. Each lease has at most one checkpoint and one clearing per interval.
+through the log, before it is answered. That includes one that is only proposed, which would otherwise take
+back the time that the renewal promises. Each lease has at most one checkpoint and one clearing per interval.
 """
 
 from __future__ import annotations
@@ -58,6 +59,7 @@ class Checkpointer:
             self._wake_up.at(self._lessor.next_checkpoint)
             return
         self._under_way = True
+        self._lessor.being_checkpointed = {checkpoint.ID for checkpoint in checkpoints}
         try:
             self._propose(LeaseCheckpointRequest(checkpoints=checkpoints), self._done)
         except errors.EtcdError as error:
@@ -66,6 +68,7 @@ class Checkpointer:
     def _done(self, error: Exception | None) -> None:
         """Schedule the next batch. As in etcd, a lost batch is not retried until there is a new primary."""
         self._under_way = False
+        self._lessor.being_checkpointed = set()
         pause = TICK_SECONDS if error is not None else 0.0
         if self._lessor.next_checkpoint is not None:
             self._wake_up.at(max(self._lessor.next_checkpoint, self._loop.time() + pause))

@@ -99,6 +99,7 @@ class Lessor:
         self.granted = 0
         self.revoked = 0
         self.renewed = 0
+        self.being_checkpointed: set[int] = set()  # the IDs in a proposal that is on its way through the log
         self.on_grant: Callable[[int], object] = lambda ttl: None
         self.on_deadline: Callable[[float], object] = lambda when: None
         self.on_checkpoint: Callable[[float], object] = lambda when: None
@@ -324,7 +325,7 @@ class Lessor:
         now = self._clock()
         if (lease.expiry if lease.epoch == self._epoch else self._expiry(lease)) <= now:
             return NotRenewed.EXPIRED
-        if lease.checkpoint_seconds > 0 and self._checkpoints and not keep_checkpoint:
+        if self._checkpoints and not keep_checkpoint and self._has_checkpoint(lease):
             return NotRenewed.CHECKPOINTED
         if lease.epoch != self._epoch or lease.checkpoint_seconds:
             self._refresh(lease)
@@ -332,6 +333,9 @@ class Lessor:
             lease.expiry = now + lease.ttl_seconds  # never earlier than before, so its queue entry can stay
         self.renewed += 1
         return lease.ttl_seconds
+
+    def _has_checkpoint(self, lease: Lease) -> bool:
+        return lease.checkpoint_seconds > 0 or lease.id in self.being_checkpointed
 
     def age(self, seconds: float) -> list[int]:
         """Take `seconds` off every lease, and return the IDs of those that have run out.

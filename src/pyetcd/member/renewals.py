@@ -7,7 +7,7 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | this member was suspended and may no longer lead | a linearizable read |
 | the lease is unknown, or FastLeaseKeepAlive is off | all committed entries, since one may grant the lease |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
-| the lease has a checkpoint | the entry that clears the checkpoint |
+| the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
 """
 
 from __future__ import annotations
@@ -63,23 +63,21 @@ class Renewals:
     def _catch_up(self, lease_id: int, requester: Requester) -> None:
         self._leases.when_applied(partial(self._try, lease_id, requester, True), requester.failed)
 
-    def _try(
-        self, lease_id: int, requester: Requester, caught_up: bool, keep_checkpoint: bool = False
-    ) -> None:
+    def _try(self, lease_id: int, requester: Requester, caught_up: bool) -> None:
         if not requester.may_renew(lease_id):
             return
         leases = self._leases
-        ttl = leases.lessor.renew(lease_id, keep_checkpoint=keep_checkpoint)
+        ttl = leases.lessor.renew(lease_id)
         if not isinstance(ttl, NotRenewed):
             requester.renewed(lease_id, ttl)
             return
-        retry = partial(self._try, lease_id, requester, False)
+        retry, fail = partial(self._try, lease_id, requester, False), requester.failed
         if ttl is NotRenewed.NOT_PRIMARY:
             requester.not_primary(lease_id, retry)
         elif ttl is NotRenewed.EXPIRED:
             leases.when_ended(lease_id, retry)
         elif ttl is NotRenewed.CHECKPOINTED:
-            leases.checkpointer.take_back(lease_id, lambda error: retry(keep_checkpoint=error is not None))
+            leases.checkpointer.take_back(lease_id, lambda error: retry() if error is None else fail(error))
         elif caught_up or leases.is_applied:
             requester.renewed(lease_id, 0)
         else:
