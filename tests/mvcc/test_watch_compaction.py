@@ -144,6 +144,20 @@ async def test_a_client_that_reads_nothing_does_not_stop_a_compaction(
 
 
 @on_a_loop
+async def test_a_watcher_that_a_compaction_has_overtaken_delays_no_later_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(compaction, "GRACE_LOOKS", 3)
+    watched = Watched()
+    watched.watch(is_prompt=False)
+    watched.put(*[bytes(BACKLOG_BYTES)] * 6)
+    assert watched.hub.are_waiting(watched.store.revision)
+    await watched.compact()
+    watched.put(b"more")
+    assert not watched.hub.are_waiting(watched.store.revision)
+
+
+@on_a_loop
 async def test_new_watchers_neither_get_nor_hold_history_that_a_compaction_has_yet_to_remove() -> None:
     watched = Watched()
     watched.delete_all()

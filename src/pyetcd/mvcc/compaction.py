@@ -18,7 +18,8 @@ minute.
 
 The hub does not buffer events for a watcher that falls behind, as it does after one large change. So the
 history is that buffer, and a compaction must not take it from a client that keeps up. Watchers that are not
-reading it get two seconds in all, so that a client that has stopped cannot fill the disk.
+reading it get two seconds from the compaction's request, so that a client that has stopped cannot fill the
+disk.
 
 The pass also hashes the records that it reads. That hash is kept for the corruption check, unless the
 previous compaction was interrupted.
@@ -85,6 +86,7 @@ class Compactor:
         self.hashes = Hashes()
         self.times = CompactionTimes()
         self.watchers: Watchers | None = None
+        self._looks = 0  # at watchers that were waiting
         self._reader = reader
         self._config = config
         self._last: asyncio.Task[None] | None = None
@@ -103,8 +105,10 @@ class Compactor:
         )
         self._reader.compact_revision = revision
         backend.put(schema.META, schema.SCHEDULED_COMPACT, bucket_key(revision_of(revision)))
-        before = self._last
-        self._last = asyncio.get_running_loop().create_task(self._run(before, previous, revision, whole))
+        before, grace = self._last, self._looks + GRACE_LOOKS
+        self._last = asyncio.get_running_loop().create_task(
+            self._run(before, previous, revision, whole, grace)
+        )
         self._tasks.add(self._last)
         self._last.add_done_callback(self._tasks.discard)
         self._last.add_done_callback(_tell_failure)
@@ -131,7 +135,7 @@ class Compactor:
         await asyncio.gather(*self.stop(), return_exceptions=True)
 
     async def _run(
-        self, before: asyncio.Task[None] | None, previous: int, revision: int, whole: bool
+        self, before: asyncio.Task[None] | None, previous: int, revision: int, whole: bool, grace: int
     ) -> None:
         if before is not None and not before.done():
             with _Waiting(revision, lambda: ["the compaction before"]):
@@ -145,7 +149,7 @@ class Compactor:
             while reader.pins.below(revision):
                 await asyncio.sleep(self._config.sleep_seconds)
         with _Waiting(revision, lambda: ["watchers that are behind"]):
-            await self._let_watchers_pass(revision)
+            await self._let_watchers_pass(revision, grace)
         reader.kept_revision = max(reader.kept_revision, revision)
         index_began = loop.time()
         reader.index.births_and_deaths.forget(bound_of(revision))
@@ -179,13 +183,14 @@ class Compactor:
         )
         self.hashes.keep(result)
 
-    async def _let_watchers_pass(self, revision: int) -> None:
-        watchers, looks = self.watchers, 0
+    async def _let_watchers_pass(self, revision: int, grace: int) -> None:
+        """`grace` is the last look. Earlier compactions use up the same looks, so that no queue builds up."""
+        watchers = self.watchers
         while watchers is not None:
             if not watchers.are_reading(revision):
-                if looks == GRACE_LOOKS or not watchers.are_waiting(revision):
+                if self._looks >= grace or not watchers.are_waiting(revision):
                     return
-                looks += 1
+                self._looks += 1
             await asyncio.sleep(LOOK_SECONDS)
 
     async def _pass(self, previous: int, revision: int) -> KeyValueHash:

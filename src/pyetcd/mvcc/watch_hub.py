@@ -127,8 +127,9 @@ class WatchHub:
         return self._catch_up.is_reading(revision)
 
     def are_waiting(self, revision: int) -> bool:
+        kept = self._history.kept_revision  # nothing helps a watcher that an earlier compaction has overtaken
         return self._catch_up.has_queued(revision) or any(
-            watcher.needs(revision) for watcher in self._stalled
+            watcher.needs(revision) and watcher.next_revision >= kept for watcher in self._stalled
         )
 
     # Streams
