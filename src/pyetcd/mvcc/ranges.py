@@ -68,10 +68,10 @@ def resolve(revision: int, current: int, compacted: int) -> int:
     return revision
 
 
-def run_at_once(job: Job[Parts]) -> Parts | Job[Parts]:
-    """Run the first slices. Return the result if the job ended, otherwise the started job."""
+def run_at_once(job: Job[Parts], slices: int | None = None) -> Parts | Job[Parts]:
+    """Run the first `slices`. Return the result if the job ended, otherwise the started job."""
     try:
-        for _ in range(AT_ONCE_SLICES):
+        for _ in range(AT_ONCE_SLICES if slices is None else slices):
             next(job)
     except StopIteration as stop:
         parts: Parts = stop.value

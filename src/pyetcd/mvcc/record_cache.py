@@ -17,10 +17,11 @@ GENERATION_BYTES = 8 << 20
 class RecordCache:
     """Maps revision numbers to encoded records. The methods are bound once, which saves a look-up a call."""
 
-    __slots__ = ("clear", "get", "get_many", "put")
+    __slots__ = ("clear", "generation_bytes", "get", "get_many", "put")
 
-    def __init__(self) -> None:
-        cache = Cache(GENERATION_BYTES)
+    def __init__(self, generation_bytes: int | None = None) -> None:
+        self.generation_bytes = GENERATION_BYTES if generation_bytes is None else generation_bytes
+        cache = Cache(self.generation_bytes)
         self.put: Callable[[int, bytes], None] = cache.put
         self.get: Callable[[int], bytes | None] = cache.get
         self.get_many: Callable[[list[int]], list[bytes | None]] = cache.get_many
