@@ -110,3 +110,14 @@ def test_a_renewal_does_not_pass_a_checkpoint_that_is_only_proposed() -> None:
     log.apply()
     log.apply()
     assert log.world.lessor.renew(1) == TTL
+
+
+def test_a_checkpoint_that_has_timed_out_is_cleared_before_a_renewal_too() -> None:
+    log = Log()
+    log.world.lessor.grant(1, TTL)
+    log.world.loop.advance(SOON)
+    log.under_way.pop()[1](errors.TIMEOUT())
+    assert log.world.lessor.renew(1) is NotRenewed.CHECKPOINTED
+    log.checkpointer.take_back(1, lambda error: None)
+    log.apply()
+    assert log.world.lessor.renew(1) == TTL

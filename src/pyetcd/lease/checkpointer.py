@@ -68,6 +68,8 @@ class Checkpointer:
     def _done(self, error: Exception | None) -> None:
         """Schedule the next batch. As in etcd, a lost batch is not retried until there is a new primary."""
         self._under_way = False
+        if error is not None:
+            self._lessor.in_doubt |= self._lessor.being_checkpointed
         self._lessor.being_checkpointed = set()
         pause = TICK_SECONDS if error is not None else 0.0
         if self._lessor.next_checkpoint is not None:

@@ -100,6 +100,7 @@ class Lessor:
         self.revoked = 0
         self.renewed = 0
         self.being_checkpointed: set[int] = set()  # the IDs in a proposal that is on its way through the log
+        self.in_doubt: set[int] = set()  # those of a proposal that has failed, and may yet be applied
         self.on_grant: Callable[[int], object] = lambda ttl: None
         self.on_deadline: Callable[[float], object] = lambda when: None
         self.on_checkpoint: Callable[[float], object] = lambda when: None
@@ -250,6 +251,7 @@ class Lessor:
         if self.is_primary:
             self._adopt(lease)
         lease.checkpoint_seconds = remaining_ttl
+        self.in_doubt.discard(lease_id)
         if self._persists_checkpoints():
             self._backend.put(schema.LEASE, schema.lease_key(lease_id), lease.record())
         if self.is_primary:
@@ -308,6 +310,7 @@ class Lessor:
 
     def _end_epoch(self) -> None:
         self._epoch += 1
+        self.in_doubt.clear()
         self._background(self._expiries.clear())
         self._background(self._checkpoint_times.clear())
 
@@ -335,7 +338,9 @@ class Lessor:
         return lease.ttl_seconds
 
     def _has_checkpoint(self, lease: Lease) -> bool:
-        return lease.checkpoint_seconds > 0 or lease.id in self.being_checkpointed
+        return (
+            lease.checkpoint_seconds > 0 or lease.id in self.being_checkpointed or lease.id in self.in_doubt
+        )
 
     def age(self, seconds: float) -> list[int]:
         """Take `seconds` off every lease, and return the IDs of those that have run out.
