@@ -16,12 +16,12 @@ from pyetcd.api.lock_queue import created_at, only_if
 from pyetcd.proto.election_pb2 import CampaignRequest, CampaignResponse
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse, UnlockRequest, UnlockResponse
+from pyetcd.proto.plain_put import PlainPut, PlainUpdate
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,
     PutRequest,
     RequestOp,
-    TxnRequest,
     TxnResponse,
 )
 
@@ -134,14 +134,15 @@ def test_a_place_stays_if_it_becomes_first_while_its_release_is_on_the_way(
             await leader.clients.ask(path, request_of(8), response)
             call = begin(leader, path, request_of(7))
             await line(three)
-            txn = LocalClient.txn
+            name = "txn" if path == LOCK else "txn_next_for"
+            release = getattr(LocalClient, name)
 
-            async def overtaken(client: LocalClient, request: TxnRequest) -> TxnResponse:
+            async def overtaken(*arguments: object) -> object:
                 await delete(leader.member, b"l/8")
                 await retry_as_etcd_does(leader)
-                return await txn(client, request)
+                return await release(*arguments)
 
-            monkeypatch.setattr(LocalClient, "txn", overtaken)
+            monkeypatch.setattr(LocalClient, name, overtaken)
             give_up(leader, call)
             assert await line(three) == [b"l/7"]
 
@@ -224,7 +225,7 @@ def test_a_retry_at_the_same_member_takes_the_place_over(
         async with three_members(tmp_path) as three:
             await grant(three)
             leader = await three.leader()
-            asked = others(three, leader)[0]
+            asked = others(three, leader)[0] if path == LOCK else leader  # whoever may release the place
             await leader.clients.ask(path, request_of(8), response)
             call = begin(asked, path, request_of(7))
             await line(three)
@@ -243,10 +244,72 @@ def test_a_retry_at_the_same_member_takes_the_place_over(
     run(work())
 
 
-@SERVICES
-def test_who_gives_up_waiting_leaves_the_line_as_soon_as_there_is_a_leader(
-    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
+@pytest.mark.parametrize("turns", range(12))
+@pytest.mark.parametrize("at_leader", [True, False])
+def test_a_candidate_keeps_a_key_that_its_retry_has_found_at_any_moment_of_the_release(
+    tmp_path: Path, at_leader: bool, turns: int
 ) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path) as three:
+            await grant(three)
+            leader = await three.leader()
+            first, second = others(three, leader)
+            await leader.clients.ask(CAMPAIGN, CampaignRequest(name=b"l", lease=8), CampaignResponse)
+            waits = leader if at_leader else first
+            call = begin(waits, CAMPAIGN, CampaignRequest(name=b"l", lease=7, value=b"v"))
+            await line(three)
+            give_up(waits, call)
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            create = RequestOp(request_put=PutRequest(key=b"l/7", value=b"v", lease=7))
+            await second.clients.ask(
+                "/etcdserverpb.KV/Txn", only_if(created_at(b"l/7", 0), create), TxnResponse
+            )
+            assert await line(three) == [b"l/7", b"l/8"]
+
+    run(work())
+
+
+@pytest.mark.parametrize(("at_leader", "left"), [(True, [b"l/8"]), (False, [b"l/7", b"l/8"])])
+def test_only_the_leader_releases_the_place_of_a_candidate(
+    tmp_path: Path, at_leader: bool, left: list
+) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path) as three:
+            await grant(three)
+            leader = await three.leader()
+            await leader.clients.ask(CAMPAIGN, CampaignRequest(name=b"l", lease=8), CampaignResponse)
+            waits = leader if at_leader else others(three, leader)[0]
+            call = begin(waits, CAMPAIGN, CampaignRequest(name=b"l", lease=7, value=b"v"))
+            await line(three)
+            give_up(waits, call)
+            assert await line(three) == left
+
+    run(work())
+
+
+def test_a_retry_that_compares_the_mod_revision_keeps_its_key(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path) as three:
+            await grant(three)
+            leader = await three.leader()
+            await leader.clients.ask(LOCK, LockRequest(name=b"l", lease=8), LockResponse)
+            call = begin(leader, LOCK, LockRequest(name=b"l", lease=7))
+            await line(three)
+            take = PlainUpdate(0, PlainPut(b"l/7", b"v", 7), True).message()
+            await others(three, leader)[0].clients.ask("/etcdserverpb.KV/Txn", take, TxnResponse)
+            give_up(leader, call)
+            assert await line(three) == [b"l/7", b"l/8"]
+
+    run(work())
+
+
+def test_who_gives_up_waiting_for_a_lock_leaves_the_line_as_soon_as_there_is_a_leader(tmp_path: Path) -> None:
+    path, response = LOCK, LockResponse
+
+    def request_of(lease: int) -> LockRequest:
+        return LockRequest(name=b"l", lease=lease)
+
     async def work() -> None:
         async with three_members(tmp_path) as three:
             await grant(three)

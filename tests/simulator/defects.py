@@ -222,6 +222,14 @@ ONCE_THERE = (  # faults that pyetcd has had
         ("api/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
     ),
     _defect(
+        "a candidate's place is released where a retry may be about to find it",
+        (
+            "api/lock_places.py",
+            "                    if wish.value is None:\n",
+            "                    if True:\n",
+        ),
+    ),
+    _defect(
         "a lost revocation keeps its room in the window",
         (
             "lease/revoker.py",
@@ -236,7 +244,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a compaction overtakes a watcher that was up to date",
-        ("mvcc/compaction.py", "await self._let_watchers_pass(revision)", "pass"),
+        ("mvcc/compaction.py", "await self._let_watchers_pass(revision, grace)", "pass"),
     ),
     _defect(
         "a removed leader takes the last voter for a quorum that it has",

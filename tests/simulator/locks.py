@@ -95,7 +95,6 @@ class Contender:
         self._name = ELECTION if self._is_election else LOCK
         self._key = b"%b/%x" % (self._name, session.id)
         self._value = b"candidate" if self._is_election else b""
-        self._has_left_a_call = False  # so a member may release the place
 
     async def contend(self) -> bool:
         """Try to win, keep the win for a while, and release it. Return whether it was won.
@@ -132,7 +131,6 @@ class Contender:
         try:
             answer = await call.receive(patience)
         except CallFailed:
-            self._has_left_a_call = True
             return 0
         finally:
             call.close()
@@ -162,9 +160,7 @@ class Contender:
         with suppress(CallFailed, TimeoutError):
             async with asyncio.timeout(patience):
                 await self._until_first(created)
-            # Go's Campaign does not look at its key again, which leaves the race that docs/compatibility.md
-            # describes. Only where that race can occur does this one look.
-            if self._is_election and (taken.succeeded or not self._has_left_a_call):
+            if self._is_election:  # Go's Campaign does not look at its key again
                 return created
             now = await self._ask(KV + "Range", RangeRequest(key=self._key), RangeResponse)
             return created if now.kvs and now.kvs[0].create_revision == created else 0

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Body
 from pyetcd.api.local_calls import LocalCalls
 from pyetcd.auth.caller import NOBODY
+from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
 from pyetcd.member.quota import txn_cost
 from pyetcd.mvcc import checks
@@ -76,6 +78,29 @@ class LocalClient:
         cost = txn_cost(request) if member.quota.is_nearly_full() else 0
         payload = request.SerializeToString()
         return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta))
+
+    @property
+    def leads(self) -> bool:
+        return self._member.consensus.node.is_leader
+
+    async def txn_next_for(self, key: bytes, request: TxnRequest) -> None:
+        """Run a transaction, with no entry that names `key` between it and those applied by now.
+
+        Only a leader can know that. Raises TIMEOUT if this member cannot tell now, and may later.
+        """
+        member = self._member
+        if member.consensus.may_mention(key):
+            raise errors.TIMEOUT
+
+        def propose(run: Callable[[], None], fail: Callable[[Exception], None]) -> None:
+            def done(token: None, answer: Answer | None, error: Exception | None) -> None:
+                run() if error is None else fail(error)
+
+            term = member.consensus.node.term
+            member.writes.propose_as_leader(term, TXN, request.SerializeToString(), request, done, None)
+            member.turn.run()  # before any other proposal can get into the log
+
+        await wait_for(propose)
 
     async def delete(self, key: bytes) -> int:
         """Delete a key if it exists, and return the resulting revision."""

@@ -13,11 +13,10 @@ ends. So these rules hold:
   member wrote it, or the log shows that somebody else has asked for it (`member/inquiries.py`).
 * A call that must wait at a key that another may release rewrites it, which voids that release.
 * A call succeeds only if its key has survived the wait.
-* A candidate's place is released only by the member that created it. Otherwise etcd's Campaign may be waiting
-  there, which does not look at its key again.
-
-One race remains, and etcd has it too: etcd's Campaign finds the key after this member has proposed the
-release and before that is applied. No comparison can detect a transaction that wrote nothing.
+* etcd's Campaign does not look at its key again after waiting, so it must never wait at a key that is then
+  deleted. No comparison can detect that it has found the key, because it writes nothing. So a candidate's
+  place is released only by the member that created it, and only while that member leads. It then knows all
+  entries that come before the release.
 """
 
 from __future__ import annotations
@@ -108,7 +107,11 @@ class Places:
                 await wish.client.get(RangeRequest(key=wish.key))  # to apply the retries that are in the log
                 if wish.client.inquiries[wish.key] == place.inquiries:
                     place.is_doomed = True
-                    await wish.client.txn(wish.release(place.created, place.written))
+                    release = wish.release(place.created, place.written)
+                    if wish.value is None:
+                        await wish.client.txn(release)
+                    elif wish.client.leads:
+                        await wish.client.txn_next_for(wish.key, release)
                 break
             except errors.AUTH_OLD_REVISION:
                 judged += 1  # bounded, because a JWT keeps its revision and never becomes valid again

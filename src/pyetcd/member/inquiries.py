@@ -6,7 +6,7 @@ that it is back. `api/lock_places.py` must know that before it releases the plac
 
 from __future__ import annotations
 
-from pyetcd.proto.plain_put import Request
+from pyetcd.proto.plain_put import PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import TxnRequest
 
 
@@ -21,6 +21,8 @@ class Inquiries:
             for compare in request.compare:
                 if compare.key in self.counts and not (compare.create_revision or compare.mod_revision):
                     self.counts[compare.key] += 1
+        elif isinstance(request, PlainUpdate) and not request.mod_revision and request.put.key in self.counts:
+            self.counts[request.put.key] += 1
 
     def skipped(self) -> None:
         """A snapshot has replaced entries, which may have asked for any key."""
