@@ -182,6 +182,7 @@ class Cluster:
             if member.applied_index > self._roster_index:
                 self._roster_index = member.applied_index
                 self.roster, self.removed = member.cluster.list(), frozenset(member.cluster.removed)
+            machine.check_snapshot()
             machine.check_configuration()
 
     def listed(self, machine: Machine) -> Member | None:

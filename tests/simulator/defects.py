@@ -198,7 +198,6 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "an old change of members is applied to a snapshot's configuration",
         ("member/consensus.py", "superseded = self.node.restoring_index", "superseded = 0"),
-        ("member/configuration.py", "if not counted.equivalent(listed):", "if False:"),
         schedule="snapshot_over_waiting_changes",
     ),
     _defect(

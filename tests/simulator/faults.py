@@ -22,6 +22,11 @@ from simulator.surroundings import Surroundings
 GAPS_SECONDS = (1.5, 2.5, 2.5, 8.0)  # mean time between faults; each run picks one
 LENGTH_SECONDS = 4.0  # on average
 MOMENTS = ("change", "change", "join", "snapshot")
+TOGETHER = (  # kinds whose subtlest effects need each other, and a subset would rarely have
+    ("falls behind", "applying stalls", "cut off"),
+    ("lull", "leader moved in vain"),
+    ("starved", "kill -9", "slow disk"),
+)
 LEADER = -1  # among a fault's machines
 
 
@@ -354,7 +359,9 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
 def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[Fault]:
     """Return a random schedule for a run of `seconds`, with some of the kinds of faults."""
     kinds = [kind for kind in KINDS if has_fsync or not kind.startswith("power")]
-    kinds = rnd.sample(kinds, min(len(kinds), rnd.choice((2, 3, 5, 8, 12, len(kinds)))))
+    rnd.shuffle(kinds)
+    kinds = kinds[: rnd.choice((2, 3, 5, 8, 12, len(kinds)))]
+    kinds += rnd.choice(TOGETHER) if rnd.random() < 0.3 else ()
     weights = [KINDS[kind][0] for kind in kinds]
     at_leaders, at_moments, in_bursts = (rnd.choice((0.0, 0.2, 0.6)) for _ in range(3))
     schedule: list[Fault] = []
@@ -364,5 +371,6 @@ def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[
         places = (LEADER,) * (rnd.random() < at_leaders) + tuple(rnd.sample(range(MACHINES), MACHINES))
         length, amount = rnd.expovariate(1 / LENGTH_SECONDS), rnd.random()
         moment = rnd.choice(MOMENTS) if rnd.random() < at_moments else ""
+        moment = "change" if kind == "falls behind" and rnd.random() < 0.5 else moment
         schedule.append(Fault(at, kind, places, length, amount, moment))
     return schedule

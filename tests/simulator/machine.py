@@ -125,6 +125,12 @@ class Machine:
         finally:
             pinned.close()
 
+    def check_snapshot(self) -> None:
+        """Raise Violation if its member has forgotten entries for which it could send no snapshot."""
+        log = self.member.consensus._storage if self.member is not None else None
+        if log is not None and log.snapshot().index < log.first_index() - 1:
+            raise Violation(f"{self.name} has trimmed its log beyond its snapshot, at {self.world.now:.3f}")
+
     def check_configuration(self) -> None:
         """Raise Violation if a member that has applied everything counts other voters than it lists."""
         member = self.member

@@ -79,7 +79,7 @@ class Reconfiguring:
         self._cluster = cluster
         self._random = around.chance
         self._is_busy = is_busy
-        self._pause_seconds = self._random.choice((0.5, 3.0, 10.0))
+        self._pause_seconds = self._random.choice((0.3, 0.3, 2.0, 8.0))
         self._wanted = self._random.randint(1, MACHINES)  # members
         self.is_stopped = False
         self.has_ended = False

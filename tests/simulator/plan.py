@@ -33,6 +33,7 @@ PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
 QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
 TIMINGS_MS = ((100, 1000), (100, 1000), (100, 1000), (100, 500), (50, 600), (200, 2000))
+SHORT_LOG = {"member.retention.COMPACT_EVERY_ENTRIES": 2, "member.snapshot_out.HOLD_SECONDS": 0.5}
 GATES = (
     "CompactHashCheck",
     "FastLeaseKeepAlive",
@@ -81,6 +82,10 @@ def draw(seed: int, seconds: float) -> Plan:
     choice = random.Random(seed)
     disaster = choice.choice(("",) * 9 + ("force", "force", "restore", "damage"))
     settings = _settings(choice, may_archive=disaster != "damage")
+    lowered = dict(limits.draw(choice))
+    if choice.random() < 0.35:  # drawn one by one, these would rarely meet
+        settings |= {"snapshot_catchup_entries": choice.choice((1, 5))}
+        lowered |= SHORT_LOG
     value_bytes_max = choice.choice((20, 500, 500, 500, 20_000, settings["max_request_bytes"]))
     has_quotas = value_bytes_max <= 500 and choice.random() < 0.3
     return Plan(
@@ -89,7 +94,7 @@ def draw(seed: int, seconds: float) -> Plan:
         own_settings=[_own_settings(choice, has_quotas) for _ in range(MACHINES)],
         turns_seconds=[choice.choice(TURNS_SECONDS) for _ in range(MACHINES)],
         segment_bytes=choice.choice((16 << 10, 64 << 10, 1 << 20)),  # a start reads a whole segment
-        limits=limits.draw(choice),
+        limits=lowered,
         loads=frozenset(name for name, share in LOADS.items() if choice.random() < share),
         pace=choice.choice(PACES),
         value_bytes_max=value_bytes_max,
