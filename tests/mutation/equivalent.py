@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 TUNING = "moves a threshold that only trades time or memory, and that nothing promises"
-SHORTCUT = "the general case below gives the same result"
 
 EQUIVALENT: dict[str, str] = {
     "auth/simple_tokens.py:SimpleTokens.disable:d45c54": "a cached caller is only a name and its revision",
@@ -14,6 +13,9 @@ EQUIVALENT: dict[str, str] = {
     "lease/lessor.py:Lessor.take_checkpoints:c619b4": "discarding from a tick that it has left does nothing",
     "lease/revoker.py:Revoker._pump:6dd6e7": "with no room, `take_expired` takes nothing",
     "lease/revoker.py:Revoker._wait:29a86f": TUNING,
+    "member/snapshot_in.py:Installer._open:c68d0d": "only the version is read of this membership",
+    "mvcc/events.py:EventReader.read:4f9999": "it is read only after a row has set it",
+    "mvcc/watch_index.py:_mix:3dec97": "the priorities are as random, by their upper bits",
     "peer/clock.py:parse_time:26ec65": "`fromisoformat` ignores digits after the sixth",
     "peer/entries.py:_read_short:34d4d5": "for 127 the mask changes nothing, and the loop does not run",
     "peer/msgappv2.py:MsgAppV2Decoder._read_head:cc3b98": "the decoder only looks again sooner",

@@ -8,10 +8,12 @@ from collections.abc import Sequence
 import pytest
 from mvcc_fakes import Background, Book, MemoryBackend
 
+from pyetcd.containers.key_list import KeyList
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
+from pyetcd.mvcc.writer import AT_ONCE_KEYS
 from pyetcd.proto import errors
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
@@ -74,6 +76,54 @@ def test_a_compaction_counts_as_one_range_and_a_refused_one_as_none() -> None:
         await store.close()
 
     asyncio.run(run())
+
+
+def test_the_counts_start_at_zero_and_go_on_after_a_snapshot() -> None:
+    backend, store = written()
+    assert store.counts == (0, 0, 0, 0, 0)
+    store.put_simple(b"key", b"value")
+    store.delete_keys([b"00", b"01"])
+    store.replace(finish(restore(backend)))
+    finish(store.delete_keys(KeyList([b"02", b"03"])))  # type: ignore[arg-type]
+    assert (store.counts.puts, store.counts.put_bytes, store.counts.transactions) == (1, 8, 2)
+
+
+def test_the_pause_of_a_compaction_is_the_time_that_its_batch_held_the_loop() -> None:
+    async def run() -> None:
+        backend, store = written()
+        loop, scan = asyncio.get_running_loop(), backend.scan
+        scans: list[object] = []
+        backend.scan = lambda *asked: scans.append(asked) or scan(*asked)  # type: ignore[method-assign]
+        loop.time = lambda: float(len(scans))  # type: ignore[method-assign]  # a second for each scan
+        store.compact(10)
+        await store.compacted()
+        assert store.compactions.pauses == [1.0, 1.0]
+
+    asyncio.run(run())
+
+
+def test_a_replaced_index_is_emptied_in_the_background() -> None:
+    backend, background = written()[0], Background()
+    old = finish(restore(backend))
+    store = Store(backend, Book(7), background, old)
+    store.put_simple(b"leased", b"", 7)
+    store.delete_keys([b"01"])
+    store.replace(finish(restore(backend)))
+    parts = old.index.keys, old.index.dead, old.index.live, old.index.history, old.index.origins.listed
+    assert all(map(len, parts))
+    background.run()
+    assert not any(map(len, parts))
+
+
+def test_the_keys_of_a_large_deletion_are_freed_in_the_background() -> None:
+    background = Background()
+    store = Store(MemoryBackend(), Book(), background)
+    for number in range(AT_ONCE_KEYS + 1):
+        store.put_simple(b"%d" % number, b"")
+    store.delete_range(DeleteRangeRequest(key=b"\0", range_end=b"\0"))
+    background.jobs.clear()
+    finish(store.settle())
+    assert [step for job in background.jobs for step in job]
 
 
 def requests(key: bytes) -> list[Request]:

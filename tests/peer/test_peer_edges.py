@@ -157,7 +157,7 @@ def test_a_member_with_certificates_dials_a_plain_url_without_them(net: Net) -> 
     async def work() -> None:
         tls, used = object(), []
         wire = PeerWire(asyncio.get_running_loop(), tls=tls, dial_timeout_seconds=1.0)  # type: ignore[arg-type]
-        wire.server.dial = lambda *_, tls, **__: used.append(tls)  # type: ignore[method-assign]
+        wire.server.dial = lambda *_, tls, **__: used.append(tls) or len(used)  # type: ignore[method-assign]
         for scheme in ("https", "http"):
             wire.dial(parse_url(f"{scheme}://10.0.0.2:2380"), "GET", "/", (), SimpleNamespace())
         assert used == [tls, None]

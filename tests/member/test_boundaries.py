@@ -1,0 +1,91 @@
+"""Rules of a member at the very point where they begin to hold."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from small_cluster import Buckets, member
+from test_reconfiguration import LEARNER, World
+
+from pyetcd._native import Meta
+from pyetcd.auth.simple_tokens import SimpleTokens
+from pyetcd.auth.store import AuthStore
+from pyetcd.cluster.urls import parse_urls
+from pyetcd.member.config import ServerConfig
+from pyetcd.member.config_check import ConfigError, check_start
+from pyetcd.member.identity import Identity
+from pyetcd.member.proposals import SUCCESSION_TICKS, Proposals
+from pyetcd.member.reconfigure import connected_since
+from pyetcd.member.token_waits import TokenWaits
+from pyetcd.proto import errors
+from pyetcd.raft import (
+    Config,
+    ConfState,
+    MemoryStorage,
+    Message,
+    MessageType,
+    Node,
+    Snapshot,
+    SnapshotMetadata,
+)
+
+
+@pytest.mark.parametrize("setting", ["listen_client_urls", "listen_client_http_urls", "listen_metrics_urls"])
+def test_an_https_listener_needs_a_certificate(setting: str) -> None:
+    config = replace(ServerConfig(), **{setting: parse_urls(["https://127.0.0.1:2381"])})
+    with pytest.raises(ConfigError, match=r"TLS key/cert .* must be provided"):
+        check_start(config)
+    check_start(replace(config, client_tls=replace(config.client_tls, auto_tls=True)))
+
+
+def test_a_peer_that_connected_at_the_very_moment_was_not_connected_before_it() -> None:
+    connections: Any = SimpleNamespace(active_since={2: 9.0, 3: 10.0}.get)
+    assert connected_since(connections, 10.0, 1, [member(id) for id in (1, 2, 3, 4)]) == 2
+
+
+@pytest.mark.parametrize(("matches", "ready"), [({1: 9, 9: 9}, [9]), ({9: 9}, []), ({1: 9}, [])])
+def test_a_learner_is_ready_only_while_raft_knows_it_and_its_leader(
+    matches: dict[int, int], ready: list[int]
+) -> None:
+    world = World(member(1), member(2), LEARNER)
+    world.node.is_leader, world.node.matches = True, matches  # type: ignore[attr-defined]
+    assert world.changing.ready_learners() == ready
+
+
+def test_a_leader_takes_proposals_for_its_successor_for_so_many_ticks() -> None:
+    storage = MemoryStorage()
+    storage.apply_snapshot(Snapshot(SnapshotMetadata(1, 1, ConfState((1, 2, 3)))))
+    node = Node(Config(id=1, election_ticks=10, heartbeat_ticks=1, storage=storage, random=Random(1)))
+    node.campaign()
+    for voter in (2, 3):
+        node.step(Message(MessageType.MsgVoteResp, to=1, from_=voter, term=node.term))
+    node.transfer_leader(2)
+    proposals = Proposals(node)
+    proposals.settle()
+    node.step_down()
+    for _ in range(SUCCESSION_TICKS):
+        assert proposals.takes_forwarded
+        proposals.tick()
+    assert not proposals.takes_forwarded
+
+
+@pytest.mark.parametrize(("applied_at", "outcome"), [(1.9, "run"), (2.0, errors.DEADLINE_EXCEEDED)])
+def test_a_call_with_a_new_token_goes_on_once_that_is_applied_unless_its_time_is_up(
+    applied_at: float, outcome: object
+) -> None:
+    now, outcomes = SimpleNamespace(index=4, time=0.0), []
+    auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
+    auth.enabled = True
+    identity = Identity(auth, False)
+    meta = Meta(peer="", authority="", headers=[("token", "issued-after.4")], timeout_seconds=2.0)
+    waits = TokenWaits(identity, lambda: now.index, lambda: now.time, 7.0, lambda run: run(), lambda: None)
+    assert waits.defer(meta, lambda: outcomes.append("run"), lambda error: outcomes.append(type(error)))
+    waits.applied()
+    assert not outcomes
+    now.index, now.time = 5, applied_at
+    waits.applied()
+    assert outcomes == [outcome]

@@ -1,0 +1,110 @@
+"""What a member does shows in its metrics."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from pathlib import Path
+from types import SimpleNamespace
+
+from driven_members import Log, fed
+from member_seams import UnsyncedFiles
+from prometheus_client.parser import text_string_to_metric_families
+from virtual_time import run
+from whole_members import ask, configured, put, serving
+
+from pyetcd.member.instruments import Instruments
+from pyetcd.member.member import Member
+from pyetcd.member.metrics import MemberMetrics
+from pyetcd.member.process_metrics import Pauses, ProcessMetrics
+from pyetcd.metrics import Registry
+from pyetcd.proto.rpc_pb2 import CompactionRequest, LeaseGrantRequest, PutRequest
+from pyetcd.storage.files import OsFiles
+
+
+def instrumented(member: Member) -> Registry:
+    registry, clock = Registry(), asyncio.get_running_loop().time
+    member.transport.counters = {}  # the harness's transport counts nothing
+    Instruments(
+        MemberMetrics(registry), member, SimpleNamespace(sync_seconds=list, write_seconds=list), clock, clock
+    )
+    return registry
+
+
+def value(registry: Registry, name: str) -> float:
+    """The sum of the samples with this name."""
+    families = text_string_to_metric_families(registry.expose().decode())
+    return sum(sample.value for family in families for sample in family.samples if sample.name == name)
+
+
+def test_leases_hashes_and_compactions_are_counted(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            registry = instrumented(member)
+            await ask(member, LeaseGrantRequest(ID=7, TTL=60))
+            await ask(member, CompactionRequest(revision=await put(member, b"key", b"value")))
+            await member.store.compacted()
+            await member.upkeep.hash_kv(0)
+            for name in (
+                "etcd_debugging_lease_granted_total",
+                "etcd_mvcc_hash_rev_duration_seconds_count",
+                "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds_count",
+                "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count",
+            ):
+                assert value(registry, name) == 1, name
+
+    run(work())
+
+
+def test_a_range_that_waited_counts_from_its_request_and_is_read_from_its_start(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            registry = instrumented(member)
+            before = value(registry, "etcd_server_request_duration_seconds_sum")
+            member.times.waited(1.0, 4.0, 6.0)
+            assert value(registry, "etcd_server_request_duration_seconds_sum") - before == 5
+            assert value(registry, "etcd_server_range_duration_seconds_sum") == 2
+
+    run(work())
+
+
+def test_a_snapshot_shows_while_it_is_applied_and_its_saving_is_timed_from_its_start(tmp_path: Path) -> None:
+    applying = "etcd_server_snapshot_apply_in_progress_total"
+
+    async def work() -> None:
+        log, shown = Log(), []
+        log.ask(PutRequest(key=b"key"))
+        async with fed(tmp_path / "ahead", log) as ahead:
+            await ahead.feed()
+            snapshot, database = await ahead.snapshot()
+        await asyncio.sleep(100)
+        async with fed(tmp_path / "behind", log) as behind:
+            registry = instrumented(behind.member)
+            behind.member.store.watch(print, print, lambda: shown.append(value(registry, applying)))
+            await behind.install(snapshot, database)
+            await asyncio.sleep(0.1)
+            assert [*shown, value(registry, applying)] == [1, 0]
+            assert value(registry, "etcd_snap_db_save_total_duration_seconds_count") == 1
+            assert value(registry, "etcd_snap_db_save_total_duration_seconds_sum") < 1
+
+    run(work())
+
+
+def test_the_quantiles_of_collections_are_those_of_their_pauses() -> None:
+    times = iter([0.0, 3.0, 10.0, 11.0, 20.0, 22.0])
+    gc.disable()
+    pauses = Pauses("pauses", "", lambda: next(times), lambda: 0.0)
+    try:
+        for _ in range(3):
+            gc.collect(0)
+    finally:
+        pauses.close()
+        gc.enable()
+    lines = dict(line.split() for line in pauses.lines())
+    assert [lines[f'pauses{{quantile="{each}"}}'] for each in ("0", "0.5", "1")] == ["1", "2", "3"]
+
+
+def test_the_memory_of_the_process_is_read_where_the_system_tells_it() -> None:
+    registry = Registry()
+    ProcessMetrics(registry, OsFiles(), float, float).close()
+    assert (value(registry, "go_memstats_heap_sys_bytes") > 1 << 20) == Path("/proc/self/status").exists()

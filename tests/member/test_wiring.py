@@ -1,0 +1,96 @@
+"""Events that one part of a member must pass on to another, or something happens late or never."""
+
+from __future__ import annotations
+
+import asyncio
+from math import inf
+from pathlib import Path
+
+import pytest
+from driven_members import bare
+from member_seams import UnsyncedFiles
+from test_old_members import OTHER, OWN, THIRD, write
+from virtual_time import run
+from whole_members import LEARNER_URL, SEGMENT_BYTES, ask, configured, put, serving, until, voting
+
+from pyetcd.cluster import changes
+from pyetcd.member.compactor import REVISION_INTERVAL_SECONDS
+from pyetcd.member.opening import CannotOpen
+from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
+
+
+def test_a_forced_snapshot_is_taken_though_no_entry_follows(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with voting(tmp_path, 1) as [member]:
+            await asyncio.sleep(10)
+            await put(member, b"key", b"value")
+            await asyncio.sleep(1)
+            assert member.retention.snapshot_index < member.applied_index
+            member.retention.force()
+            await until(lambda: member.retention.snapshot_index == member.applied_index, seconds=1)
+
+    run(work())
+
+
+def test_a_sole_voter_stops_answering_reads_at_once_when_it_proposes_a_change(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with voting(tmp_path, 1) as voters:
+            [member] = voters
+            await asyncio.sleep(10)
+            assert member.reads.are_current
+            voters.disk(member).seconds, last = inf, member.consensus.node.last_index
+            adding = asyncio.ensure_future(member.reconfiguration.add([LEARNER_URL], True, 1_700_000_000))
+            await until(lambda: member.consensus.node.last_index > last)
+            assert not member.reads.are_current
+            voters.repair()
+            await adding
+
+    run(work())
+
+
+def test_a_write_in_a_new_segment_is_answered_when_that_has_its_name_without_a_tick(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with voting(tmp_path, 1) as voters:
+            [member] = voters
+            await asyncio.sleep(10.01)
+            voters.aside(member).hangs = True
+            writes = [asyncio.ensure_future(put(member, b"key", bytes(SEGMENT_BYTES)))]
+            await asyncio.sleep(0.01)
+            writes.append(asyncio.ensure_future(put(member, b"key", b"in the next")))
+            await asyncio.sleep(0.01)
+            assert not writes[1].done()
+            voters.aside(member).go_on()
+            await asyncio.wait_for(asyncio.gather(*writes), 0.01)
+
+    run(work())
+
+
+def test_the_auth_revision_begins_at_one_and_a_restart_keeps_it(tmp_path: Path) -> None:
+    async def work() -> None:
+        for revision in (1, 2):
+            async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+                assert member.auth.revision == revision
+                await ask(member, AuthRoleAddRequest(name=f"role {revision}"))
+
+    run(work())
+
+
+def test_only_revisions_beyond_the_retention_are_compacted_and_none_by_default(tmp_path: Path) -> None:
+    async def compacted(**settings: object) -> int:
+        async with voting(tmp_path / str(len(settings)), 1, **settings) as [member]:
+            for _ in range(5):
+                await put(member, b"key", b"value")
+            await asyncio.sleep(REVISION_INTERVAL_SECONDS + 10)
+            return member.store.compact_revision
+
+    assert run(compacted(auto_compaction_mode="revision")) == -1
+    assert run(compacted(auto_compaction_mode="revision", auto_compaction_retention="2")) == 4
+
+
+def test_a_database_without_this_member_is_its_own_only_if_the_log_adds_it_later(tmp_path: Path) -> None:
+    for added in (OWN, THIRD):
+        log = [changes.add(1, added)]
+        write(tmp_path / added.hex_id, "3.6", bucket=[OTHER], v2=[OTHER], stored=[OTHER], log=log, applied=0)
+    bare(configured(tmp_path / OWN.hex_id)).stop()
+    with pytest.raises(CannotOpen, match="does not belong to the log"):
+        bare(configured(tmp_path / THIRD.hex_id))
