@@ -149,3 +149,19 @@ def test_a_request_waits_only_for_a_record_that_is_on_the_disk() -> None:
     assert not any(map(store.waits_for, requests(b"01") + requests(b"absent")))
     disk.is_read = True
     assert not any(map(store.waits_for, requests(b"00")))
+
+
+def test_a_stream_that_waits_for_a_page_notices_a_compaction() -> None:
+    async def work() -> None:
+        backend, store = written()
+        stream = store.range_stream(RangeRequest(key=b"\0", range_end=b"\0", revision=21), 1 << 20)
+        assert next(stream) is not None  # the rows of the second message have been read ahead
+        disk = backend.paging = Disk()
+        assert [next(stream) for _ in range(5)] == [None] * 5
+        disk.is_read = True
+        store.compact(store.revision)
+        await store.compacted()
+        with pytest.raises(errors.COMPACTED):
+            list(stream)
+
+    asyncio.run(work())

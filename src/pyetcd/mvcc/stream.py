@@ -72,11 +72,11 @@ def range_stream(reader: Reader, request: RangeRequest, current: int, target_byt
         for at in range(0, len(revisions), SLICE_KEYS):
             if at:
                 yield None
+            wanted = revisions[at : at + SLICE_KEYS]
+            while revision >= reader.compact_revision and not reader.has(wanted):
+                yield None
             if revision < reader.compact_revision:
                 raise errors.COMPACTED
-            wanted = revisions[at : at + SLICE_KEYS]
-            while not reader.has(wanted):
-                yield None
             records = reader.records(wanted)
             if request.sort_target == KEY:
                 parts += kvs(request, records)
