@@ -28,6 +28,11 @@ class CallFailed(Exception):
         self.message = message
         self.call = call
 
+    @property
+    def needs_login(self) -> bool:
+        """Whether the token is unknown, or is a signed one from before a change of the rights."""
+        return self.code == UNAUTHENTICATED or self.message.endswith("revision of auth store is old")
+
 
 class Stream:
     """An open call. With a `request` it is unary, and ends at its deadline."""
@@ -117,7 +122,7 @@ async def unary(
     try:
         return answer.FromString(await call.receive(timeout_seconds))
     except CallFailed as error:
-        if error.code == UNAUTHENTICATED and not metadata:
+        if error.needs_login and not metadata:
             around.metadata = ()  # makes `Users` log in again
         raise
     finally:

@@ -243,7 +243,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a compaction overtakes a watcher that was up to date",
-        ("mvcc/compaction.py", "await self._let_watchers_pass(revision, grace)", "pass"),
+        ("mvcc/watch_hub.py", "        history.keep_history_for(self)\n", ""),
     ),
     _defect(
         "a removed leader takes the last voter for a quorum that it has",
@@ -394,6 +394,34 @@ IMAGINED = (
             "return False",
         ),
         schedule="read_at_the_compacted_revision",
+    ),
+    _defect(
+        "progress is told to a watcher that is behind",
+        (
+            "mvcc/watch_progress.py",
+            "watcher.place == LIVE and watcher.start_revision",
+            "watcher.start_revision",
+        ),
+    ),
+    _defect(
+        "prev_kv is a write of the same transaction",
+        ("mvcc/store.py", "elif change.previous <= bound_of(before):", "else:"),
+    ),
+    _defect(
+        "a sorted range that just fits claims more",
+        ("mvcc/ranges.py", "more = 0 < limit < rows.added", "more = 0 < limit <= rows.added"),
+    ),
+    _defect(
+        "a key that is put without a lease stays on its old one",
+        ("mvcc/writer.py", "            if old_lease:\n", "            if old_lease and lease:\n"),
+    ),
+    _defect(
+        "cached rights outlive a change",
+        (
+            "auth/store.py",
+            "        self._accounts.revision = self.revision\n        self._access.clear()\n",
+            "        self._accounts.revision = self.revision\n",
+        ),
     ),
     _defect(
         "a read without values takes a key for new once a compaction has dropped its history",

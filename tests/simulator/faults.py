@@ -27,6 +27,8 @@ TOGETHER = (  # kinds whose subtlest effects need each other, and a subset would
     ("lull", "leader moved in vain"),
     ("starved", "kill -9", "slow disk"),
 )
+LULL_SECONDS = 18.0
+CALMING_SECONDS = 6.0  # the longest that a lull waits for earlier faults to end
 LEADER = -1  # among a fault's machines
 
 
@@ -59,6 +61,7 @@ class Faults:
         self._clients = clients
         self._operator = operator
         self._is_on = True
+        self._is_quiet = False  # no fault begins during a lull
         for fault in schedule:
             cluster.world.after(fault.at - begin, self._await if fault.moment else self._strike, fault)
 
@@ -82,7 +85,7 @@ class Faults:
 
     def _strike(self, fault: Fault) -> None:
         cluster = self._cluster
-        if self._is_on and not cluster.is_spared:
+        if self._is_on and not cluster.is_spared and not self._is_quiet:
             who = ", ".join(self._names(fault))
             what = f"{fault.kind} ({who}; {fault.seconds:.2f} s; {fault.amount:.3f})"
             cluster.journal.faults.append(f"{cluster.world.now:9.4f} FAULT {what}")
@@ -202,39 +205,61 @@ class Faults:
         self._after(2 * fault.seconds, machine.apply_again)
 
     def fall_behind(self, fault: Fault) -> None:
-        """An overloaded machine first stalls, and then drops off the network for a while."""
-        machine, half = self._victim(fault), replace(fault, seconds=1 + fault.seconds)
+        """An overloaded follower first stalls, then drops off the network, and comes back still stalled."""
+        cluster = self._cluster
+        machine = next((each for each in self._machines(fault) if each is not cluster.leader()), None)
+        if machine is None:
+            return
+        stalled_seconds, away = 0.5 + 3 * fault.amount, replace(fault, seconds=1 + fault.seconds / 2)
+
+        def drop_connections() -> None:
+            for other in cluster.machines:
+                cluster.network.reset(machine.name, other.name)
+
         machine.stall_applying()
-        self._after(1 + fault.amount, partial(self._cut, half, [machine.name]))
-        self._after(3 + fault.amount + fault.seconds, machine.apply_again)
+        self._after(stalled_seconds, partial(self._cut, away, [machine.name]))
+        self._after(stalled_seconds + away.seconds - 0.01, drop_connections)
+        self._after(stalled_seconds + away.seconds + 1.5, machine.apply_again)
 
     # Clients and operators
 
     def lull(self, fault: Fault) -> None:
-        """All clients fall silent, so that leases expire together and no later write covers a stall."""
+        """The faults cease, and then all clients fall silent. So leases expire together, and no later write
+        covers a stall."""
+        self._is_quiet = True
+        self._begin_lull(fault, self._cluster.world.now + CALMING_SECONDS)
+
+    def _begin_lull(self, fault: Fault, latest: float) -> None:
         cluster = self._cluster
-        if cluster.is_lulled:
+        if not (cluster.is_calm() and cluster.leader()) and cluster.world.now < latest:
+            self._after(0.5, partial(self._begin_lull, fault, latest))
             return
         cluster.is_lulled = True
         self._clients.suspend()
-        self._after(14 + fault.seconds, self._end_lull)
+        if fault.amount < 0.8:
+            self._move_in_vain(fault, 2 + 3 * fault.amount, LULL_SECONDS)
+        self._after(LULL_SECONDS, self._end_lull)
 
     def _end_lull(self) -> None:
-        self._cluster.is_lulled = False
+        self._cluster.is_lulled = self._is_quiet = False
         self._clients.resume()
 
     def move_in_vain(self, fault: Fault) -> None:
         """A script keeps asking the leader to hand over to a member that stands still, and then dies."""
+        self._move_in_vain(fault, fault.seconds, fault.seconds + 2 * self._cluster.election_seconds)
+
+    def _move_in_vain(self, fault: Fault, asking_seconds: float, still_seconds: float) -> None:
         cluster = self._cluster
         leader = cluster.leader()
-        target = next((each for each in self._machines(fault) if each is not leader), None)
+        voters = filter(cluster.is_voter, self._machines(fault))
+        target = next((each for each in voters if each is not leader), None)
         if leader is None or target is None or target.around is None:
             return
         target.around.suspend()
-        self._after(fault.seconds + 2 * cluster.election_seconds, target.around.resume)
+        self._after(still_seconds, target.around.resume)
         request, path = MoveLeaderRequest(targetID=target.member_id), "/etcdserverpb.Maintenance/MoveLeader"
-        for at in range(1 + int(fault.seconds / 0.6)):
-            self._after(0.6 * at, partial(Stream, self._operator, leader.client_address, path, (), request))
+        for at in range(1 + int(asking_seconds / 0.3)):
+            self._after(0.3 * at, partial(Stream, self._operator, leader.client_address, path, (), request))
 
     # The network
 
@@ -336,7 +361,7 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "starved": (8, Faults.starve),
     "applying stalls": (6, Faults.stall),
     "falls behind": (6, Faults.fall_behind),
-    "lull": (3, Faults.lull),
+    "lull": (1, Faults.lull),
     "leader moved in vain": (6, Faults.move_in_vain),
     "clock set": (2, Faults.set_clock),
     "suspended": (8, Faults.suspend),
@@ -373,4 +398,7 @@ def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[
         moment = rnd.choice(MOMENTS) if rnd.random() < at_moments else ""
         moment = "change" if kind == "falls behind" and rnd.random() < 0.5 else moment
         schedule.append(Fault(at, kind, places, length, amount, moment))
+    if "lull" in kinds:  # one has room before the end
+        at = rnd.random() * max(seconds - LULL_SECONDS - CALMING_SECONDS, 0.0)
+        schedule.append(Fault(at, "lull", tuple(rnd.sample(range(MACHINES), MACHINES)), 0.0, rnd.random()))
     return schedule

@@ -46,6 +46,10 @@ class Staffing:
     def __init__(self, around: Surroundings, cluster: Cluster) -> None:
         self._cluster = cluster
         self._random = around.chance
+        self._ends: dict[int, float] = {}  # by the ID of a removed member: when its machine is cleared
+
+    def _lingering(self) -> float:
+        return 5 * self._random.random() ** 2
 
     async def run(self) -> None:
         cluster = self._cluster
@@ -58,7 +62,8 @@ class Staffing:
     def _tend(self, machine: Machine, listed: Member | None) -> None:
         cluster = self._cluster
         if listed is None:
-            if not machine.is_out and self._random.random() < 0.1:  # a removed member lingers
+            now = cluster.world.now
+            if not machine.is_out and now > self._ends.setdefault(machine.member_id, now + self._lingering()):
                 cluster.retire(machine)
         elif listed.id != machine.member_id:
             if self._random.random() < 0.5:

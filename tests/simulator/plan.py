@@ -86,6 +86,8 @@ def draw(seed: int, seconds: float) -> Plan:
     if choice.random() < 0.35:  # drawn one by one, these would rarely meet
         settings |= {"snapshot_catchup_entries": choice.choice((1, 5))}
         lowered |= SHORT_LOG
+    if choice.random() < 0.3:  # one lease fills it
+        lowered["lease.revoker.COMMIT_WINDOW"] = 1
     value_bytes_max = choice.choice((20, 500, 500, 500, 20_000, settings["max_request_bytes"]))
     has_quotas = value_bytes_max <= 500 and choice.random() < 0.3
     return Plan(
@@ -125,6 +127,8 @@ def _settings(choice: random.Random, *, may_archive: bool) -> dict[str, Any]:
         "downgrade_check_time_seconds": _usually(choice, 5.0, 0.0, 1.0),
         "max_request_bytes": _usually(choice, 1_572_864, 32 << 10, 256 << 10),
         "watch_progress_notify_interval_seconds": choice.choice((0.0, 0.5, 3.0)),
+        "max_txn_ops": _usually(choice, 128, 16, 1000),
+        "auth_token": _usually(choice, "simple", "jwt,sign-method=HS256,priv-key={secret}"),
         "auth_token_ttl_seconds": _usually(choice, 300, 5),
         "password_cache_ttl_seconds": _usually(choice, 0.0, 10.0),
         "unsafe_no_fsync": choice.random() < 0.04,

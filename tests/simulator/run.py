@@ -69,7 +69,10 @@ class Run:
         self._choice = random.Random(-seed)
         self._tasks: list[list[Any]] = []
         self.world = World(seed)
-        self.cluster = cluster = Cluster(self.world, self._root, drawn.size, dict(drawn.settings))
+        secret = self._root / "secret"
+        secret.write_bytes(self._choice.randbytes(32).hex().encode())
+        settings = {**drawn.settings, "auth_token": drawn.settings["auth_token"].format(secret=secret)}
+        self.cluster = cluster = Cluster(self.world, self._root, drawn.size, settings)
         for machine, own, turn in zip(cluster.pool, drawn.own_settings, drawn.turns_seconds, strict=True):
             machine.own_settings, machine.turn_seconds = dict(own), turn
             machine.segment_bytes = drawn.segment_bytes

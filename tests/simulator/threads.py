@@ -12,10 +12,9 @@ from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from mypy_extensions import mypyc_attr
-
 from simulator.disk import PowerCut
 from simulator.loop import DirectExecutor
+from simulator.submitted import Submitted
 
 if TYPE_CHECKING:
     from simulator.surroundings import Surroundings
@@ -26,32 +25,6 @@ START_SECONDS: Final = 50e-6
 AnyFuture: TypeAlias = "Future[Any] | asyncio.Future[Any]"
 
 
-@mypyc_attr(native_class=False)
-class _Submitted(Future[Any]):
-    """Work that another thread may wait for. Nothing can wait here, so it is then done at once."""
-
-    def __init__(self, work: Callable[[], Any]) -> None:
-        super().__init__()
-        self._work: Callable[[], Any] | None = work
-        self._outcome: tuple[object, BaseException | None] = (None, None)
-
-    def perform(self) -> object:
-        """Do the work unless it has been done, and return its result."""
-        work, self._work = self._work, None
-        if work is not None:
-            try:
-                self._outcome = (work(), None)
-            except BaseException as error:
-                self._outcome = (None, error)
-        result, failure = self._outcome
-        if failure is not None:
-            raise failure
-        return result
-
-    def result(self, timeout: float | None = None) -> Any:
-        return super().result() if self.done() else self.perform()
-
-
 class Threads(DirectExecutor):
     """An executor of one process."""
 
@@ -59,7 +32,7 @@ class Threads(DirectExecutor):
         self._around = around
 
     def submit(self, work: Callable[..., Any], /, *args: Any) -> Future[Any]:
-        future = _Submitted(partial(work, *args))
+        future = Submitted(partial(work, *args))
         self._around.later(START_SECONDS, self._work, future, future.perform, ())
         return future
 

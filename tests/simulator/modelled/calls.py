@@ -17,7 +17,7 @@ from history import Violation
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import ResponseHeader
-from simulator.client import UNAUTHENTICATED, Answer, CallFailed, Stream, may_have_happened
+from simulator.client import Answer, CallFailed, Stream, may_have_happened
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 from simulator.wire import Headers
@@ -82,7 +82,7 @@ class Call:
         try:
             return await self.stream.receive(timeout_seconds)
         except CallFailed as error:
-            if error.code == UNAUTHENTICATED and self._is_root:
+            if error.needs_login and self._is_root:
                 self._around.metadata = ()  # makes `Users` log in again
             raise
 
