@@ -124,6 +124,7 @@ class Line:
             leases=self.leases,
             leader_leases=self,
             is_certain=True,
+            when_current=lambda run, fail: run(),
             config=config,
             store=self,
             header=lambda revision: response_header(1, 2, revision, 4),

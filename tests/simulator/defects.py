@@ -246,6 +246,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         ("mvcc/watch_hub.py", "        history.keep_history_for(self)\n", ""),
     ),
     _defect(
+        "a leader that is cut off denies a lease that its successor has granted",
+        ("member/renewals.py", "elif is_current:", "elif is_current or leases.is_applied:"),
+        schedule="lease_at_a_cut_off_leader",
+    ),
+    _defect(
         "a removed leader takes the last voter for a quorum that it has",
         ("raft/leader.py", "(voters.is_singleton() and raft.id in voters)", "voters.is_singleton()"),
         schedule="read_at_a_removed_leader",

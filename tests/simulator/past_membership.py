@@ -78,8 +78,11 @@ async def read_at_a_removed_leader(stage: Stage) -> None:
     request = MemberRemoveRequest(ID=leader.member.id if leader.member else 0)
     await stage.ask(other, MEMBERS + "Remove", request, MemberRemoveResponse)
     stage.cut_off(leader)
-    await asyncio.sleep(0.5)
+    assert leader.around is not None
+    leader.around.suspend()
+    await asyncio.sleep(0.6)
     await stage.put(other, b"key")
+    leader.around.resume()
     assert leader.is_ready, "it has a second before it exits"
     try:
         assert await stage.get(leader, b"key") is not None

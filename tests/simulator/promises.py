@@ -13,6 +13,8 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseKeepAliveResponse,
     LeaseRevokeRequest,
     LeaseRevokeResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
     PutRequest,
     PutResponse,
 )
@@ -100,6 +102,25 @@ async def renewal_at_a_paused_leader(stage: Stage) -> None:
     assert await renewed(stage, leader, lease) == 0
 
 
+async def lease_at_a_cut_off_leader(stage: Stage) -> None:
+    """A leader that has been replaced without knowing it does not deny a lease of its successor."""
+    leader = await stage.leader()
+    heir = stage.others(leader)[0]
+    assert leader.member is not None
+    assert heir.member is not None
+    stage.cluster.network.cut([(other.name, leader.name) for other in stage.others(leader)])
+    leader.member.consensus.node.transfer_leader(heir.member.id)
+    await stage.leader(*stage.others(leader))
+    stage.cut_off(leader)
+    lease = await leased_key(stage, heir)
+    assert leader.member.consensus.node.is_leader
+    stream = Stream(stage.around, leader.client_address, "/etcdserverpb.Lease/LeaseKeepAlive")
+    stream.send(LeaseKeepAliveRequest(ID=lease))
+    request, path = LeaseTimeToLiveRequest(ID=lease), "/etcdserverpb.Lease/LeaseTimeToLive"
+    assert await failure_of(stage.ask(leader, path, request, LeaseTimeToLiveResponse, 0.1)), "it tells a TTL"
+    assert await failure_of(stream.receive(0.1)), "it answers the renewal"
+
+
 async def lease_behind_a_change_of_leader(stage: Stage) -> None:
     """After a change of leader, a lease lasts at least as long as the old leader promised."""
     for _ in range(3):
@@ -181,6 +202,7 @@ SCHEDULES = (
     Schedule(one_leader_in_a_term, size=5),
     Schedule(leader_with_the_whole_log),
     Schedule(renewal_at_a_paused_leader),
+    Schedule(lease_at_a_cut_off_leader),
     Schedule(lease_behind_a_change_of_leader),
     Schedule(starts_behind_snapshots, settings={"snapshot_count": 10, "snapshot_catchup_entries": 5}),
     Schedule(read_at_the_compacted_revision),

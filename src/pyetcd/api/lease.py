@@ -126,9 +126,7 @@ class Leases:
 
         if not leases.lessor.is_primary:
             self._member.leader_leases.time_to_live(request.ID, request.keys, local, told, not_told)
-        elif self._member.is_certain:
-            local()
-        else:
+        else:  # a leader that is cut off lacks its successor's grants and renewals
             self._member.when_current(local, fail)
         return None
 

@@ -66,8 +66,7 @@ class PeerService:
 
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         lessor = self._leases.lessor
-        if not self._member.is_certain:
-            await self._member.current()
+        await self._member.current()  # a leader that is cut off lacks its successor's grants and renewals
         if not lessor.is_primary:
             raise NotPrimary
         lease = lessor.lookup(lease_id)

@@ -6,6 +6,7 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | --- | --- |
 | this member was suspended and may no longer lead | a linearizable read |
 | the lease is unknown, or FastLeaseKeepAlive is off | all committed entries, since one may grant the lease |
+| the lease is still unknown | a linearizable read: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
 """
@@ -63,7 +64,7 @@ class Renewals:
     def _catch_up(self, lease_id: int, requester: Requester) -> None:
         self._leases.when_applied(partial(self._try, lease_id, requester, True), requester.failed)
 
-    def _try(self, lease_id: int, requester: Requester, caught_up: bool) -> None:
+    def _try(self, lease_id: int, requester: Requester, caught_up: bool, is_current: bool = False) -> None:
         if not requester.may_renew(lease_id):
             return
         leases = self._leases
@@ -78,7 +79,9 @@ class Renewals:
             leases.when_ended(lease_id, retry)
         elif ttl is NotRenewed.CHECKPOINTED:
             leases.checkpointer.take_back(lease_id, lambda error: retry() if error is None else fail(error))
-        elif caught_up or leases.is_applied:
+        elif is_current:
             requester.renewed(lease_id, 0)
+        elif caught_up or leases.is_applied:
+            self._member.when_current(partial(self._try, lease_id, requester, True, True), fail)
         else:
             self._catch_up(lease_id, requester)
