@@ -97,6 +97,21 @@ def test_a_snapshot_arrives_whole_and_then_its_message(net: Net, printed: Callab
         assert line in lines
 
 
+def test_a_second_transfer_replaces_the_first_whose_end_raft_is_not_told(net: Net) -> None:
+    async def work() -> None:
+        one, two = await pair()
+        first, second = Data(SIZE), Data(SIZE)
+        one.transport.send_snapshot(snapshot(), first)
+        await settle()
+        one.transport.send_snapshot(snapshot(index=8), second)
+        await asyncio.sleep(5)
+        assert one.raft.reports == [(2, True)]
+        assert two.raft.got == [snapshot(index=8)]
+        assert first.closed
+
+    run(work())
+
+
 def test_a_database_is_closed_also_where_the_peer_has_gone_before_anything_was_sent(net: Net) -> None:
     async def work() -> None:
         one, _ = await pair()

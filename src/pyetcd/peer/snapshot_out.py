@@ -7,6 +7,8 @@ Rules that hold here:
 * A transfer fails if the receiver reads nothing for `STALL_SECONDS`. The timeout for its response grows with
   the size, because it must first make the data durable.
 * Success and failure are reported to raft, and the database is always closed.
+* A new transfer replaces a running one, which reports nothing. The receiver would end that one anyway. Raft
+  would take its failure for the new one's and send a third, and no transfer would ever be completed.
 """
 
 from __future__ import annotations
@@ -55,6 +57,7 @@ class SnapshotSender:
             self._tasks.discard(task)
             database.close()  # here, since a task may be cancelled before it has begun
 
+        self.stop()
         task = self._link.loop.create_task(self._run(message, database))
         self._tasks.add(task)
         task.add_done_callback(ended)
