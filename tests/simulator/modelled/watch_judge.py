@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, NoReturn
@@ -79,7 +80,8 @@ class WatchJudge:
         if any(request.HasField("create_request") for request in self._requests):
             return "a watcher is not created"
         for id, watcher in self.watchers.items():
-            if not watcher.is_compacted and (events := self._due(watcher, revision)):
+            events = self._left(self._due(watcher, revision), (), self._call.look().compact_revision)
+            if events and not watcher.is_compacted:
                 return f"watcher {id} ({text(watcher.create)}) lacks {text(events)}"
         return ""
 
@@ -183,7 +185,7 @@ class WatchJudge:
         for watcher in watchers:
             if revision < max(watcher.create.start_revision, watcher.next_revision - 1):
                 self._fail(f"progress lies before watcher {text(watcher.create)}", response)
-            if events := self._due(watcher, revision):
+            if events := self._left(self._due(watcher, revision), (), self._call.look().compact_revision):
                 self._fail(f"progress is told before {text(events)}", response)
             watcher.next_revision, watcher.is_up_to_date = revision + 1, True
 
@@ -206,12 +208,29 @@ class WatchJudge:
             or 0 < watcher.create.start_revision < self._call.before.compact_revision
         ):
             self._fail("these events cannot be known", whole)
-        due = WatchResponse(header=whole.header, watch_id=whole.watch_id, events=self._due(watcher, last))
+        is_owed = watcher.is_up_to_date and not moment.is_excused
+        compacted = 0 if is_owed else moment.store.compact_revision
+        events = self._left(self._due(watcher, last), whole.events, compacted)
+        due = WatchResponse(header=whole.header, watch_id=whole.watch_id, events=events)
         if watcher.create.prev_kv:
-            is_owed = watcher.is_up_to_date and not moment.is_excused
-            self._add_previous(due, whole, 0 if is_owed else moment.store.compact_revision)
+            self._add_previous(due, whole, compacted)
         self._expect(whole, due)
         watcher.next_revision = last + 1
+
+    def _left(self, due: list[Event], told: Sequence[Event], compact_revision: int) -> list[Event]:
+        """Where one revision changes a key twice, a compaction at that very revision keeps only the last
+        change, as in etcd. Leave out such events unless they are `told`."""
+
+        def is_replaced(event: Event) -> bool:
+            of_key = [
+                each for each in self._store.events[event.kv.mod_revision] if each.kv.key == event.kv.key
+            ]
+            return event is not of_key[-1]
+
+        def is_told(event: Event) -> bool:
+            return any((each.type, each.kv) == (event.type, event.kv) for each in told)
+
+        return [e for e in due if e.kv.mod_revision > compact_revision or not is_replaced(e) or is_told(e)]
 
     def _add_previous(self, due: WatchResponse, told: WatchResponse, compact_revision: int) -> None:
         """Events up to `compact_revision` may come without their `prev_kv`."""
