@@ -57,6 +57,7 @@ OLD = "only etcd before 3.6 writes such data or has such a version; all simulate
 GO = "only a Go member does that"
 DISCOVERY = "discovery uses the system's resolver or the native gRPC client, which are not simulated"
 TLS = "the simulated wire has no TLS"
+CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
 
 UNREACHABLE: tuple[Unreachable, ...] = (
@@ -122,6 +123,27 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     ),
     *_never_true("raft/config.py", BUG, "if wrong:"),
     *_never_true("raft/start.py", BUG, "if not peers:", "if raft.log.storage.last_index():"),
+    *_never_true(
+        "raft/storage.py",
+        CHECKED,
+        "if self._snapshot.index and self._snapshot.index >= snapshot.index:",
+        "if index <= self._snapshot.index:",
+        "if index <= self._offset:",
+    ),
+    *_never_true("raft/reads.py", CHECKED, "if len(context) != 8:"),
+    *_never_true("raft/validate.py", CHECKED, "if snapshot is None or not snapshot.index:"),
+    *_never_true("raft/confchange.py", CHECKED, "if change.node_id == 0:"),
+    *_never_true("raft/leader.py", CHECKED, "if progress.is_learner:"),
+    *_never_true("raft/node.py", CHECKED, "if not payloads:"),
+    *_never_true("lease/lessor.py", CHECKED, "if lease_id == NO_LEASE:"),
+    Unreachable("lease/lessor.py", CHECKED, "Lessor.attach", "if found is None:", "true"),
+    Unreachable("lease/lessor.py", OLD, "Lessor.read", "if found is not None:", "false"),
+    *_never_true(
+        "lease/lease.py", "page checksums refuse such damage first", "if lease_key(stored.ID) != key:"
+    ),
+    *_never_true(
+        "member/snapshot_in.py", CHECKED, "if message.snapshot is None or not message.snapshot.index:"
+    ),
     *_functions("lease/lessor.py", FIXTURES, "Lessor.age"),
     *_functions("member/process_metrics.py", "`patches` replaces it: it reads /proc", "ProcessMetrics"),
     *_functions("member/discovery.py", DISCOVERY),
