@@ -73,16 +73,21 @@ class Availability:
             if self._cluster.is_lulled or not self._able:
                 self._failing = None
                 continue
-            probe = self._failing = self._failing or (self._around.chance.choice(self._able), world.now)
-            machine, since = probe
+            machine, since = self._failing or (self._around.chance.choice(self._able), world.now)
+            self._failing = (machine, since)
             trouble = await self._trouble_with(machine)
             if not trouble:
                 self._failing = None
-            elif self._failing is probe and world.now - since > self._patience_seconds:
+            elif self._has_failed_too_long():
                 raise Violation(
                     f"nobody can write through {machine.name} from {since:.3f} to {world.now:.3f}, though "
                     f"these are sound: {', '.join(each.name for each in self._able)}. {trouble}"
                 )
+
+    def _has_failed_too_long(self) -> bool:
+        """False also if the machine has been excused while its probe was under way."""
+        now = self._around.world.now
+        return self._failing is not None and now - self._failing[1] > self._patience_seconds
 
     async def _trouble_with(self, machine: Machine) -> str:
         request = PutRequest(key=KEY, value=b"%d" % self._around.world.now)

@@ -17,7 +17,7 @@ from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, Snapsh
 from pyetcd.raft.codec import encode_message
 from pyetcd.version import SERVER_VERSION
 from simulator.cluster import Cluster
-from simulator.machine import PEER_PORT
+from simulator.machine import PEER_PORT, Machine
 from simulator.surroundings import Surroundings
 from simulator.wire import Server, Wake
 
@@ -55,6 +55,19 @@ def _invalid(to: int, sender: int, term: int) -> Sequence[Message]:
     )
 
 
+class _Posted:
+    def __init__(self, body: bytes, target: Machine) -> None:
+        self.body = body
+        self._target = target
+        self._reader = target.member
+        if self._reader is not None and self._reader.peers._amnesia.is_in_doubt:
+            self._reader = None
+
+    def was_read(self) -> bool:
+        """A member that may have lost its data drops messages unread. So may one that has just restarted."""
+        return self._reader is not None and self._reader is self._target.member
+
+
 class Strays:
     """Posts until `is_stopped` is set. `run` raises Violation."""
 
@@ -62,7 +75,7 @@ class Strays:
         self._cluster = cluster
         self._random = around.chance
         self._wire = Server(around, Wake(around), [], None)
-        self._posted: dict[int, bytes] = {}  # by call
+        self._posted: dict[int, _Posted] = {}  # by call
         self.is_stopped = False
 
     async def run(self) -> None:
@@ -70,9 +83,9 @@ class Strays:
             await asyncio.sleep(self._random.random() / 2)
             self._post()
             for kind, call, _, response, _ in self._wire.drain(100):
-                body = self._posted.pop(call, b"")
-                if kind == RESPONSE and response.status < 400:
-                    raise Violation(f"an invalid raft message is accepted: {body!r}")
+                posted = self._posted.pop(call, None)
+                if posted is not None and kind == RESPONSE and response.status < 400 and posted.was_read():
+                    raise Violation(f"an invalid raft message is accepted: {posted.body!r}")
 
     def _post(self) -> None:
         target, source = (self._random.choice(self._cluster.machines) for _ in range(2))
@@ -90,7 +103,7 @@ class Strays:
             ("X-Etcd-Cluster-ID", f"{member.cluster_id:x}"),
         )
         call = self._wire.dial(f"{target.name}:{PEER_PORT}", "POST", "/raft", headers, body, timeout=2.0)
-        self._posted[call] = body
+        self._posted[call] = _Posted(body, target)
 
     def _garbled(self, sender: int, term: int) -> bytes:
         """An append that is cut off or has a wrong byte. In case it parses, it is addressed to nobody."""
