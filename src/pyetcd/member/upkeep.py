@@ -15,6 +15,7 @@ from pyetcd.mvcc.hash import KeyValueHash, hash_database
 from pyetcd.mvcc.store import Store
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto import errors
+from pyetcd.storage.bolt.errors import DatabaseCorrupt
 from pyetcd.storage.defrag import Defragmentation
 
 
@@ -49,7 +50,10 @@ class Upkeep:
         self._background.spawn(self._finish_compaction(run))
 
     async def _finish_compaction(self, run: Callable[[], None]) -> None:
-        await self._store.compacted()
+        try:
+            await self._store.compacted()
+        except DatabaseCorrupt:
+            return  # the compaction has reported it, which ends the member
         await self._backend.commit()
         run()
 
