@@ -71,8 +71,9 @@ class Places:
         place = self._enter(wish)
         try:
             asked, created, is_first = await _take(wish, place)
-            # As in etcd, a candidate checks for predecessors even if it is first.
-            came = asked if is_first and value is None else await _wait(wish, created)
+            if is_first and value is not None:  # as in etcd, a candidate still looks for predecessors
+                await lock_queue.until_first(client, wish.prefix, created)
+            came = asked if is_first else await _wait(wish, created)
             if place.created == created:
                 place.written = 0  # it is first or gone, so there is nothing to release
             return Turn(wish.key, created, asked, came)
