@@ -290,10 +290,11 @@ def test_tokens_end_with_their_time_and_with_a_change_of_users(files: Files, sta
     lock(twins)
     twins.authenticate("low", "low")
     assert twins.ask_as("low", RangeRequest(key=b"own")) is not None
-    deadline = time.monotonic() + END_SECONDS
-    while twins.ask_as("low", RangeRequest(key=b"own")) is not None:
-        assert time.monotonic() < deadline, "the token does not end"
-        time.sleep(0.7)
+    # The two tokens may end a second apart, so the answers are compared only once both have.
+    ends = [jwt.decode(token, options={"verify_signature": False})["exp"] for token in twins.tokens["low"]]
+    assert max(ends) <= time.time() + 3
+    time.sleep(max(ends) + 1 - time.time())
+    assert twins.ask_as("low", RangeRequest(key=b"own")) is None, "the token does not end"
     for name in ("root", "low"):
         twins.authenticate(name, name)
     assert twins.ask_as("root", AuthUserAddRequest(name="new", password="new")) is not None
