@@ -83,6 +83,21 @@ def test_versions_and_downgrades() -> None:
         run(straight(member).downgrade_enabled(URL, 1))
 
 
+@pytest.mark.parametrize("enabled", [False, True])
+def test_a_member_that_hangs_does_not_delay_the_question_about_a_downgrade(enabled: bool) -> None:
+    class FirstHangs(Wire):
+        async def request(self, url, *arguments, **options):
+            if url.text == "http://m1:2380":
+                await asyncio.Event().wait()
+            return await super().request(url, *arguments, **options)
+
+    told = Answer(200, (), b"true" if enabled else b"false")
+    wire = FirstHangs(lambda url, request: told if url.text == "http://m3:2380" else Unreachable("refused"))
+    members = [Member(id, (f"http://m{id}:2380",)) for id in (1, 2, 3)]
+    assert run(asyncio.wait_for(Calls(wire).is_downgrading(members, 1), 20)) is enabled
+    assert run(Calls(silent()).is_downgrading(members, 1)) is False
+
+
 def test_a_promotion_carries_the_clients_token() -> None:
     member = FakeMember()
     assert run(straight(member).promote(URL, 5, 1, "token")) == tuple(member.listed)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 LEADER_SECONDS = 5.0
 STOP_SECONDS = 10.0  # a leader tries for 7 s to hand over
-JOINING_SECONDS = 30.0  # if the quorum needs a new member, each peer lets one of its questions time out
+JOINING_SECONDS = 30.0  # if the quorum needs a new member, its question about a downgrade times out
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0

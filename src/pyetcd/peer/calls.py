@@ -343,14 +343,28 @@ class Calls:
         return found
 
     async def is_downgrading(self, members: Iterable[Member], timeout_seconds: float) -> bool:
-        """Whether the first of these members that answers says that a downgrade is enabled."""
-        for member in members:
+        """Whether the first of these members that answers says that a downgrade is enabled.
+
+        The answer needs a quorum, which may need the caller. So all are asked at once, to time out together.
+        """
+
+        async def ask(member: Member) -> bool | None:
             try:
                 return await self.downgrade_enabled_of(member, timeout_seconds)
             except CallFailed as error:
                 fields = {"remote-member-id": member.hex_id, "error": str(error)}
                 _log.warn("failed to get downgrade enabled status", fields)
-        return False
+                return None
+
+        questions = [asyncio.create_task(ask(member)) for member in members]
+        try:
+            for question in asyncio.as_completed(questions):
+                if (enabled := await question) is not None:
+                    return enabled
+            return False
+        finally:
+            for question in questions:
+                question.cancel()
 
     async def defrag_states(
         self, members: Iterable[Member], timeout_seconds: float
