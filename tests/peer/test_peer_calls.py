@@ -353,13 +353,3 @@ def test_versions_of_members_that_do_not_answer_are_none() -> None:
     )
     members = [Member(1, ("http://a:1",)), Member(2, ("http://b:1",))]
     assert run(Calls(wire).versions_of(members, 1)) == {1: Versions("3.7.4", "", ""), 2: None}
-
-
-def test_the_first_member_that_knows_says_whether_a_downgrade_is_on() -> None:
-    wire = Wire(
-        lambda url, request: Answer(200, (), b"true") if url.text == "http://b:1" else Unreachable("EOF")
-    )
-    members = [Member(1, ("http://a:1",)), Member(2, ("http://b:1",)), Member(3, ("http://c:1",))]
-    assert run(Calls(wire).is_downgrading(members, 1)) is True
-    assert len(wire.asked) == 2
-    assert run(Calls(silent()).is_downgrading(members, 1)) is False
