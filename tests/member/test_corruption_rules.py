@@ -140,6 +140,13 @@ def test_a_difference_that_has_passed_a_moment_later_is_none() -> None:
     assert compared.compactions_now() == []
 
 
+@pytest.mark.parametrize(("later", "blamed"), [(told(7), []), (told(8), [2]), (errors.FUTURE_REVISION(), [])])
+def test_a_follower_that_is_behind_is_compared_a_moment_later(later: Told, blamed: list[int]) -> None:
+    compared = Compared(later)
+    compared.by_time = [(0.5, [errors.FUTURE_REVISION()])]
+    assert compared.now() == blamed
+
+
 def test_a_hash_of_which_there_are_two_proves_nothing() -> None:
     """No key exists at the revision."""
     compared = Compared(told(8), told(8))

@@ -221,7 +221,8 @@ class Corruption:
     async def _blamed(self) -> list[int]:
         """Return the IDs of the members that look corrupt."""
         before = await self._hash_kv(0)
-        answers = await self._ask_all(before.revision, self._timeout_seconds)
+        asks = (self._ask_patiently(member, before.revision) for member in self._others())
+        answers = await asyncio.gather(*asks)
         await self._current()
         now = await self._hash_kv(0)
         blamed = [self._cluster.local_id] if _changed(before, now) else []
@@ -231,6 +232,14 @@ class Corruption:
                 blamed.append(member.id)
         _log.info("finished peer corruption check", {"number-of-peers-checked": len(answered)})
         return blamed
+
+    async def _ask_patiently(self, member: Member, revision: int) -> Answer:
+        """Ask a follower that is behind once more. Beside a leader with a revision too many, all are."""
+        answer = await self._ask(member, revision, self._timeout_seconds)
+        if not isinstance(answer.error, errors.FUTURE_REVISION):
+            return answer
+        await asyncio.sleep(AGAIN_SECONDS)
+        return await self._ask(member, revision, self._timeout_seconds)
 
     def _is_impossible(
         self, member: Member, theirs: PeerHash, before: KeyValueHash, now: KeyValueHash
