@@ -146,6 +146,7 @@ class Machine:
 
     def start(self) -> None:
         assert self.around is None, "one member at a time"
+        self.power_back()
         self.is_ready, self.exit_code, self.failure = False, None, None
         self.is_ending = self.goes_on = False
         around = self.around = Surroundings(
