@@ -85,9 +85,9 @@ class Client:
     async def _ask(self, at: int) -> None:
         """After a failure, move on to the next member at once, as a client with several endpoints does."""
         for _ in self._members:
-            if await self._once(self._members[at]) is Outcome.OK:
+            if await self._once(self._members[at % len(self._members)]) is Outcome.OK:
                 return
-            at = (at + 1) % len(self._members)
+            at += 1
 
     async def _once(self, member: Machine) -> Outcome:
         rnd, now = self._random, self._around.world
