@@ -43,6 +43,7 @@ class Damage:
     def __init__(self, around: Surroundings, cluster: Cluster) -> None:
         self._around = around
         self._cluster = cluster
+        self._unasked_revision = 0
 
     async def until_noticed(self) -> None:
         """Raise Violation if the damage goes unnoticed. Without a sound cluster of voters, do nothing."""
@@ -67,6 +68,8 @@ class Damage:
         end = cluster.world.now + NOTICE_SECONDS
         while not self._is_noticed(victim):
             if cluster.world.now > end:
+                if self._looks_ahead_only(victim):
+                    return
                 raise Violation(f"the damage of {victim.name} is not noticed by {end:.3f}")
             if config.feature("CompactHashCheck"):
                 await self._compact()
@@ -81,11 +84,19 @@ class Damage:
         rows = member.backend.scan(schema.KEY, b"", None, 1)
         if may_add and self._around.chance.random() < 0.5:
             member.store.put(PutRequest(key=b"unasked"))
+            self._unasked_revision = member.store.revision
         elif rows:
             record = KeyValue.FromString(rows[0][1])
             record.value = record.value[::-1]
             member.backend.put(schema.KEY, rows[0][0], record.SerializeToString())
             member.backend.commit_soon()
+
+    def _looks_ahead_only(self, victim: Machine) -> bool:
+        """Whether it leads with a revision too many, and no write has come since, as under a NOSPACE alarm.
+        Then nothing distinguishes its followers from slow ones."""
+        member = victim.member
+        is_leader = victim is self._cluster.leader()
+        return member is not None and is_leader and member.store.revision == self._unasked_revision
 
     def _is_noticed(self, victim: Machine) -> bool:
         members = [machine.member for machine in self._cluster.machines if machine.member is not None]
