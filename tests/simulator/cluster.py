@@ -99,7 +99,6 @@ class Cluster:
         """Start the member `id`, which has been added, on an empty disk."""
         machine.kill()
         machine.empty()
-        machine.power_back()
         machine.member_id, machine.is_out = id, False
         machine.settings = self._joining()
         if machine not in self.machines:

@@ -93,7 +93,6 @@ class Disaster:
             cluster.start(survivor)
             await asyncio.sleep(0.5)
             survivor.lose_power()
-            survivor.power_back()
         await self._start([survivor], "with --force-new-cluster")
         revision = await self._check(survivor, revision)
         del survivor.settings["force_new_cluster"]

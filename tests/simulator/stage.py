@@ -124,7 +124,6 @@ class Stage:
             self.cluster.network.reset(machine.name, other.name)
 
     def start_again(self, machine: Machine) -> None:
-        machine.power_back()
         self.cluster.start(machine)
 
     async def remove(self, machine: Machine) -> None:
