@@ -71,13 +71,17 @@ class LocalClient:
         """Whether the lease exists in what this member has applied."""
         return self._member.leases.lessor.exists(lease)
 
-    async def txn(self, request: TxnRequest) -> TxnResponse:
-        """Run a transaction. The response header holds only the revision."""
+    async def txn(
+        self, request: TxnRequest, unheard: Callable[[TxnResponse], None] | None = None
+    ) -> TxnResponse:
+        """Run a transaction. The response header holds only the revision. If the response arrives after the
+        caller was cancelled or timed out, it is passed to `unheard`."""
         member = self._member
         checks.check_txn(request, member.config.max_txn_ops)
         cost = txn_cost(request) if member.quota.is_nearly_full() else 0
+        late = None if unheard is None else lambda answer: unheard(_txn_response(answer))
         payload = request.SerializeToString()
-        return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta))
+        return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
 
     @property
     def leads(self) -> bool:

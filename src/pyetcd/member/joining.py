@@ -217,9 +217,7 @@ class _Joining:
         config = self._config
         check_existing(config, initial)
         flagged = new_cluster(texts(initial.urls), initial.token)
-        published: set[int] = (
-            set()
-        )  # every answer counts, because its sender may be gone at the next question
+        published: set[int] = set()  # by any answer, because its sender may be gone at the next question
         refusals: list[BadCluster] = []
         # The list of a peer that lags behind lacks this member, or has its predecessor. If the quorum needs
         # this member, that peer cannot catch up. So a refusal stands only when no list fits.

@@ -8,7 +8,8 @@ Rules that hold here:
 
 * An ID is never reused. As in etcd's idutil, it has two bytes of member ID, five of start-up time in ms, and
   a one-byte counter that overflows into the time.
-* Every waiter is called exactly once: with the answer, an error or a timeout.
+* Every waiter is called exactly once: with the answer, an error or a timeout. The exception is one marked by
+  `outlast`, which is called again if this member applies its entry after it has failed.
 * No waiter outlives its client's deadline.
 * The waiters are bounded in number and in bytes. Beyond that, requests get etcd's "too many requests".
 """
@@ -30,6 +31,7 @@ Done = Callable[[Token, Answer | None, Exception | None], None]
 
 MAX_WAITING = 100_000
 MAX_WAITING_BYTES = 512 << 20
+LASTING_MAX: Final = 1000  # failed waiters that still want their entry's answer
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
 
 _HEADER_TAG: Final = b"\xa2\x06"  # field 100 of InternalRaftRequest, length-delimited
@@ -74,7 +76,7 @@ class Command:
 class Waiter(Command, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
-    __slots__ = ("done", "meta", "since", "token")
+    __slots__ = ("done", "lasts", "meta", "since", "token")
 
     def __init__(
         self,
@@ -94,6 +96,7 @@ class Waiter(Command, Generic[Token]):
         self.since = since  # loop time, seconds
         self.caller = caller
         self.meta = meta  # of the client's call
+        self.lasts = False
 
     def is_too_late(self, waited_seconds: float) -> bool:
         """Whether the timeout that the client sent has passed."""
@@ -112,6 +115,7 @@ class Waiters:
         self.header_bytes = len(_HEADER_TAG) + 1 + len(_ID_TAG) + len(ids.next_varint())
         self._timeout_seconds = timeout_seconds
         self._by_header: dict[bytes, Waiter[Any]] = {}
+        self._lasting: dict[bytes, Waiter[Any]] = {}  # failed waiters marked by `outlast`
         self.bytes = 0
         self.failed = 0
         self.on_failed: Callable[[Waiter[Any]], object] = lambda waiter: None
@@ -150,6 +154,10 @@ class Waiters:
         self.bytes += len(data)
         return data
 
+    def outlast(self, data: bytes) -> None:
+        """Deliver this entry's answer even after its waiter has failed, for embedding programs."""
+        self._by_header[_header_of(data)].lasts = True
+
     def take(self, data: bytes) -> Waiter[Any] | None:
         """Remove and return the waiter for a committed entry, if there is one."""
         header = _header_of(data)
@@ -157,6 +165,8 @@ class Waiters:
         if waiter is not None:
             del self._by_header[header]
             self.bytes -= len(waiter.data)
+        elif self._lasting:
+            waiter = self._lasting.pop(header, None)
         return waiter
 
     def drop(self, data: bytes, error: Exception) -> None:
@@ -166,6 +176,10 @@ class Waiters:
         if waiter is None:
             return
         self.bytes -= len(waiter.data)
+        if waiter.lasts:
+            self._lasting[header] = waiter
+            if len(self._lasting) > LASTING_MAX:
+                del self._lasting[next(iter(self._lasting))]
         self.failed += 1
         self.on_failed(waiter)
         waiter.done(waiter.token, None, error)

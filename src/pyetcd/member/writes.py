@@ -192,25 +192,32 @@ class Writes:
         request: Request,
         cost: int = 0,
         meta: Meta | None = None,
+        unheard: Callable[[Answer], None] | None = None,
     ) -> Answer:
-        """`propose` for coroutines."""
+        """`propose` for coroutines. If the answer arrives after the caller was cancelled or timed out, it is
+        passed to `unheard`."""
         future: asyncio.Future[Answer] = self._loop.create_future()
 
         def done(token: None, answer: Answer | None, error: Exception | None) -> None:
             if future.done():
-                return
-            if answer is not None:
+                if answer is not None and unheard is not None:
+                    unheard(answer)
+            elif answer is not None:
                 future.set_result(answer)
             else:
                 assert error is not None, "a request ends with an answer or an error"
                 future.set_exception(error)
 
         data = self.propose(kind, payload, request, done, None, cost, meta)
+        if unheard is not None:
+            self._waiters.outlast(data)
         self._turn.soon()
         try:
             return await future
         except asyncio.CancelledError:
             self._give_up({data})
+            if unheard is not None and not future.cancelled() and future.exception() is None:
+                unheard(future.result())  # the answer and the cancellation came in one turn
             raise
 
     def _proposal_failed(self, waiter: Waiter[Any]) -> None:
