@@ -22,10 +22,17 @@ from simulator.surroundings import Surroundings
 GAPS_SECONDS = (1.5, 2.5, 2.5, 8.0)  # mean time between faults; each run picks one
 LENGTH_SECONDS = 4.0  # on average
 MOMENTS = ("change", "change", "join", "snapshot")
+DELICATE = {  # half of the faults of these kinds wait for one of these moments
+    "falls behind": ("change",),
+    "power lost in a write": ("join", "snapshot"),
+    "SIGTERM": ("snapshot",),
+}
 TOGETHER = (  # kinds whose subtlest effects need each other, and a subset would rarely have
     ("falls behind", "applying stalls", "cut off"),
     ("lull", "leader moved in vain"),
     ("starved", "kill -9", "slow disk"),
+    ("disk emptied", "disk rolled back", "SIGTERM"),
+    ("cut off", "power lost in a write"),
 )
 LULL_SECONDS = 18.0
 CALMING_SECONDS = 6.0  # the longest that a lull waits for earlier faults to end
@@ -386,7 +393,7 @@ def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[
     kinds = [kind for kind in KINDS if has_fsync or not kind.startswith("power")]
     rnd.shuffle(kinds)
     kinds = kinds[: rnd.choice((2, 3, 5, 8, 12, len(kinds)))]
-    kinds += rnd.choice(TOGETHER) if rnd.random() < 0.3 else ()
+    kinds += rnd.choice(TOGETHER) if rnd.random() < 0.5 else ()
     weights = [KINDS[kind][0] for kind in kinds]
     at_leaders, at_moments, in_bursts = (rnd.choice((0.0, 0.2, 0.6)) for _ in range(3))
     schedule: list[Fault] = []
@@ -396,7 +403,7 @@ def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[
         places = (LEADER,) * (rnd.random() < at_leaders) + tuple(rnd.sample(range(MACHINES), MACHINES))
         length, amount = rnd.expovariate(1 / LENGTH_SECONDS), rnd.random()
         moment = rnd.choice(MOMENTS) if rnd.random() < at_moments else ""
-        moment = "change" if kind == "falls behind" and rnd.random() < 0.5 else moment
+        moment = rnd.choice(DELICATE[kind]) if kind in DELICATE and rnd.random() < 0.5 else moment
         schedule.append(Fault(at, kind, places, length, amount, moment))
     if "lull" in kinds:  # one has room before the end
         at = rnd.random() * max(seconds - LULL_SECONDS - CALMING_SECONDS, 0.0)

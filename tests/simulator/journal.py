@@ -52,6 +52,7 @@ class Journal:
         self.faults: list[str] = []
         self.doubtful_changes = 0
         self.is_damaged = False  # a member's data has been spoiled
+        self.has_odd_entries = False  # the log may have entries that are no request
         self._refused: dict[int, str] = {}  # the first line about each refused change, by its index
         self._unexplained: list[str] = []
 
@@ -74,6 +75,8 @@ class Journal:
         if any(text in line for text in OF_DISKS):
             return self._world.now < machine.disk_fails_until + LATE_ERROR_SECONDS
         if self.is_damaged and any(text in line for text in OF_DAMAGE):
+            return True
+        if self.has_odd_entries and b"an entry is applied as nothing" in line:
             return True
         if machine.has_lost_data and any(text in line for text in (*OF_LOST_DATA, HAS_SERVED)):
             return True

@@ -46,6 +46,7 @@ GRANT: Final = LEASE + "LeaseGrant"
 PUT: Final = "/etcdserverpb.KV/Put"
 RANGE: Final = "/etcdserverpb.KV/Range"
 CHOSEN_IDS: Final = 0x4C << 40  # the first of the IDs that these clients choose
+NEVER_GRANTED: Final = 0xBAD
 CALL_SECONDS: Final = 2.0
 
 Answer = TypeVar("Answer", bound=Message)
@@ -150,8 +151,10 @@ class Holder:
         while held.is_kept:
             await asyncio.sleep(2 * self._random.random())
             choice = self._random.random()
-            if choice < 0.5:
+            if choice < 0.35:
                 await self._time_to_live(held, key)
+            elif choice < 0.5:
+                await self._renew_in_a_crowd(held)
             elif choice < 0.75:
                 await self._list(held, key)
             elif choice < 0.9:
@@ -206,15 +209,26 @@ class Holder:
         """Renew the lease again and again, at any member."""
         end = self._now() + seconds
         while self._now() < end and held.is_kept and not self.is_stopped:
-            if await self._renew(held) <= 0:
+            if (ttl := await self._renew(held)) is not None and ttl <= 0:
                 self._expect_end(held, "a renewal does not find it")
                 break
             await asyncio.sleep(0.5)
         held.is_kept = False
 
-    async def _renew(self, held: Held) -> int:
-        """Renew once. Return the TTL, or 1 if there was no response."""
-        stream = Stream(self._around, self._any(), LEASE + "LeaseKeepAlive")
+    async def _renew_in_a_crowd(self, held: Held) -> None:
+        """Renew at one member beside leases that never existed. Followers forward them in batches."""
+        address = self._any()
+        crowd = [self._random.choice((held, Held(NEVER_GRANTED, 0, 0.0))) for _ in range(6)]
+        ttls = await asyncio.gather(*(self._renew(each, address) for each in crowd))
+        for each, ttl in zip(crowd, ttls, strict=True):
+            if each is not held and ttl:
+                raise Violation(f"at {self._now():.3f} a lease that never existed is renewed for {ttl} s")
+            if each is held and ttl == 0:
+                self._expect_end(held, "a renewal among others does not find it")
+
+    async def _renew(self, held: Held, address: str = "") -> int | None:
+        """Renew once. Return the TTL, or None if there was no response."""
+        stream = Stream(self._around, address or self._any(), LEASE + "LeaseKeepAlive")
         try:
             asked = self._now()
             stream.send(LeaseKeepAliveRequest(ID=held.id))
@@ -223,7 +237,7 @@ class Holder:
                 held.until = max(held.until, asked + answer.TTL)
             return answer.TTL
         except CallFailed:
-            return 1
+            return None
         finally:
             stream.close()
 

@@ -27,7 +27,9 @@ LOADS = {  # with the share of the runs that have each
     "users": 0.25,
     "membership": 0.65,
     "strays": 0.2,
-    "mistakes": 0.1,
+    "mistakes": 0.15,
+    "monitor": 0.25,
+    "troubled founding": 0.25,
 }
 PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
@@ -80,7 +82,7 @@ def _listed(values: Mapping[str, object]) -> str:
 def draw(seed: int, seconds: float) -> Plan:
     """Return the plan of a run that lasts `seconds`."""
     choice = random.Random(seed)
-    disaster = choice.choice(("",) * 9 + ("force", "force", "restore", "damage"))
+    disaster = choice.choice(("",) * 9 + ("force", "force", "restore", "damage", "damage"))
     settings = _settings(choice, may_archive=disaster != "damage")
     lowered = dict(limits.draw(choice))
     if choice.random() < 0.35:  # drawn one by one, these would rarely meet

@@ -23,12 +23,14 @@ from simulator.cluster import CLIENTS, START_SECONDS, Cluster
 from simulator.disaster import Disaster
 from simulator.echo import Echo
 from simulator.faults import Fault, Faults
+from simulator.founding import found_with_trouble
 from simulator.leases import Holder
 from simulator.load import Client, Operation, Watcher
 from simulator.machine import Machine
 from simulator.membership import Reconfiguring, Staffing
 from simulator.mistakes import Mistakes
 from simulator.modelled import Modelled
+from simulator.monitor import Monitor
 from simulator.settling import Settling
 from simulator.story import story
 from simulator.strays import Strays
@@ -105,7 +107,10 @@ class Run:
         cluster = self.cluster
         if self.plan.disaster:
             cluster.first_settings = Disaster.settings_before(self.plan.disaster, self._choice)
-        cluster.found()
+        if "troubled founding" in self.plan.loads:
+            found_with_trouble(cluster, self._choice)
+        else:
+            cluster.found()
         if not cluster.until(lambda: all(machine.is_ready for machine in cluster.machines), START_SECONDS):
             raise Violation("the cluster does not start")
         cluster.look()
@@ -154,6 +159,7 @@ class Run:
         busy += [Echo(around, cluster)] if "echo" in loads else []
         busy += [Strays(around, cluster)] if "strays" in loads else []
         busy += [Mistakes(around, cluster, self._misconfigured)] if "mistakes" in loads else []
+        busy += [Monitor(around, cluster)] if "monitor" in loads else []
         busy += [self.operator] if "upkeep" in loads else []
         for watcher in self.watchers:
             self._keep(watcher.run)

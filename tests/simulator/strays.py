@@ -1,6 +1,7 @@
 """Posts raft messages that no correct member sends. Each must be refused, and change nothing.
 
-They come in the name of a real member, as from one with a bug. The other checks notice any effect.
+They come in the name of a real member, as from one with a bug. It also proposes entries that are no request,
+which get into the log and must be applied as nothing. The other checks notice any effect.
 """
 
 from __future__ import annotations
@@ -23,6 +24,12 @@ from simulator.wire import Server, Wake
 
 M = MessageType
 NOBODY = 0xBAD
+NO_REQUESTS = (
+    b"\xff",
+    b"\xa2\x06\x02\x08\x01",  # only a header
+    b"\x08\x01\x12\x03PUT\x1a\x04/1/k\x22\x01v",  # of the v2 API
+    b"\x08\x01\x12\x03PUT\x1a\x0a/0/version\x22\x053.0.0",
+)
 
 
 def _invalid(to: int, sender: int, term: int) -> Sequence[Message]:
@@ -96,6 +103,10 @@ class Strays:
         body = encode_message(self._random.choice(_invalid(member.id, source.member_id, term)))
         if self._random.random() < 0.5:
             body = self._garbled(source.member_id, term)
+        if is_proposal := self._random.random() < 0.1:
+            entries = [Entry(0, 0, 0, self._random.choice(NO_REQUESTS))]
+            body = encode_message(Message(M.MsgProp, to=member.id, from_=source.member_id, entries=entries))
+            self._cluster.journal.has_odd_entries = True
         headers = (
             ("X-Server-From", f"{source.member_id:x}"),
             ("X-Server-Version", SERVER_VERSION),
@@ -103,7 +114,8 @@ class Strays:
             ("X-Etcd-Cluster-ID", f"{member.cluster_id:x}"),
         )
         call = self._wire.dial(f"{target.name}:{PEER_PORT}", "POST", "/raft", headers, body, timeout=2.0)
-        self._posted[call] = _Posted(body, target)
+        if not is_proposal:
+            self._posted[call] = _Posted(body, target)
 
     def _garbled(self, sender: int, term: int) -> bytes:
         """An append that is cut off or has a wrong byte. In case it parses, it is addressed to nobody."""

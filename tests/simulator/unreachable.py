@@ -155,7 +155,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     Unreachable("member/joining.py", DISCOVERY, "find_initial", "try:"),
     *_never_true("member/initial.py", DISCOVERY, "if discovers(config):", "if config.discovery.srv:"),
     *_never_true("member/joining.py", OLD, "if is_too_old(cluster):"),
-    *_functions("member/old_entries.py", OLD, "tell"),
     *_never_true("member/old_entries.py", OLD, "if keys:"),
     *_functions(
         "member/old_members.py",

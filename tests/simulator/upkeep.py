@@ -174,7 +174,7 @@ class Operator:
         enable = DowngradeRequest(action=DowngradeRequest.ENABLE, version="3.6.0")
         await ask(DowngradeRequest(action=DowngradeRequest.VALIDATE, version="3.6.0"), DowngradeResponse, 3.0)
         await ask(enable, DowngradeResponse, 3.0)
-        await asyncio.sleep(4 * self._random.random())
+        await asyncio.sleep(self._random.choice((4, 15)) * self._random.random())
         await ask(DowngradeRequest(action=DowngradeRequest.CANCEL), DowngradeResponse, 3.0)
 
     async def _answer_alarm(self, member: Machine) -> None:
