@@ -34,6 +34,7 @@ class Member:
     alarms: list[str] = field(default_factory=list)
     failure: EtcdError | None = None
     version: str = "3.7.0"
+    identity = SimpleNamespace(require_admin=lambda meta: None, caller=lambda meta: None)  # no authentication
 
     def alarm_names(self) -> Sequence[str]:
         return self.alarms
@@ -93,7 +94,7 @@ class Port:
     ) -> tuple[int, list[tuple[str, str]], bytes]:
         named = [(name.replace("_", "-"), value) for name, value in headers.items()]
         request = SimpleNamespace(method=method, target=target, headers=named, body=body)
-        meta = SimpleNamespace(authority=host, is_secure=False)
+        meta = SimpleNamespace(authority=host, is_secure=False, peer="127.0.0.1:40000")
 
         async def one() -> None:
             self.routes.handle(1, request, meta)  # type: ignore[arg-type]

@@ -12,7 +12,7 @@ def test_the_table_has_every_method_of_the_proto_files_with_its_kind() -> None:
 
 
 def test_a_handler_without_a_row_is_named() -> None:
-    with pytest.raises(LookupError, match=r"^/etcdserverpb.KV/New has no unary row in api/rpcs.py$"):
+    with pytest.raises(LookupError, match=r"^/etcdserverpb.KV/New has no unary row in api/routes.py$"):
         check_handlers([*UNARY, "/etcdserverpb.KV/New"], STREAMS)
 
 

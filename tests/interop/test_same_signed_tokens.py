@@ -22,8 +22,11 @@ from pyetcd.proto.rpc_pb2 import (
     AuthRoleAddRequest,
     AuthRoleGrantPermissionRequest,
     AuthUserAddRequest,
+    AuthUserChangePasswordRequest,
     AuthUserDeleteRequest,
     AuthUserGrantRoleRequest,
+    AuthUserRevokeRoleRequest,
+    DefragmentRequest,
     MemberListRequest,
     PutRequest,
     RangeRequest,
@@ -303,6 +306,23 @@ def test_tokens_end_with_their_time_and_with_a_change_of_users(files: Files, sta
     twins.authenticate("low", "low")
     assert twins.ask_as("root", AuthUserDeleteRequest(name="low")) is not None
     assert twins.ask_as("low", RangeRequest(key=b"own")) is None
+
+
+def test_a_new_password_leaves_an_old_token_the_calls_of_root_until_the_role_is_revoked(
+    files: Files, start: Start
+) -> None:
+    twins = start(files.signing("HS256"))
+    lock(twins)
+    twins.authenticate("root", "root")
+    assert twins.ask_as("root", AuthUserGrantRoleRequest(user="low", role="root")) is not None
+    twins.authenticate("low", "low")
+    assert twins.ask_as("root", AuthUserChangePasswordRequest(name="low", password="new")) is not None
+    assert twins.ask_as("low", RangeRequest(key=b"own")) is None
+    assert twins.ask_as("low", DefragmentRequest()) is not None
+    assert twins.ask_as("low", AuthUserAddRequest(name="one", password="one")) is not None
+    assert twins.ask_as("root", AuthUserRevokeRoleRequest(name="low", role="root")) is not None
+    assert twins.ask_as("low", DefragmentRequest()) is None
+    assert twins.ask_as("low", AuthUserAddRequest(name="two", password="two")) is None
 
 
 def test_a_key_of_another_curve_signs_nothing(files: Files, start: Start) -> None:

@@ -1,5 +1,5 @@
-"""Every RPC, gateway path and HTTP path treats an anonymous caller, a stranger, an unprivileged user and root
-as the table of permissions says, and the table is complete."""
+"""Every RPC and gateway path treats an anonymous caller, a stranger, an unprivileged user and root as the
+table of routes says, and the table is complete."""
 
 from __future__ import annotations
 
@@ -15,9 +15,8 @@ from twins import Outcome, outcome_of
 from two_users import TWO_USERS
 
 from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.permissions import HTTP_PATHS, PEER_PATHS, RPCS, Need
+from pyetcd.api.permissions import RPCS, Need
 from pyetcd.api.server import STREAMS, UNARY
-from pyetcd.peer import calls
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 from pyetcd.proto.rpc_pb2 import (
     AuthenticateRequest,
@@ -208,9 +207,8 @@ def test_a_path_of_the_gateway_is_guarded_as_its_rpc(locked: Locked, path: str) 
         assert answer.status in (400, 500)
 
 
-@pytest.mark.parametrize("path", sorted(HTTP_PATHS))
+@pytest.mark.parametrize("path", ["/version", "/health", "/livez", "/readyz", "/metrics", "/debug/vars"])
 def test_plain_paths_ask_for_no_name_and_tell_no_key(locked: Locked, path: str) -> None:
-    assert HTTP_PATHS[path] is Need.NOBODY
     connection = http.client.HTTPConnection("127.0.0.1", locked.etcd.port, timeout=SECONDS)
     try:
         connection.request("GET", path)
@@ -218,22 +216,8 @@ def test_plain_paths_ask_for_no_name_and_tell_no_key(locked: Locked, path: str) 
         body = answer.read()
     finally:
         connection.close()
-    assert answer.status in (200, 404, 405)
+    assert answer.status == 200
     assert FOREIGN not in body
-
-
-def test_a_promotion_handed_on_by_a_peer_needs_the_token_of_a_root(locked: Locked) -> None:
-    assert PEER_PATHS[calls.PROMOTE] is Need.ROOT
-    statuses = {}
-    for caller, token in locked.tokens.items():
-        connection = http.client.HTTPConnection("127.0.0.1", locked.etcd.peer_port, timeout=SECONDS)
-        try:
-            headers = {"Authorization": token} if token is not None else {}
-            connection.request("POST", f"{calls.PROMOTE}7", b"", headers)
-            statuses[caller] = connection.getresponse().status
-        finally:
-            connection.close()
-    assert statuses == {"nobody": 500, "stranger": 500, "low": 500, "root": 404}
 
 
 # Holes that there were
@@ -374,8 +358,10 @@ def test_passwords_and_tokens_are_in_no_log_line(tmp_path: Path, kind: str) -> N
             "/debug/vars",
             "/metrics",
         ):
-            connection.request("GET", page)
-            pages.append(connection.getresponse().read().decode("utf-8", "replace"))
+            connection.request("GET", page, headers={"Authorization": answer.token})
+            shown = connection.getresponse()
+            assert shown.status == 200
+            pages.append(shown.read().decode("utf-8", "replace"))
         connection.close()
     finally:
         etcd.stop()

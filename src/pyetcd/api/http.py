@@ -3,7 +3,7 @@
 Paths, texts, headers and codes follow etcd 3.7.4 (etcdhttp and its access control). Every response on a
 client port carries the configured CORS headers, and every path answers `OPTIONS`. A plaintext request for a
 host that is not on the whitelist is refused (CVE-2018-5702). A metrics-only listener has fewer paths and no
-access control.
+access control. `routes.py` says which paths each port has, and who may use them.
 
 Health checks, scrapes and profiles run in a bounded number of tasks. Other requests are answered at once.
 """
@@ -15,6 +15,7 @@ import json
 import posixpath
 import re
 from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote
 
@@ -24,6 +25,8 @@ from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_health import HealthChecks, HealthSource
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, PLAIN, Headers, Replier, Reply, escaped
+from pyetcd.api.permissions import HTTP_PATHS, METRICS_PATHS, client_refusal, require
+from pyetcd.api.routes import ARCHIVE_REPORT
 from pyetcd.logs import quote
 from pyetcd.version import SERVER_VERSION
 
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
     from pyetcd.api.recent_requests import RecentRequests
 
     GatewayHandler = Callable[[int, HttpRequest, Meta, str, Headers], None]
+    _Handler = Callable[[], Reply | Coroutine[None, None, Reply]]
 
 TASKS_MAX: Final = 1_000
 GATEWAY_PREFIX: Final = "/v3/"
@@ -75,11 +79,11 @@ class Access(NamedTuple):
 class HttpRoutes:
     """One port's routes. `handle` is an `HttpHandler` for the dispatcher.
 
-    `member` supplies versions, `checks` health, `scrapes` metrics, `profiles` `/debug/pprof/` and `recent`
-    `/debug/requests`. `variables` maps each key of `/debug/vars` to a callable with a JSON-serializable
-    result. `gateway` handles the paths under `/v3/`. Without `access`, the port is metrics-only. `is_secure`
-    says whether a request came over TLS. `ignores_names` says whether a certificate's name identifies a user
-    over gRPC, which it does not through the gateway.
+    `member` supplies versions and users, `checks` health, `scrapes` metrics, `profiles` `/debug/pprof/` and
+    `recent` `/debug/requests`. `variables` maps each key of `/debug/vars` to a callable with a
+    JSON-serializable result. `gateway` handles the paths under `/v3/`. Without `access`, the port is
+    metrics-only. `is_secure` says whether a request came over TLS. `ignores_names` says whether a
+    certificate's name identifies a user over gRPC, which it does not through the gateway.
     """
 
     def __init__(
@@ -102,6 +106,7 @@ class HttpRoutes:
         self._checks = checks
         self._scrapes = scrapes
         self._access = access
+        self._paths = METRICS_PATHS if access is None else HTTP_PATHS
         self._gateway = gateway
         self._variables = variables or {}
         self._profiles = profiles
@@ -147,8 +152,10 @@ class HttpRoutes:
         elif has_gateway and path.startswith(GATEWAY_PREFIX):
             assert self._gateway is not None
             self._gateway(call, request, meta, path, headers)
+        elif self._profiles is not None and path == self._profiles.prefix[:-1]:
+            self._send(call, _redirect(self._profiles.prefix, query, request.method), headers)
         else:
-            self._route(call, request, path, query, headers)
+            self._route(call, request, meta, path, query, headers)
 
     def _is_nameless_call(self, request: HttpRequest, meta: Meta) -> bool:
         """Return whether this is a gateway request whose certificate name would be ignored. etcd refuses such
@@ -165,33 +172,39 @@ class HttpRoutes:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _route(self, call: int, request: HttpRequest, path: str, query: str, headers: Headers) -> None:
-        if path == "/metrics":
-            self._start(call, self._scrapes.answer(header(request, "accept-encoding")), headers)
-        elif self._checks.knows(path):
-            if request.method != "GET":
-                if path == "/health":
-                    _log.warn("/health error", {"status-code": 405})
-                else:
-                    _log.warn("Health request error", {"path": path, "status-code": 405})
-                self._send(call, NOT_ALLOWED, headers)
-            else:
-                self._start(call, self._checks.answer(path, query), headers)
-        elif self._access is not None and path in ("/version", "/debug/vars"):
-            if request.method != "GET":
-                self._send(call, NOT_ALLOWED, headers)
-            else:
-                self._send(call, self._version() if path == "/version" else self._vars(), headers)
-        elif self._access is not None and path == http_log_level.PATH:
-            self._send(call, http_log_level.change(request.method, request.body), headers)
-        elif self._profiles is not None and path == self._profiles.prefix[:-1]:
-            self._send(call, _redirect(self._profiles.prefix, query, request.method), headers)
-        elif self._profiles is not None and path.startswith(self._profiles.prefix):
-            self._start(call, self._profiles.answer(path, query), headers)
-        elif self._recent is not None and path in self._recent.paths:
-            self._send(call, self._recent.answer(path, query), headers)
-        else:
+    def _route(
+        self, call: int, request: HttpRequest, meta: Meta, path: str, query: str, headers: Headers
+    ) -> None:
+        handler = self._handler(request, meta, path, query)
+        if handler is None:
             self._send(call, NOT_FOUND, headers)
+            return
+        answer = client_refusal(self._paths, self._member.identity, path, meta) or handler()
+        if isinstance(answer, Reply):
+            self._send(call, answer, headers)
+        else:
+            self._start(call, answer, headers)
+
+    def _handler(self, request: HttpRequest, meta: Meta, path: str, query: str) -> _Handler | None:
+        """Return what would answer the request, or None if the path is unknown or its flag is not set."""
+        if path == "/metrics":
+            return partial(self._scrapes.answer, header(request, "accept-encoding"))
+        if self._checks.knows(path):
+            if request.method != "GET":
+                return partial(_not_a_health_method, path)
+            may_see_archive = partial(require, self._paths[ARCHIVE_REPORT], self._member.identity, meta)
+            return partial(self._checks.answer, path, query, may_see_archive)
+        if path in ("/version", "/debug/vars"):
+            if request.method != "GET":
+                return lambda: NOT_ALLOWED
+            return self._version if path == "/version" else self._vars
+        if path == http_log_level.PATH:
+            return partial(self._change_log_level, request, meta)
+        if self._profiles is not None and path.startswith(self._profiles.prefix):
+            return partial(self._profiles.answer, path, query)
+        if self._recent is not None and path in self._recent.paths:
+            return partial(self._recent.answer, path, query)
+        return None
 
     def _send(self, call: int, reply: Reply, headers: Headers) -> None:
         self._server.http_reply(call, reply.status, (*headers, *reply.headers), reply.body)
@@ -213,6 +226,11 @@ class HttpRoutes:
             reply = Reply.error(500, "Internal Server Error")
         self._send(call, reply, headers)
 
+    def _change_log_level(self, request: HttpRequest, meta: Meta) -> Reply:
+        caller = self._member.identity.caller(meta)
+        who = {"user-name": "" if caller is None else caller.name, "remote-addr": meta.peer}
+        return http_log_level.change(request.method, request.body, who)
+
     def _version(self) -> Reply:
         versions = {
             "etcdserver": SERVER_VERSION,
@@ -229,6 +247,14 @@ class HttpRoutes:
         )
         body = ("{\n" + ",\n".join(rows) + "\n}\n").encode()
         return Reply(200, (("Content-Type", "application/json; charset=utf-8"),), body)
+
+
+def _not_a_health_method(path: str) -> Reply:
+    if path == "/health":
+        _log.warn("/health error", {"status-code": 405})
+    else:
+        _log.warn("Health request error", {"path": path, "status-code": 405})
+    return NOT_ALLOWED
 
 
 def _problem(request: HttpRequest) -> Reply | None:

@@ -16,6 +16,7 @@ from urllib.parse import parse_qsl
 from pyetcd import logs
 from pyetcd.api.http_reply import TEXT, Reply
 from pyetcd.logs import quote
+from pyetcd.member.identity import Identity
 from pyetcd.metrics import Counter, Registry
 from pyetcd.proto.errors import EtcdError
 
@@ -25,6 +26,9 @@ _OK: Final = ""
 
 class HealthSource(Protocol):
     """The parts of a member that the HTTP endpoints use."""
+
+    @property
+    def identity(self) -> Identity: ...
 
     @property
     def leader(self) -> int:
@@ -50,6 +54,7 @@ class HealthSource(Protocol):
 
 
 Check = Callable[[], Awaitable[str]]  # returns the reason for a failure, or "" if healthy
+Permission = Callable[[], None]  # raises EtcdError if the caller lacks it
 
 
 class HealthChecks:
@@ -96,11 +101,11 @@ class HealthChecks:
         checks = self._checks.get(kind)
         return checks is not None and (path == f"/{kind}" or name in checks)
 
-    async def answer(self, path: str, query: str) -> Reply:
+    async def answer(self, path: str, query: str, may_see_archive: Permission = lambda: None) -> Reply:
         """The answer to a GET of a path that `knows` accepted."""
         parameters = parse_qsl(query, keep_blank_values=True)
         if path == "/health":
-            return await self._health(parameters)
+            return await self._health(parameters, may_see_archive)
         kind, _, name = path[1:].partition("/")
         if name:
             return await self._probe(path, kind, [name], parameters)
@@ -112,13 +117,18 @@ class HealthChecks:
             _log.warn("some health checks cannot be excluded", {"missing-health-checks": shown})
         return await self._probe(path, kind, names, parameters)
 
-    async def _health(self, parameters: Sequence[tuple[str, str]]) -> Reply:
+    async def _health(self, parameters: Sequence[tuple[str, str]], may_see_archive: Permission) -> Reply:
         excluded = {value for key, value in parameters if key == "exclude"}
         flags = [value for key, value in parameters if key == "serializable"]
         reason = await self._sickness(excluded, flags[:1] == ["true"])
         health: dict[str, object] = {"health": "false" if reason else "true", "reason": reason}
         if self._archive is not None and any(key == "verbose" for key, _ in parameters):
-            health["archive"] = self._archive()
+            try:
+                may_see_archive()
+            except EtcdError as error:
+                health["archive_refused"] = error.message
+            else:
+                health["archive"] = self._archive()
         text = json.dumps(health, separators=(",", ":"), ensure_ascii=False)
         if reason:
             self._failed.value += 1

@@ -19,8 +19,11 @@ _JSON: Final = (("Content-Type", "application/json"),)
 _log = logs.get("etcdhttp")
 
 
-def change(method: str, body: bytes) -> Reply:
-    """Set the level that the body names. Return 204, or 400 for a bad body, or 405 for another method."""
+def change(method: str, body: bytes, who: logs.Fields | None = None) -> Reply:
+    """Set the level that the body names, and log that with the fields `who`.
+
+    Return 204, or 400 for a bad body, or 405 for another method.
+    """
     if method != "PUT":
         return NOT_ALLOWED
     try:
@@ -35,8 +38,9 @@ def change(method: str, body: bytes) -> Reply:
     level = logs.level_named(name)
     if level is None:
         return _refused(f"Invalid log level {name}")
+    logs.set_level("warn")  # neither the old level nor the new one may hide the change
+    _log.warn("log level is changed", {"new-level": level, **(who or {})})
     logs.set_level(level)
-    _log.warn("log level is changed", {"level": level})
     return Reply(204, (), b"")
 
 

@@ -1,102 +1,17 @@
-"""The table of RPCs. The wire's methods, the permission checks and the JSON gateway's paths follow from it.
+"""Lists the RPCs of `routes.py` for the wire.
 
-Permissions and JSON paths are etcd's. A member refuses to start if a row has no handler, or a handler no row.
+A member refuses to start if a row has no handler, or a handler no row.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from enum import Enum, auto
-from typing import Final, NamedTuple
+from collections.abc import Collection
+from typing import Final
 
-
-class Kind(Enum):
-    UNARY = auto()
-    STREAM = auto()
-
-
-class Need(Enum):
-    """What a caller needs while authentication is on, and which code checks it."""
-
-    NOBODY = auto()  # no login is needed; a token that is sent must still be valid where etcd checks it
-    NAMED = auto()  # any user: `PermissionInterceptor`
-    ROOT = auto()  # the role root: `PermissionInterceptor`
-    KEYS = auto()  # permission for every key: `auth.requests`, when a write is applied or a read is served
-    LOG = auto()  # root, or the user itself for UserGet and RoleGet: `auth.entries`, when it is applied
-    ALARM = auto()  # any user may list alarms, and root may change them: the service
-
-
-class Rpc(NamedTuple):
-    path: str
-    kind: Kind
-    need: Need
-    json_paths: Sequence[str]  # below /v3/
-
-
-_KV: Final = "/etcdserverpb.KV/"
-_WATCH: Final = "/etcdserverpb.Watch/"
-_LEASE: Final = "/etcdserverpb.Lease/"
-_AUTH: Final = "/etcdserverpb.Auth/"
-_CLUSTER: Final = "/etcdserverpb.Cluster/"
-_MAINTENANCE: Final = "/etcdserverpb.Maintenance/"
-_LOCK: Final = "/v3lockpb.Lock/"
-_ELECTION: Final = "/v3electionpb.Election/"
-_HEALTH: Final = "/grpc.health.v1.Health/"
-
-TABLE: Final = (
-    Rpc(_KV + "Range", Kind.UNARY, Need.KEYS, ["kv/range"]),
-    Rpc(_KV + "RangeStream", Kind.STREAM, Need.KEYS, []),
-    Rpc(_KV + "Put", Kind.UNARY, Need.KEYS, ["kv/put"]),
-    Rpc(_KV + "DeleteRange", Kind.UNARY, Need.KEYS, ["kv/deleterange"]),
-    Rpc(_KV + "Txn", Kind.UNARY, Need.KEYS, ["kv/txn"]),
-    Rpc(_KV + "Compact", Kind.UNARY, Need.ROOT, ["kv/compaction"]),
-    Rpc(_WATCH + "Watch", Kind.STREAM, Need.KEYS, ["watch"]),
-    Rpc(_LEASE + "LeaseGrant", Kind.UNARY, Need.NAMED, ["lease/grant"]),
-    Rpc(_LEASE + "LeaseRevoke", Kind.UNARY, Need.KEYS, ["lease/revoke", "kv/lease/revoke"]),
-    Rpc(_LEASE + "LeaseKeepAlive", Kind.STREAM, Need.KEYS, ["lease/keepalive"]),
-    Rpc(_LEASE + "LeaseTimeToLive", Kind.UNARY, Need.KEYS, ["lease/timetolive", "kv/lease/timetolive"]),
-    Rpc(_LEASE + "LeaseLeases", Kind.UNARY, Need.KEYS, ["lease/leases", "kv/lease/leases"]),
-    Rpc(_CLUSTER + "MemberAdd", Kind.UNARY, Need.ROOT, ["cluster/member/add"]),
-    Rpc(_CLUSTER + "MemberRemove", Kind.UNARY, Need.ROOT, ["cluster/member/remove"]),
-    Rpc(_CLUSTER + "MemberUpdate", Kind.UNARY, Need.ROOT, ["cluster/member/update"]),
-    Rpc(_CLUSTER + "MemberPromote", Kind.UNARY, Need.ROOT, ["cluster/member/promote"]),
-    Rpc(_CLUSTER + "MemberList", Kind.UNARY, Need.NAMED, ["cluster/member/list"]),
-    Rpc(_MAINTENANCE + "Status", Kind.UNARY, Need.NAMED, ["maintenance/status"]),
-    Rpc(_MAINTENANCE + "Alarm", Kind.UNARY, Need.ALARM, ["maintenance/alarm"]),
-    Rpc(_MAINTENANCE + "Defragment", Kind.UNARY, Need.ROOT, ["maintenance/defragment"]),
-    Rpc(_MAINTENANCE + "Hash", Kind.UNARY, Need.ROOT, ["maintenance/hash"]),
-    Rpc(_MAINTENANCE + "HashKV", Kind.UNARY, Need.ROOT, ["maintenance/hashkv"]),
-    Rpc(_MAINTENANCE + "Snapshot", Kind.STREAM, Need.ROOT, ["maintenance/snapshot"]),
-    Rpc(_MAINTENANCE + "MoveLeader", Kind.UNARY, Need.ROOT, ["maintenance/transfer-leadership"]),
-    Rpc(_MAINTENANCE + "Downgrade", Kind.UNARY, Need.ROOT, ["maintenance/downgrade"]),
-    Rpc(_AUTH + "Authenticate", Kind.UNARY, Need.NOBODY, ["auth/authenticate"]),
-    Rpc(_AUTH + "AuthStatus", Kind.UNARY, Need.NOBODY, ["auth/status"]),
-    Rpc(_AUTH + "AuthEnable", Kind.UNARY, Need.LOG, ["auth/enable"]),
-    Rpc(_AUTH + "AuthDisable", Kind.UNARY, Need.LOG, ["auth/disable"]),
-    Rpc(_AUTH + "UserAdd", Kind.UNARY, Need.LOG, ["auth/user/add"]),
-    Rpc(_AUTH + "UserGet", Kind.UNARY, Need.LOG, ["auth/user/get"]),
-    Rpc(_AUTH + "UserList", Kind.UNARY, Need.LOG, ["auth/user/list"]),
-    Rpc(_AUTH + "UserDelete", Kind.UNARY, Need.LOG, ["auth/user/delete"]),
-    Rpc(_AUTH + "UserChangePassword", Kind.UNARY, Need.LOG, ["auth/user/changepw"]),
-    Rpc(_AUTH + "UserGrantRole", Kind.UNARY, Need.LOG, ["auth/user/grant"]),
-    Rpc(_AUTH + "UserRevokeRole", Kind.UNARY, Need.LOG, ["auth/user/revoke"]),
-    Rpc(_AUTH + "RoleAdd", Kind.UNARY, Need.LOG, ["auth/role/add"]),
-    Rpc(_AUTH + "RoleGet", Kind.UNARY, Need.LOG, ["auth/role/get"]),
-    Rpc(_AUTH + "RoleList", Kind.UNARY, Need.LOG, ["auth/role/list"]),
-    Rpc(_AUTH + "RoleDelete", Kind.UNARY, Need.LOG, ["auth/role/delete"]),
-    Rpc(_AUTH + "RoleGrantPermission", Kind.UNARY, Need.LOG, ["auth/role/grant"]),
-    Rpc(_AUTH + "RoleRevokePermission", Kind.UNARY, Need.LOG, ["auth/role/revoke"]),
-    Rpc(_LOCK + "Lock", Kind.UNARY, Need.KEYS, ["lock/lock"]),
-    Rpc(_LOCK + "Unlock", Kind.UNARY, Need.KEYS, ["lock/unlock"]),
-    Rpc(_ELECTION + "Campaign", Kind.UNARY, Need.KEYS, ["election/campaign"]),
-    Rpc(_ELECTION + "Proclaim", Kind.UNARY, Need.KEYS, ["election/proclaim"]),
-    Rpc(_ELECTION + "Leader", Kind.UNARY, Need.KEYS, ["election/leader"]),
-    Rpc(_ELECTION + "Observe", Kind.STREAM, Need.KEYS, ["election/observe"]),
-    Rpc(_ELECTION + "Resign", Kind.UNARY, Need.KEYS, ["election/resign"]),
-    Rpc(_HEALTH + "Check", Kind.UNARY, Need.NOBODY, []),
-    Rpc(_HEALTH + "List", Kind.UNARY, Need.NOBODY, []),
-    Rpc(_HEALTH + "Watch", Kind.STREAM, Need.NOBODY, []),
-)
+from pyetcd.api.routes import TABLE as TABLE
+from pyetcd.api.routes import Kind as Kind
+from pyetcd.api.routes import Need as Need
+from pyetcd.api.routes import Rpc as Rpc
 
 UNARY: Final = tuple(rpc.path for rpc in TABLE if rpc.kind is Kind.UNARY)
 STREAMS: Final = tuple(rpc.path for rpc in TABLE if rpc.kind is Kind.STREAM)
@@ -107,7 +22,7 @@ def check_handlers(unary: Collection[str], streams: Collection[str]) -> None:
     """Raise LookupError, naming each RPC, unless the services handle exactly the rows of the table."""
     faults = []
     for kind, rows, handled in (("unary", UNARY, unary), ("stream", STREAMS, streams)):
-        faults += [f"{path} has no {kind} row in api/rpcs.py" for path in handled if path not in rows]
+        faults += [f"{path} has no {kind} row in api/routes.py" for path in handled if path not in rows]
         faults += [f"{path} has no {kind} handler in any service" for path in rows if path not in handled]
     if faults:
         raise LookupError("; ".join(faults))

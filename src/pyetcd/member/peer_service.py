@@ -36,7 +36,6 @@ class PeerService:
         return Versions(SERVER_VERSION, cluster or "not_decided", storage or "unknown")
 
     async def promote(self, member_id: int, token: str | None) -> Sequence[ClusterMember]:
-        self._member.identity.require_admin_token(token)
         return await self._member.promote(member_id, token)
 
     @property

@@ -6,8 +6,8 @@ Rules that hold here:
   corrupt.go, server/lease/leasehttp). Clean paths are routed as by Go's ServeMux; unclean ones get 404.
   Only the paths under `/pyetcd/` are our own.
 * Requests are untrusted. They are parsed strictly, and a bad one gets an error response.
-* There is no password check here, because TLS certificates control access to the peer port. A promotion's
-  token is passed on to the member, which checks it.
+* No permission is checked here. `api/routes.py` says who may use each path, and the port's guard enforces
+  that. A promotion's token is passed on to the member, which may have to forward it.
 """
 
 from __future__ import annotations

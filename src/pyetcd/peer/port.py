@@ -1,8 +1,8 @@
 """Listens on `--listen-peer-urls` and routes each request to its handler.
 
-The transport handles the paths under `/raft`. Other paths are matched exactly, then by longest prefix, and
-otherwise get 404. Handlers are coroutines, and up to `TASKS_MAX` run at once. An exception fails only its own
-request. A handler is cancelled if its client disconnects.
+A request must first pass the guard. The transport handles the paths under `/raft`. Other paths are matched
+exactly, then by longest prefix, and otherwise get 404. Handlers are coroutines, and up to `TASKS_MAX` run at
+once. An exception fails only its own request. A handler is cancelled if its client disconnects.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ from pyetcd.peer.wire import PeerWire
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
 
-Handler = Callable[["HttpRequest", "Meta"], Awaitable[tuple[int, Sequence[tuple[str, str]], bytes]]]
+Response = tuple[int, Sequence[tuple[str, str]], bytes]
+Handler = Callable[["HttpRequest", "Meta"], Awaitable[Response]]
+Guard = Callable[[str, "HttpRequest", "Meta"], Response | None]
+"""Takes the decoded path first. Returns the response that refuses the request, or None."""
 
 TASKS_MAX: Final = 1_000
 
@@ -39,9 +42,11 @@ class PeerPort:
         transport: Transport,
         handlers: Mapping[str, Handler],
         prefixes: Mapping[str, Handler],
+        guard: Guard = lambda path, request, meta: None,
     ) -> None:
         self._wire = wire
         self._transport = transport
+        self._guard = guard
         self._handlers = handlers
         self._prefixes = sorted(prefixes.items(), key=lambda item: -len(item[0]))
         self._tasks: set[asyncio.Task[None]] = set()
@@ -61,9 +66,14 @@ class PeerPort:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _request(self, call: int, request: HttpRequest, meta: Meta) -> None:
+        path = unquote(request.target.partition("?")[0])
+        refusal = self._guard(path, request, meta)
+        if refusal is not None:
+            self._wire.server.http_reply(call, *refusal)
+            return
         if self._transport.handle(call, request, meta):
             return
-        handler = self._handler_of(unquote(request.target.partition("?")[0]))
+        handler = self._handler_of(path)
         if handler is None:
             replies.not_found(self._wire.server, call)
         elif len(self._tasks) >= TASKS_MAX:

@@ -9,6 +9,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
 
 from google.protobuf.message import DecodeError
@@ -19,6 +20,7 @@ from pyetcd.api import http2_debug
 from pyetcd.api.certificates import Certificates
 from pyetcd.api.entrances import Entrances, ListenerFailed, bind_all
 from pyetcd.api.http2_debug import Authorities
+from pyetcd.api.permissions import peer_refusal
 from pyetcd.api.self_signed import CannotSign, with_certificates
 from pyetcd.api.server import ClientServer
 from pyetcd.auth.provider import make_tokens
@@ -238,7 +240,9 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     try:
         unix_ms = int(time.time() * 1000)
         member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, ending.removed, tokens)
-        peer_port = PeerPort(peer_wire, member.transport, {}, {"/": Endpoints(PeerService(member)).handle})
+        endpoints = Endpoints(PeerService(member))
+        guard = partial(peer_refusal, member.identity, member.cluster_id)
+        peer_port = PeerPort(peer_wire, member.transport, {}, {"/": endpoints.handle}, guard)
         peer_port.listen(outside.entrances.peers)
         if initial is None and config.feature("InitialCorruptCheck") and not config.force_new_cluster:
             await _compare(member, peer_wire, peer_port)

@@ -56,11 +56,12 @@ def _report(endpoint: str, settings: Settings) -> dict[str, object]:
     scheme = "https" if target.speaks_tls(settings.tls is not None) else "http"
     url = f"{scheme}://{target.name}/health?verbose&serializable=true"
     try:
-        report: dict[str, object] = json.loads(fetch(url, settings.tls, settings.command_timeout)).get(
-            "archive"
-        )
+        health = json.loads(fetch(url, settings.tls, settings.command_timeout))
+        report: dict[str, object] | None = health.get("archive")
     except (ValueError, AttributeError):
         raise Unknown("it does not serve /health; use an address that serves HTTP") from None
+    if "archive_refused" in health:
+        raise Unknown(health["archive_refused"])
     return report or OFF
 
 
