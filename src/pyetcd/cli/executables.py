@@ -76,7 +76,9 @@ def prepare(name: str) -> None:
     if "launcher" not in sys._xoptions:
         stand_in_for_launcher(name)
     for number in UNNOTICED:
-        signal.signal(number, signal.SIG_IGN)
+        # etcdctl starts the user's programs, which would inherit SIG_IGN but not a handler.
+        signal.signal(number, (lambda *_: None) if name == "etcdctl" else signal.SIG_IGN)
+        signal.siginterrupt(number, False)
     if os.getpid() == 1:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: os._exit(2))  # as Go's runtime does

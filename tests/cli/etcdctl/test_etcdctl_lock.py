@@ -14,6 +14,8 @@ import pytest
 from both import Both
 from ctl_runner import NOTE, Etcdctl, Ran
 
+from pyetcd.cli.executables import UNNOTICED
+
 PAIRS = [("real", "ours"), ("ours", "real"), ("ours", "ours")]
 STARTS = pytest.mark.parametrize("names", PAIRS, ids="-".join)
 
@@ -113,6 +115,25 @@ def test_both_end_alike(line: Line, arguments: list[str], code: int) -> None:
     line.ctl("del", "", "--prefix")  # what an output that cannot be has left
     assert line.run("ours", *arguments) == real
     assert real.code == code
+
+
+@pytest.mark.parametrize("name", ["real", "ours"])
+def test_signals_that_etcdctl_ignores_fire_the_traps_of_its_program(line: Line, name: str) -> None:
+    numbers = [int(number) for number in UNNOTICED if number != signal.SIGRTMIN]  # Go dies of that one
+    script = "".join(f"trap 'echo {number}' {number}; kill -{number} $PPID $$;" for number in numbers)
+    ran = line.run(name, "lock", "l", "--", "sh", "-c", script)
+    assert (ran.code, ran.text.split()) == (0, [str(number) for number in numbers])
+
+
+def test_who_waits_for_a_lock_does_not_notice_those_signals(line: Line) -> None:
+    holder = line.open("ours", "lock", "l")
+    line_of(holder)
+    waiter = line.open("ours", "lock", "l", "echo", "mine")
+    line.await_line_of("l/", 2)
+    for number in UNNOTICED:
+        waiter.send_signal(number)
+    end(holder)
+    assert (*waiter.communicate(timeout=60), waiter.returncode) == (b"mine\n", b"", 0)
 
 
 def test_the_program_knows_the_locks_key_and_revision(line: Line) -> None:
