@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable
 
 import pytest
@@ -10,6 +11,8 @@ from peer_fakes import Data, FakeRequest, Member, Net, Sink, pair
 from virtual_time import run
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE
+from pyetcd.member.peer_metrics import PeerMetrics
+from pyetcd.metrics import Registry
 from pyetcd.peer import snapshot_in, snapshot_out
 from pyetcd.peer.frames import encode_framed
 from pyetcd.peer.seams import Refused
@@ -63,6 +66,30 @@ class Post:
 async def settle() -> None:
     for _ in range(12):
         await asyncio.sleep(0)
+
+
+def in_flight(member: Member) -> list[str]:
+    """The samples of the gauges of snapshots under way."""
+    registry = Registry()
+    PeerMetrics(registry, 0, member.transport.counters)
+    return re.findall(r"^etcd_network_snapshot_(\w+_inflights_total.*)", registry.expose().decode(), re.M)
+
+
+@pytest.mark.parametrize("refusal", [None, OSError("no place for it")])
+def test_the_gauges_appear_with_a_snapshot_and_return_to_zero(net: Net, refusal: OSError | None) -> None:
+    async def work() -> None:
+        one, two = await pair()
+        assert in_flight(one) == in_flight(two) == []
+        two.raft.refuses_snapshot = refusal
+        one.transport.send_snapshot(snapshot(), Data(SIZE))
+        await asyncio.sleep(0)
+        assert in_flight(one) == ['send_inflights_total{To="2"} 1']
+        await asyncio.sleep(5)
+        assert one.raft.reports == [(2, refusal is None)]
+        assert in_flight(one) == ['send_inflights_total{To="2"} 0']
+        assert in_flight(two) == ['receive_inflights_total{From="1"} 0']
+
+    run(work())
 
 
 def test_a_snapshot_arrives_whole_and_then_its_message(net: Net, printed: Callable[[], str]) -> None:

@@ -1,6 +1,6 @@
 """Defines the metrics of peer traffic: `etcd_network_peer_…`, `…_active_peers` and snapshot transfers.
 
-The numbers come from `peer.counters`. As in Go, a series appears once it has something to count.
+The numbers come from `peer.counters`. As in Go, a series appears once it has something to count, and stays.
 """
 
 from __future__ import annotations
@@ -79,6 +79,11 @@ _BY_PEER: Final[Mapping[str, tuple[str, str, str, _Count]]] = {
         lambda of: of.snapshot_receive_inflights,
     ),
 }
+# For each gauge: a number that is above 0 from the gauge's first rise on.
+_HAS_RISEN: Final[Mapping[str, _Count]] = {
+    "etcd_network_snapshot_send_inflights_total": lambda of: of.snapshot_sends_begun,
+    "etcd_network_snapshot_receive_inflights_total": lambda of: of.snapshot_receives_begun,
+}
 
 
 class PeerMetrics:
@@ -88,7 +93,8 @@ class PeerMetrics:
         self._local = f"{local_id:x}"
         self._counters = counters
         for name, (kind, label, text, count) in _BY_PEER.items():
-            registry.rows(name, kind, text, (label,)).rows = partial(self._rows, count)
+            has_risen = _HAS_RISEN[name] if kind == "gauge" else count
+            registry.rows(name, kind, text, (label,)).rows = partial(self._rows, count, has_risen)
         both = ("Local", "Remote")
         registry.rows(
             "etcd_network_active_peers", "gauge", "1 for a member that is connected.", both
@@ -123,8 +129,8 @@ class PeerMetrics:
             _take(of.snapshot_receive_seconds, self._received, label)
             _take(of.round_trip_seconds, self._round_trips, label)
 
-    def _rows(self, count: _Count) -> Iterable[Row]:
-        return [((f"{id:x}",), number) for id, of in self._counters.items() if (number := count(of))]
+    def _rows(self, count: _Count, has_risen: _Count) -> Iterable[Row]:
+        return [((f"{id:x}",), count(of)) for id, of in self._counters.items() if has_risen(of)]
 
     def _active(self) -> Iterable[Row]:
         return [((self._local, f"{id:x}"), of.active) for id, of in self._counters.items() if of.activations]

@@ -155,6 +155,7 @@ class _Reception:
                 "incoming-snapshot-message-size": decimal_size(size),
             },
         )
+        self._counters.snapshot_receives_begun += 1
         self._counters.snapshot_receive_inflights += 1
         try:
             if await self._save(message, rest):

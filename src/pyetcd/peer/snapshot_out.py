@@ -81,6 +81,7 @@ class SnapshotSender:
         }
         _log.info("sending database snapshot", fields)
         counters, started = link.counters, link.loop.time()
+        counters.snapshot_sends_begun += 1
         counters.snapshot_send_inflights += 1
         url = link.picker.pick()
         upload = _Upload(link, url)
