@@ -6,12 +6,13 @@ import json
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
 from gateway_twins import Asked, ask
-from servers import Etcd, GoEtcd
+from servers import Etcd, GoEtcd, RealEtcd
 
 from pyetcd.proto.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from pyetcd.proto.rpc_pb2 import (
@@ -178,6 +179,16 @@ def test_a_start_defragments_from_a_threshold_on(etcd: Etcd, threshold: int, is_
     assert bool(lines(etcd, "Skipping defragmentation")) != is_done
     assert (status(etcd).dbSize < before / 2) == is_done
     assert database_hash(etcd) == hashed
+
+
+def test_a_first_start_says_that_it_skips_defragmentation_as_in_etcd(mainetcd: Path, tmp_path: Path) -> None:
+    flags = {"bootstrap_defrag_threshold_megabytes": 1}
+    with (
+        closing(Etcd(tmp_path / "ours", **flags)) as ours,
+        closing(RealEtcd(mainetcd, tmp_path / "go", **flags)) as theirs,
+    ):
+        [our_line], [their_line] = (lines(each, "Skipping defragmentation") for each in (ours, theirs))
+    assert list(our_line) == list(their_line)
 
 
 def test_what_a_crash_left_of_a_copy_is_cleared_away(etcd: Etcd, tmp_path: Path) -> None:

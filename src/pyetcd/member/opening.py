@@ -182,7 +182,7 @@ class _Opening:
             fsync=not self.config.unsafe_no_fsync,
             secret=self.chance.randbytes(SECRET_BYTES),
         )
-        return self._begin(beginning, wal, self._database(self.place.database))
+        return self._begin(beginning, wal, self._defragmented(self._database(self.place.database)))
 
     def again(self, found: Found) -> Opened:
         """Reopen a member from its log."""
