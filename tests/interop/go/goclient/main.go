@@ -1,5 +1,6 @@
 // goclient does what Go programs do with etcd, by its own client library, and reports each step as one line of
 // JSON. Where the server is to be stopped and started again, it says so and waits for a line on its input.
+// Given a CA file after the endpoint, it only checks that pings over TLS do not end its connection.
 package main
 
 import (
@@ -57,6 +58,13 @@ var (
 )
 
 func main() {
+	if len(os.Args) > 2 {
+		if err := pingOverTLS(os.Args[1], os.Args[2]); err != nil {
+			fmt.Fprintln(os.Stderr, "goclient:", err)
+			os.Exit(1)
+		}
+		return
+	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:            []string{os.Args[1]},
 		DialTimeout:          10 * time.Second,
