@@ -3,6 +3,7 @@ table of routes says, and the table is complete."""
 
 from __future__ import annotations
 
+import hashlib
 import http.client
 import json
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import grpc
 import pytest
+from collector import Collector
 from servers import Etcd
 from twins import Outcome, outcome_of
 from two_users import TWO_USERS
@@ -308,16 +310,28 @@ def test_what_a_low_user_may_do(locked: Locked) -> None:
 
 
 @pytest.mark.parametrize("kind", ["simple", "jwt"])
-def test_passwords_and_tokens_are_in_no_log_line(tmp_path: Path, kind: str) -> None:
-    """Nor wrong ones, which may be right elsewhere; whichever way they come in; nor on any page."""
+def test_values_passwords_and_tokens_are_in_no_log_line_page_or_trace(tmp_path: Path, kind: str) -> None:
+    """Nor wrong ones, which may be right elsewhere, whichever way they come in."""
+    value = b"value-to-hide"
     password, wrong, strange = "correct-horse-battery", "wrong-staple", "not.a-token.at-all"
     secret = tmp_path / "secret"
     secret.write_bytes(b"key-of-all-members" * 4)
     tokens = "simple" if kind == "simple" else f"jwt,sign-method=HS256,priv-key={secret}"
     flags = {"log_level": "debug", "warning_unary_request_duration": "1ns", "auth_token": tokens}
+    collector = Collector()
+    flags |= {
+        "warning_apply_duration": "1ns",
+        "enable_distributed_tracing": "true",
+        "distributed_tracing_address": collector.address,
+        "distributed_tracing_sampling_rate": "1000000",
+    }
     etcd = Etcd(tmp_path, bcrypt_cost=4, **flags)
     try:
+        put = PutRequest(key=b"k", value=value)
+        compare = Compare(key=b"k", target=Compare.VALUE, value=value)
         for path, request in (
+            ("KV/Put", put),
+            ("KV/Txn", TxnRequest(compare=[compare], success=[RequestOp(request_put=put)])),
             ("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="root", password=password)),
             ("Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="root")),
             ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")),
@@ -365,11 +379,17 @@ def test_passwords_and_tokens_are_in_no_log_line(tmp_path: Path, kind: str) -> N
         connection.close()
     finally:
         etcd.stop()
+        collector.close()
+    traces = repr(collector.seen())
+    assert "etcdserverpb.Auth/Authenticate" in traces
     printed = etcd.printed.text()
     assert "authenticated a user" in printed
+    assert hashlib.sha256(strange.encode()).hexdigest()[:12] in printed
+    assert f"value_size:{len(value)}" in printed
     assert posted[0]
-    secrets = [password, wrong, strange, secret.read_text()]
+    secrets = [password, wrong, strange, secret.read_text(), value.decode()]
+    secrets += ["$2a$", "JDJhJ"]  # how a hash begins, and that in base64
     for token in (answer.token, posted[0]):
         secrets += [token, token.partition(".")[0] if kind == "simple" else token.rpartition(".")[2]]
-    for text in (printed, *pages):
+    for text in (printed, traces, *pages):
         assert not [each for each in secrets if each in text]

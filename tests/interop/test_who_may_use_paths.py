@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection, HTTPSConnection
@@ -13,7 +14,7 @@ import pytest
 from authority import Authority
 from ports import free_port
 from servers import Etcd, RealEtcd
-from tls_servers import TlsServer, context
+from tls_servers import TlsServer, context, knock
 from two_users import TWO_USERS
 
 from pyetcd import embed, logs
@@ -157,6 +158,18 @@ def test_only_root_sees_the_report_of_the_archive(locked: Locked, port: Port) ->
     }
 
 
+def test_a_simple_token_comes_from_the_random_generator_of_the_system(
+    locked: Locked, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def secret_parts() -> set[str]:
+        tokens = tokens_of(locked.urls[Port.CLIENT])
+        return {tokens[name].partition(".")[0] for name in ("low", "root")}
+
+    assert len(secret_parts()) == 2
+    monkeypatch.setattr(random, "_urandom", bytes)  # the system gives only zeros
+    assert len(secret_parts()) == 1
+
+
 def test_only_root_silences_the_log_and_every_change_is_logged(etcd: Etcd) -> None:
     tokens = lock(etcd)
     for name, level in (("nobody", "fatal"), ("low", "fatal"), ("root", "error"), ("root", "fatal")):
@@ -212,3 +225,14 @@ def test_a_certificate_names_root_on_the_client_port_but_not_on_the_peer_port(tm
         assert status("low", server.port, "PUT", LEVEL, '{"Level":"info"}') == 403
         assert status("root", server.port, "PUT", LEVEL, '{"Level":"info"}') == 204
         assert status("root", server.peer_port, "POST", PROMOTE) == 500
+
+
+def test_the_peer_port_admits_only_an_allowed_common_name(tmp_path: Path) -> None:
+    authority = Authority(tmp_path / "authority")
+    cert, key = authority.issue("member", ["127.0.0.1"])
+    authority.issue("other", ["127.0.0.1"])
+    flags = {"cert_file": cert, "key_file": key, "trusted_ca_file": authority.ca, "cert_allowed_cn": "member"}
+    peer_flags = {f"peer_{name}": value for name, value in flags.items()}
+    with closing(PeersOverTls(None, tmp_path, cert_file=cert, key_file=key, **peer_flags)) as server:
+        admitted = [knock(server.peer_port, context(authority, name)) for name in ("member", "other", None)]
+    assert admitted == [True, False, False]
