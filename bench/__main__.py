@@ -41,7 +41,7 @@ from bench.workloads import (
     WATCHER_MEMORY,
 )
 
-ETCD = "3.7.4"  # what bench/go/go.mod pins
+ETCD = "3.7.5"  # what bench/go/go.mod pins
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

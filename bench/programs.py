@@ -1,6 +1,6 @@
 """Builds the benchmark's Go programs: real etcd, and the load generator that drives both servers.
 
-They are built on demand from `bench/go`, whose go.mod pins etcd 3.7.4. Go downloads any missing modules.
+They are built on demand from `bench/go`, whose go.mod pins etcd 3.7.5. Go downloads any missing modules.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The executables that clusters are made of: ours, and real etcd 3.7.4 and 3.6, built from their Go
+"""The executables that clusters are made of: ours, and real etcd 3.7.5 and 3.6, built from their Go
 modules. etcd 3.5.1 comes from PyPI."""
 
 from __future__ import annotations

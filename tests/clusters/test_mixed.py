@@ -1,4 +1,4 @@
-"""Members of ours and of real etcd 3.7.4 in one cluster: whoever leads, follows, joins, lags or is replaced,
+"""Members of ours and of real etcd 3.7.5 in one cluster: whoever leads, follows, joins, lags or is replaced,
 clients see one etcd and all members hold the same data. Where Go is not installed these tests are skipped."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Compares each row of docs/compatibility.md with the code, a running member, or the names in etcd 3.7.4."""
+"""Compares each row of docs/compatibility.md with the code, a running member, or the names in etcd 3.7.5."""
 
 from __future__ import annotations
 

@@ -22,13 +22,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def goetcd() -> Path:
-    """The executable of real etcd 3.7.4."""
+    """The executable of real etcd 3.7.5."""
     return go_program("goetcd")
 
 
 @pytest.fixture(scope="session")
 def mainetcd() -> Path:
-    """The executable of real etcd 3.7.4 with all its flags."""
+    """The executable of real etcd 3.7.5 with all its flags."""
     return go_program("etcd")
 
 

@@ -3,7 +3,7 @@
 Everything is drawn from one `random.Random`, so a seed determines the sequence. `History` learns from the
 responses what requests may refer to, such as the current and compacted revisions.
 
-Requests that crash real etcd 3.7.4 are left out; see `ends_go`.
+Requests that crash real etcd 3.7.5 are left out; see `ends_go`.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class History:
     leases: set[int] = field(default_factory=set)
     reborn: set[int] = field(default_factory=set)
     """Revisions that may have deleted a key and written it again. After a compaction at exactly such a
-    revision, real etcd 3.7.4 loses the key and crashes when it is read."""
+    revision, real etcd 3.7.5 loses the key and crashes when it is read."""
 
     unsure: set[int] = field(default_factory=set)
     """Compacted revisions whose HashKV depends on when a compaction in the background ends."""
@@ -338,7 +338,7 @@ class Requests:
 
 
 def ends_go(request: TxnRequest) -> bool:
-    """Return whether real etcd 3.7.4 could panic on it: a put that keeps the value or lease of a key that an
+    """Return whether real etcd 3.7.5 could panic on it: a put that keeps the value or lease of a key that an
     earlier from-key deletion covers. All branches count together, so there are false positives.
     """
     return _ends_go(request, [])

@@ -1,4 +1,4 @@
-"""pyetcd and real etcd 3.7.4 take turns on one data directory. Each reads the other's data, reports the same
+"""pyetcd and real etcd 3.7.5 take turns on one data directory. Each reads the other's data, reports the same
 about it, and continues from it.
 
 Segments of the log are short and snapshots frequent, so that on both sides `.snap` files are written,

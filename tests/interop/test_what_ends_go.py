@@ -1,4 +1,4 @@
-"""Requests that crash real etcd 3.7.4, or make it lose keys, are refused before they are logged, or work
+"""Requests that crash real etcd 3.7.5, or make it lose keys, are refused before they are logged, or work
 correctly. The member keeps running and can restart.
 
 They are not sent to real etcd, which after most of them could never start on its data again.

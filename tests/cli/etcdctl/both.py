@@ -1,4 +1,4 @@
-"""Runs real etcdctl 3.7.4 and ours with the same command line."""
+"""Runs real etcdctl 3.7.5 and ours with the same command line."""
 
 from __future__ import annotations
 

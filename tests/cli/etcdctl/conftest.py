@@ -30,7 +30,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def both() -> Both:
-    """Real etcdctl 3.7.4, built from its Go module, beside ours."""
+    """Real etcdctl 3.7.5, built from its Go module, beside ours."""
     return Both(go_program("etcdctl"))
 
 

@@ -1,4 +1,4 @@
-"""Compares the `auth`, `user` and `role` commands with real etcdctl 3.7.4.
+"""Compares the `auth`, `user` and `role` commands with real etcdctl 3.7.5.
 
 Requests and output must match in every format. The same command lines also run against etcd and pyetcd.
 """

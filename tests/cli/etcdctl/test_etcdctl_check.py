@@ -1,4 +1,4 @@
-"""`check perf` and `check datascale`: verdicts, cleanup, and errors compared with real etcdctl 3.7.4.
+"""`check perf` and `check datascale`: verdicts, cleanup, and errors compared with real etcdctl 3.7.5.
 
 The tests use small loads, because the built-in ones take a minute.
 """

@@ -1,4 +1,4 @@
-"""Runs the same command lines with real etcdctl 3.7.4 and with ours, in turn, on one cluster.
+"""Runs the same command lines with real etcdctl 3.7.5 and with ours, in turn, on one cluster.
 
 The IDs of added members are random, so names replace them before the comparison.
 """

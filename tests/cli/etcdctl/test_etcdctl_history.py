@@ -26,7 +26,7 @@ pytestmark = pytest.mark.timeout(900)  # for who builds Go's etcd first
 
 @pytest.fixture(scope="module", params=["go", "ours"])
 def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
-    """Our etcdctl against either. Go's is 3.7.4: before 3.5.8, a watch may be called up to date too soon."""
+    """Our etcdctl against either. Go's is 3.7.5: before 3.5.8, a watch may be called up to date too soon."""
     directory = tmp_path_factory.mktemp("member")
     if request.param == "go":
         executable = go_program("goetcd")

@@ -1,4 +1,4 @@
-"""`lock` and `elect` behave like those of real etcdctl 3.7.4, and can contend with them."""
+"""`lock` and `elect` behave like those of real etcdctl 3.7.5, and can contend with them."""
 
 from __future__ import annotations
 

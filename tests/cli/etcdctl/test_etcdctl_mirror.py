@@ -1,4 +1,4 @@
-"""`make-mirror` sends the same requests to the destination as real etcdctl 3.7.4, in the same order."""
+"""`make-mirror` sends the same requests to the destination as real etcdctl 3.7.5, in the same order."""
 
 from __future__ import annotations
 

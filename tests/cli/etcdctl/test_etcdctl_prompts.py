@@ -1,4 +1,4 @@
-"""Compares our prompts on a terminal with those of real etcdctl 3.7.4."""
+"""Compares our prompts on a terminal with those of real etcdctl 3.7.5."""
 
 from __future__ import annotations
 

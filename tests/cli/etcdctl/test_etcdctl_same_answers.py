@@ -1,4 +1,4 @@
-"""Real etcdctl 3.7.4 and ours send the same requests and print the same output, in every format.
+"""Real etcdctl 3.7.5 and ours send the same requests and print the same output, in every format.
 
 A scripted server supplies responses that are hard to get from a cluster, and no output needs masking.
 """

@@ -1,4 +1,4 @@
-"""Compares `snapshot save` with real etcdctl 3.7.4, against a scripted server."""
+"""Compares `snapshot save` with real etcdctl 3.7.5, against a scripted server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands, flags, short names, kinds, defaults, groups and their order match real etcdctl 3.7.4.
+"""Commands, flags, short names, kinds, defaults, groups and their order match real etcdctl 3.7.5.
 
 Only the descriptions differ. `BEYOND` lists our additions.
 """

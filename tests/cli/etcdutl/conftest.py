@@ -34,13 +34,13 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Made:
 
 @pytest.fixture(scope="session")
 def go_etcdutl() -> Path:
-    """The executable of real etcdutl 3.7.4."""
+    """The executable of real etcdutl 3.7.5."""
     return go_program("etcdutl")
 
 
 @pytest.fixture(scope="session")
 def goetcd() -> Path:
-    """The executable of real etcd 3.7.4."""
+    """The executable of real etcd 3.7.5."""
     return go_program("goetcd")
 
 

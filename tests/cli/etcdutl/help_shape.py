@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-OURS = {"archive", "bbolt", "check"}  # commands that etcdutl 3.7.4 lacks
+OURS = {"archive", "bbolt", "check"}  # commands that etcdutl 3.7.5 lacks
 OUR_FLAGS = {"archive-key-file", "timeline", "to-revision", "to-time"}
 _FLAG = re.compile(r"^  (?:-(?P<letter>\w), |    )--(?P<name>[\w-]+)(?: (?P<kind>\w+))?   +(?P<text>.*)$")
 _DEFAULT = re.compile(r" \(default ([^()]*)\)$")

@@ -1,4 +1,4 @@
-"""Compares exit codes, output and written files with those of the real etcdutl 3.7.4."""
+"""Compares exit codes, output and written files with those of the real etcdutl 3.7.5."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Beside the real etcdutl 3.7.4: the same commands take the same flags, of the same kinds and defaults.
+"""Beside the real etcdutl 3.7.5: the same commands take the same flags, of the same kinds and defaults.
 
 Descriptions are our own words; everything else that `--help` prints is compared, command by command.
 `help_shape` lists the commands that only we have.
