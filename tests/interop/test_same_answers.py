@@ -23,6 +23,7 @@ from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
     AlarmRequest,
     DeleteRangeRequest,
+    DeleteRangeResponse,
     HashKVRequest,
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -33,6 +34,7 @@ from pyetcd.proto.rpc_pb2 import (
     MemberListResponse,
     PutRequest,
     RangeRequest,
+    RangeResponse,
     RequestOp,
     StatusRequest,
     StatusResponse,
@@ -100,6 +102,16 @@ def test_requests_changed_at_random_are_parsed_and_refused_alike(twins: Twins) -
         if is_harmless(type(request), bytes(payload)):
             twins.ask_raw(PATHS[type(request)][0], bytes(payload))
     twins.ask(HashKVRequest())
+
+
+def test_a_range_end_that_is_present_but_empty_means_one_key(twins: Twins) -> None:
+    for key in (b"a", b"b"):
+        twins.ask(PutRequest(key=key))
+    only_a = field_bytes(1, b"a") + b"\x12\x00"
+    for told in twins.exchange(PATHS[RangeRequest][0], only_a):
+        assert RangeResponse.FromString(told.bodies[0]).count == 1
+    for told in twins.exchange(PATHS[DeleteRangeRequest][0], only_a):
+        assert DeleteRangeResponse.FromString(told.bodies[0]).deleted == 1
 
 
 def is_harmless(kind: type, payload: bytes) -> bool:

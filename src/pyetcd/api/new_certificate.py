@@ -25,7 +25,7 @@ _log = logs.get("embed")
 def make(
     files: Files, cert_file: str, key_file: str, hosts: Sequence[str], years: int, now_seconds: float
 ) -> None:
-    """Write a certificate for `hosts` (each host:port), valid from now, and its key. Raises OSError."""
+    """Write a certificate for `hosts` (host or host:port), valid from now, and its key. Raises OSError."""
     begin = datetime.fromtimestamp(now_seconds, UTC)
     try:
         end = begin + timedelta(days=_DAYS_A_YEAR * years)
@@ -77,11 +77,11 @@ def _usage() -> x509.KeyUsage:
 
 
 def _names(hosts: Sequence[str]) -> list[x509.GeneralName]:
-    """Return the distinct alternative names for `hosts`. A socket without a port has none."""
+    """Return the distinct alternative names for `hosts`."""
     names: list[x509.GeneralName] = []
     for host in hosts:
-        bare = host.rpartition(":")[0].removeprefix("[").removesuffix("]")
-        if not bare:
+        bare = (host.rpartition(":")[0] if ":" in host else host).removeprefix("[").removesuffix("]")
+        if not bare or not bare.isascii():  # a socket's name may be any text, but a certificate's may not
             continue
         try:
             name: x509.GeneralName = x509.IPAddress(ipaddress.ip_address(bare))

@@ -104,6 +104,8 @@ surgery meta validate short
 compact x.db
 compact x.db -o ""
 compact short -o y.db
+compact x.db -o x.db
+compact short -o ./short
 compact -o y.db
 bench --count 10 --batch-size 3
 bench --write-mode nonsense
@@ -189,7 +191,7 @@ def _same(
     assert ours.err.partition("\n")[0] == theirs.stderr.partition("\n")[0], line
 
 
-# The tool of 1.5.0 has a letter less.
+# bbolt's tool has a letter less.
 FAILED = re.compile(r"^Print?ing (page \d+ failed: )", re.MULTILINE)
 
 

@@ -7,7 +7,7 @@ import sys
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcd.help import in_place_of_go
 
-FOLLOWED = "1.5.0"  # the bbolt version whose file format and tool we match
+FOLLOWED = "1.5.1"  # the bbolt version whose file format and tool we match
 
 
 def version(call: Invocation) -> None:

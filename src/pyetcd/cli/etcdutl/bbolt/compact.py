@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from pyetcd.cli import gotext
 from pyetcd.cli.command import ArgumentError, Invocation
 from pyetcd.cli.etcdutl.bbolt.opened import size_of_source, whole
@@ -16,6 +18,8 @@ def compact(call: Invocation) -> None:
     if not target:
         raise ArgumentError("output file required")
     before = size_of_source(call.args[0])
+    if os.path.exists(target) and os.path.samefile(call.args[0], target):
+        raise ArgumentError("source and destination are the same database file")
     with whole(call) as source:
         if files.exists(target) and files.file_size(target):
             raise ArgumentError(f"output file {gotext.quote(target)} already exists")

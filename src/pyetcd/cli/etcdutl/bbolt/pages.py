@@ -88,7 +88,7 @@ def _view(file: RawPages, page_id: int) -> PageView:
 
 
 def page_item(call: Invocation) -> None:
-    page_id, item = number(call.args[1]), number(call.args[2]) & 0xFFFF
+    page_id, item = number(call.args[1]), number(call.args[2])
     if call.on("key-only") and call.on("value-only"):
         raise ArgumentError("the --key-only or --value-only flag may be set, but not both")
     with by_pages(call.args[0]) as file:
