@@ -223,7 +223,7 @@ def test_a_member_shows_etcds_families_with_etcds_types_and_bounds() -> None:
     assert families["process_resident_memory_bytes"].samples[0].value > 1e6
     assert families["process_start_time_seconds"].samples[0].value > 1.6e9
     for line in (
-        'etcd_server_version{server_version="3.7.4"} 1',
+        'etcd_server_version{server_version="3.7.5"} 1',
         'etcd_cluster_version{cluster_version="3.7"} 1',
         'etcd_server_id{server_id="8e9e05c52164694d"} 1',
         'etcd_server_feature_enabled{name="FastLeaseKeepAlive",stage="BETA"} 1',

@@ -6,7 +6,7 @@ The `platform` module is not used, because importing it adds 2% to the start tim
 import os
 import sys
 
-SERVER_VERSION = "3.7.4"
+SERVER_VERSION = "3.7.5"
 CLUSTER_VERSION = "3.7.0"
 API_VERSION = "3.7"
 MIN_CLUSTER_VERSION = "3.0.0"

@@ -108,13 +108,13 @@ class Port:
 def test_version_names_server_cluster_and_storage() -> None:
     status, headers, body = Port().ask("/version")
     assert status == 200
-    assert body == b'{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}'
+    assert body == b'{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}'
     assert headers == [*CORS, ("Content-Type", "application/json")]
 
 
 def test_version_before_the_cluster_has_agreed() -> None:
     body = Port(Member(version="")).ask("/version")[2]
-    assert body == b'{"etcdserver":"3.7.4","etcdcluster":"not_decided","storage":"unknown"}'
+    assert body == b'{"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"}'
 
 
 @pytest.mark.parametrize(

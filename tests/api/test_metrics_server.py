@@ -34,7 +34,7 @@ def test_every_family_upstreams_test_looks_for_is_there(etcd: Etcd) -> None:
         "etcd_server_is_leader 1",
         "etcd_server_is_learner 0",
         "etcd_server_leader_changes_seen_total 1",
-        'etcd_server_version{server_version="3.7.4"} 1',
+        'etcd_server_version{server_version="3.7.5"} 1',
         'etcd_cluster_version{cluster_version="3.7"} 1',
         "etcd_server_quota_backend_bytes 2.147483648e+09",
         'etcd_server_apply_duration_seconds_count{op="Put",success="true",version="v3"} 3',

@@ -445,7 +445,7 @@ def test_help_goes_to_stdout_and_shows_every_flag(etcd: Etcd) -> None:
 def test_version_begins_with_etcds_line(etcd: Etcd) -> None:
     assert etcd("--version") == 0
     first, *rest = etcd.out.splitlines()
-    assert first == "etcd Version: 3.7.4"
+    assert first == "etcd Version: 3.7.5"
     assert [line.partition(":")[0] for line in rest] == ["Git SHA", "Go Version", "Go OS/Arch"]
     assert etcd.err == ""
 

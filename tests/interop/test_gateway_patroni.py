@@ -70,7 +70,7 @@ def told(answer: dict[str, Any], base: int) -> dict[str, Any]:
 def a_leaders_life(server: Server) -> list[Any]:
     """What a Patroni asks from its start until it has let go of the lock."""
     gateway = Gateway(server)
-    assert gateway.version() == "3.7.4"
+    assert gateway.version() == "3.7.5"
     (member,) = gateway.ask("/cluster/member/list", {})["members"]
     assert member["clientURLs"] == [server.client_url]
     everything = {"key": b64(PREFIX), "range_end": b64(PREFIX[:-1] + "0")}

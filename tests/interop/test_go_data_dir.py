@@ -212,7 +212,7 @@ def test_a_data_directory_goes_back_and_forth(
         before = told_by(server)
         assert before.revision > now.revision
         assert len(before.leases) > len(now.leases)
-        assert (before.version, before.storage_version) == ("3.7.4", "3.7.0")
+        assert (before.version, before.storage_version) == ("3.7.5", "3.7.0")
         server.stop(signal.SIGKILL if how == "kill" else signal.SIGTERM)
         segments, markers = look_at_files(tmp_path / "data", gobolt, gowal)
         assert markers[0][0] > turn * 200, "each took snapshots"

@@ -225,7 +225,7 @@ def test_the_cluster_tells_about_itself(etcd: Etcd, ctl: Ctl) -> None:
     [member] = ctl.json("member", "list")["members"]
     assert (member["name"], member["clientURLs"]) == ("default", [etcd.client_url])
     [status] = ctl.json("endpoint", "status")
-    assert status["Status"]["version"] == "3.7.4"
+    assert status["Status"]["version"] == "3.7.5"
     assert status["Status"]["leader"] == member["ID"]
     assert "is healthy" in ctl("endpoint", "health")
     [hashed] = ctl.json("endpoint", "hashkv")

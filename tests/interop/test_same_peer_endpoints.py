@@ -67,7 +67,7 @@ class SameAs:
         return self._members
 
     def versions(self) -> Versions:
-        return Versions("3.7.4", "3.7.0", "3.7.0")
+        return Versions("3.7.5", "3.7.0", "3.7.0")
 
     async def promote(self, member_id: int, token: str | None) -> Sequence[Member]:
         if member_id == self._members[0].id:

@@ -220,7 +220,7 @@ def test_streams_are_refused_as_etcd_refuses_them(
         one.raft.removed_ids.add(7)
         got, headers, body = await asked(one, "GET", path, **changed)
         assert (got, body) == (status, text)
-        assert headers["X-Server-Version"] == "3.7.4"
+        assert headers["X-Server-Version"] == "3.7.5"
         assert headers["X-Etcd-Cluster-ID"] == f"{CLUSTER_ID:x}"
         strangers = [(2, ["http://10.0.0.2:2380", "http://10.0.1.2:2380"])]
         assert one.raft.strangers == (strangers if text == b"error sender not found\n" else [])

@@ -1,6 +1,6 @@
 """Serves plain HTTP on the client port: version, health, metrics and variables. `/v3/` goes to the gateway.
 
-Paths, texts, headers and codes follow etcd 3.7.4 (etcdhttp and its access control). Every response on a
+Paths, texts, headers and codes follow etcd 3.7.5 (etcdhttp and its access control). Every response on a
 client port carries the configured CORS headers, and every path answers `OPTIONS`. A plaintext request for a
 host that is not on the whitelist is refused (CVE-2018-5702). A metrics-only listener has fewer paths and no
 access control. `routes.py` says which paths each port has, and who may use them.

@@ -21,7 +21,7 @@ def ctl() -> Etcdctl:
 
 
 def test_the_version_is_etcds(ctl: Etcdctl) -> None:
-    assert ctl("version").text == "etcdctl version: 3.7.4\nAPI version: 3.7\n"
+    assert ctl("version").text == "etcdctl version: 3.7.5\nAPI version: 3.7\n"
 
 
 @pytest.mark.parametrize("arguments", [[], ["--help"], ["-h"], ["help"], ["--", "get", "a"]])

@@ -1,4 +1,4 @@
-"""The table of all flags of `etcd` 3.7.4, and of pyetcd's own: name, kind, target field and help.
+"""The table of all flags of `etcd` 3.7.5, and of pyetcd's own: name, kind, target field and help.
 
 The parser, the `ETCD_*` variables, the configuration file's top-level keys and the help text all derive from
 it. Names, kinds and defaults are etcd's; the descriptions are ours. `field` is a path in `ServerConfig`, and
