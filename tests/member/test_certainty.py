@@ -7,11 +7,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import virtual_time
 from member_seams import UnsyncedFiles
-from whole_members import configured, put, serving
+from whole_members import configured, put, serving, voting
 
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
@@ -193,6 +194,19 @@ def test_a_leader_that_was_suspended_asks_until_it_is_answered(tmp_path: Path) -
             assert len(suspended.questions) == 2
             suspended.answer()
             assert member.is_certain
+
+    virtual_time.run(scenario())
+
+
+def test_after_a_pause_only_the_leader_asks_a_quorum_before_it_handles_a_renewal(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with voting(tmp_path) as voters:
+            virtual_time.stand_still(1.0)
+            for member in voters:
+                requester = Mock()
+                member.renewals.renew(7, requester)
+                assert requester.not_primary.called == (member.leader != member.id)
+                assert requester.may_renew.called == (member.leader != member.id)
 
     virtual_time.run(scenario())
 

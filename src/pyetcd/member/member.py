@@ -395,8 +395,9 @@ class Member:
 
     @property
     def is_certain(self) -> bool:
-        """False if this member was suspended and may have missed an election (see `ticker.py`)."""
-        return self.ticker.is_certain
+        """False if this member acts as leader, but was suspended and may have missed an election (see
+        `ticker.py`)."""
+        return self.ticker.is_certain or not (self.consensus.node.is_leader or self.leases.lessor.is_primary)
 
     async def _until_applied(self) -> None:
         """Wait until all entries committed so far are applied, or raise TIMEOUT_WAIT_APPLIED_INDEX."""
