@@ -253,6 +253,19 @@ def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path:
             assert KeyValue.FromString(record).value == b"%d" % etcd.port
 
 
+def test_with_authentication_the_status_is_for_root(tmp_path: Path) -> None:
+    with closing(Etcd(tmp_path, archive=tmp_path / "archive", bcrypt_cost=4, **QUICK)) as etcd:
+        etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
+        archived(etcd.client_url)
+        for line in ("user add root:r", "user add low:l", "auth enable"):
+            tool(*etcdctl, *line.split())
+        status = [*etcdctl, "archive", "status"]
+        assert ": archiving\n" in tool(*status, "--user=root:r")
+        assert "(etcdserver: permission denied)" in tool(*status, "--user=low:l", code=1)
+        assert "invalid user ID or password" in tool(*status, "--user=root:wrong", code=1)
+        assert "(etcdserver: user name is empty)" in tool(*status, code=1)
+
+
 @pytest.fixture
 def key(tmp_path: Path) -> Path:
     (tmp_path / "key").write_text("5a" * 32 + "\n")

@@ -70,15 +70,18 @@ def counters(endpoint: str, tls: Tls | None, seconds: float) -> dict[str, float]
         return {}
 
 
-def fetch(url: str, tls: Tls | None, seconds: float) -> str:
-    """Return the text at a URL. Raises Unknown."""
+def fetch(url: str, tls: Tls | None, seconds: float, token: str = "") -> str:
+    """Return the text at a URL, as the user of `token` if there is one. Raises Unknown."""
     from http.client import HTTPException
     from urllib.error import HTTPError, URLError
-    from urllib.request import HTTPSHandler, ProxyHandler, build_opener
+    from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
     try:
         opener = build_opener(ProxyHandler({}), HTTPSHandler(context=_context(tls)))
-        with opener.open(url, timeout=seconds) as answer:
+        request = Request(url)
+        if token:
+            request.add_unredirected_header("Authorization", token)
+        with opener.open(request, timeout=seconds) as answer:
             return str(answer.read(BYTES_MAX).decode("utf-8", "replace"))
     except HTTPError as error:
         # Ignore the status. The caller only looks for metrics in the body.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 
+from pyetcd.cli.etcdctl.client import Client
 from pyetcd.cli.etcdctl.maintenance import asked_endpoints, settings_of
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
@@ -52,17 +53,29 @@ def status(call: Invocation) -> None:
 
 
 def _report(endpoint: str, settings: Settings) -> dict[str, object]:
+    """Log in only if the member demands it, because the address may serve no gRPC."""
+    health = _health(endpoint, settings, settings.token)
+    if "archive_refused" in health and settings.username:
+        try:
+            client = Client(settings, [endpoint])
+        except Exit as failed:
+            raise Unknown(failed.message) from None
+        client.close()
+        health = _health(endpoint, settings, client.token)
+    if "archive_refused" in health:
+        raise Unknown(health["archive_refused"])
+    report = health.get("archive")
+    return report if isinstance(report, dict) else OFF
+
+
+def _health(endpoint: str, settings: Settings, token: str) -> dict[str, object]:
     target = Target(endpoint)
     scheme = "https" if target.speaks_tls(settings.tls is not None) else "http"
     url = f"{scheme}://{target.name}/health?verbose&serializable=true"
     try:
-        health = json.loads(fetch(url, settings.tls, settings.command_timeout))
-        report: dict[str, object] | None = health.get("archive")
-    except (ValueError, AttributeError):
+        return {**json.loads(fetch(url, settings.tls, settings.command_timeout, token))}
+    except (ValueError, TypeError):
         raise Unknown("it does not serve /health; use an address that serves HTTP") from None
-    if "archive_refused" in health:
-        raise Unknown(health["archive_refused"])
-    return report or OFF
 
 
 def _details(report: dict[str, object]) -> dict[str, str]:

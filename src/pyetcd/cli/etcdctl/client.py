@@ -110,6 +110,11 @@ class Client:
         return self._channel(deadline).stream(path, metadata, deadline.left())
 
     @property
+    def token(self) -> str:
+        """The token from the login or the command line, or an empty string."""
+        return self._token
+
+    @property
     def has_others(self) -> bool:
         """Whether there is another endpoint to fail over to."""
         return len(self._targets) > 1
