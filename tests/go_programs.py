@@ -19,7 +19,7 @@ REPOSITORY = Path(__file__).parents[1]
 BUILT = REPOSITORY / "build" / "go"
 # By name: the folder of the module, and the package.
 PROGRAMS = {
-    "etcd": ("bench/go", "./cmd/etcd"),  # 3.7.4, with all its flags
+    "etcd": ("bench/go", "./cmd/etcd"),  # 3.7.5, with all its flags
     "goetcd": ("bench/go", "./cmd/goetcd"),  # the same as one member, embedded
     "etcdctl": ("tests/cli/etcdctl/go", "go.etcd.io/etcd/etcdctl/v3"),
     "etcdutl": ("tests/cli/etcdutl/go", "go.etcd.io/etcd/etcdutl/v3"),

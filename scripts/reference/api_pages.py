@@ -31,7 +31,7 @@ SERVICE, METHOD, MESSAGE, ENUM, FIELD, VALUE = 6, 2, 4, 5, 2, 2  # as descriptor
 
 SERVICES_HEAD = """# API: services and paths
 
-*Generated from the `.proto` files in `src/pyetcd/proto` and the table in `src/pyetcd/api/rpcs.py`.*
+*Generated from the `.proto` files in `src/pyetcd/proto` and the table in `src/pyetcd/api/routes.py`.*
 
 gRPC and the JSON gateway share the client port. A gateway path takes a POST with the request as JSON
 ([Messages](messages.md)). Bytes are base64, and 64-bit integers may be strings or numbers. A stream is one

@@ -1,4 +1,4 @@
-"""Defines a member's metric families, with the names, types, labels and buckets of etcd 3.7.4.
+"""Defines a member's metric families, with the names, types, labels and buckets of etcd 3.7.5.
 
 Counts that the rooms keep in plain attributes are attached with `MemberMetrics.bind` when the member is
 assembled. Durations go into the histograms below. A family without a source stays at zero, as in etcd, so

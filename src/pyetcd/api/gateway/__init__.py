@@ -2,9 +2,9 @@
 
 A request's JSON is converted to protobuf bytes (`decode`) and passed to the handler that serves gRPC
 (`local_calls`). The response is converted back to JSON (`encode`). No RPC is implemented twice: a new one
-only needs its JSON paths in `api/rpcs.py`.
+only needs its JSON paths in `api/routes.py`.
 
-Paths, texts and formats follow etcd 3.7.4, which uses grpc-gateway 2.29 and Go's protojson. protobuf's own
+Paths, texts and formats follow etcd 3.7.5, which uses grpc-gateway 2.29 and Go's protojson. protobuf's own
 `json_format` is unsuitable: its error texts differ, it refuses input that Go accepts (other number forms,
 unknown enum names) and the reverse, and one large message would block the loop. Here both conversions are
 generators that yield between slices.

@@ -1,4 +1,4 @@
-"""Maps each JSON path in `api/rpcs.py` to its RPC and message types. Every path takes POST."""
+"""Maps each JSON path in `api/routes.py` to its RPC and message types. Every path takes POST."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from google.protobuf.descriptor import MethodDescriptor
 
 from pyetcd.api.gateway.fields import Table, table_of
-from pyetcd.api.rpcs import TABLE
+from pyetcd.api.routes import TABLE
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 
 PATHS: Final = {f"/v3/{path}": rpc.path for rpc in TABLE for path in rpc.json_paths}
