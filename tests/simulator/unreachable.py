@@ -59,6 +59,7 @@ DISCOVERY = "discovery uses the system's resolver or the native gRPC client, whi
 TLS = "the simulated wire has no TLS"
 CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
+EMBEDDED = "only tests and embedding programs pass such arguments; `cli/etcd/run.py` does not"
 
 UNREACHABLE: tuple[Unreachable, ...] = (
     *_broken_invariants(),
@@ -171,6 +172,16 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("member/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
     *_functions("member/state.py", GO, "ReplicatedState._range"),
     *_never_true("member/opening.py", GO, "if position.index > replay.last_index:"),
+    *_never_true("member/leader_leases.py", GO, "if ttls is None:"),
+    *_never_false("member/opening.py", OLD, "if not lists_only_former(cluster, history):"),
+    *_never_true("member/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
+    *_never_true(
+        "member/writes.py",
+        EMBEDDED,
+        "if answer is not None and unheard is not None:",
+        "if unheard is not None:",
+        "if unheard is not None and not future.cancelled() and future.exception() is None:",
+    ),
     *_never_false("member/identity.py", TLS, "if not self._trusts_certificates:"),
     Unreachable("member/identity.py", TLS, text="names = meta.certificate_names"),
 )

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Sequence
 
 from google.protobuf.message import Message
+from history import Violation
 
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.rpc_pb2 import (
@@ -35,6 +36,8 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseTimeToLiveResponse,
     PutRequest,
     PutResponse,
+    RangeRequest,
+    RangeResponse,
     RequestOp,
     TxnRequest,
     TxnResponse,
@@ -93,7 +96,7 @@ class Users:
         while not self.is_stopped:
             await asyncio.sleep(8 * self._random.random())
             try:
-                await self._random.choice((self._attach, self._change_role))()
+                await self._random.choice((self._attach, self._change_role, self._hurry))()
             except CallFailed:
                 pass
         await logging_in
@@ -120,6 +123,20 @@ class Users:
             self._around, address, AUTH + "Authenticate", request, AuthenticateResponse, 3.0, (("x", ""),)
         )
         return (("token", answer.token),)
+
+    async def _hurry(self) -> None:
+        """Use new tokens at once at all members, of which some have yet to apply the login."""
+        request = RangeRequest(key=SHARED, serializable=True)
+        for _ in range(5):
+            user, seconds = await self.log_in("somebody"), self._random.choice((0.01, 3.0))
+            addresses = [member.client_address for member in self._members]
+            reads = [
+                unary(self._around, each, KV + "Range", request, RangeResponse, seconds, user)
+                for each in addresses
+            ]
+            outcomes = await asyncio.gather(*reads, return_exceptions=True)
+            if not all(isinstance(outcome, CallFailed) for outcome in outcomes):
+                raise Violation(f"at {self._around.world.now:.3f} a new token reads too much: {outcomes}")
 
     async def _attach(self) -> None:
         """Bulk-delete root's keys on a lease while the user tries to use it, which is allowed only after."""
