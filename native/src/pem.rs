@@ -10,6 +10,8 @@ use rustls::pki_types::CertificateDer;
 
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
+/// Everything signed has this byte in its DER, and no text has it.
+const OID_TAG: char = '\x06';
 
 pub struct Block {
     pub kind: String,
@@ -29,7 +31,7 @@ pub fn blocks(file: &[u8]) -> Vec<Block> {
         let mut ahead = lines.clone();
         let mut body = String::new();
         let mut is_encrypted = kind.starts_with("ENCRYPTED ");
-        let is_whole = ahead.by_ref().any(|line| {
+        let is_whole = ahead.by_ref().take_while(|line| !line.starts_with(BEGIN)).any(|line| {
             // Header lines precede the data.
             if line.contains(':') {
                 is_encrypted |= line.ends_with(",ENCRYPTED");
@@ -45,6 +47,14 @@ pub fn blocks(file: &[u8]) -> Vec<Block> {
         }
     }
     found
+}
+
+/// The content of every block of a kind. None if one of them is damaged, or if DER lies among the text.
+pub fn all_or_none(file: &[u8], kind: &str) -> Option<Vec<Vec<u8>>> {
+    let found: Vec<_> = blocks(file).into_iter().filter(|block| block.kind == kind).map(|block| block.der).collect();
+    let text = decoded(file);
+    let count = |edge: &str| text.matches(&format!("{edge} {kind}")).count();
+    (count("BEGIN") == found.len() && count("END") == found.len() && !text.contains(OID_TAG)).then_some(found)
 }
 
 /// Normalize a PEM file so that Python's libraries can read it.

@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import os
 import socket
+import ssl
 import struct
 import sys
 import threading
@@ -27,10 +28,11 @@ sys.path.append(str(Path(__file__).parents[1] / "interop"))
 from authority import Authority  # noqa: E402
 from cluster import Cluster, until  # noqa: E402
 from members import Member  # noqa: E402
-from tls_servers import context, knock  # noqa: E402
+from tls_servers import ask, context  # noqa: E402
 
 A, PTR, AAAA, SRV = 1, 12, 28, 33
-NO_SUCH_NAME = 3
+NO_SUCH_NAME, TRUNCATED = 3, 0x0200
+DATAGRAM_BYTES = 512
 REJECTED = "rejected connection on peer endpoint"
 DOMAIN = "example.test"
 SECONDS = 20.0
@@ -44,23 +46,34 @@ class Names(threading.Thread):
         self._records = records
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.bind(("127.0.0.1", 53))
+        self._listener = socket.create_server(("127.0.0.1", 53))
+        threading.Thread(target=self._serve_streams, daemon=True).start()
         self.start()
 
     def run(self) -> None:
         while True:
             question, client = self._socket.recvfrom(4096)
-            self._socket.sendto(self._answer(question), client)
+            answer = self._answer(question)
+            if len(answer) > DATAGRAM_BYTES:
+                answer = self._answer(question, is_truncated=True)
+            self._socket.sendto(answer, client)
 
-    def _answer(self, question: bytes) -> bytes:
+    def _serve_streams(self) -> None:
+        while True:
+            with self._listener.accept()[0] as client, client.makefile("rb") as stream:
+                answer = self._answer(stream.read(int.from_bytes(stream.read(2))))
+                client.sendall(len(answer).to_bytes(2) + answer)
+
+    def _answer(self, question: bytes, *, is_truncated: bool = False) -> bytes:
         end = question.index(b"\0", 12) + 5
         labels, at = [], 12
         while question[at]:
             labels.append(question[at + 1 : at + 1 + question[at]].decode().lower())
             at += 1 + question[at]
         name, kind = ".".join(labels), struct.unpack_from("!H", question, at + 1)[0]
-        found = self._records.get((name, kind), [])
+        found = [] if is_truncated else self._records.get((name, kind), [])
         known = any(name == each for each, _ in self._records)
-        flags = 0x8580 | (0 if known else NO_SUCH_NAME)
+        flags = 0x8580 | (0 if known else NO_SUCH_NAME) | (TRUNCATED if is_truncated else 0)
         head = question[:2] + struct.pack("!HHHHH", flags, 1, len(found), 0, 0)
         answers = [b"\xc0\x0c" + struct.pack("!HHIH", kind, 1, 60, len(data)) + data for data in found]
         return head + question[12:end] + b"".join(answers)
@@ -190,7 +203,30 @@ COMERS = {
     "neither": ["192.0.2.7", "away.test"],
     "address": ["127.0.0.1", "away.test"],
     "no name": [],
+    "second reverse name": ["*.second.test"],
+    "last of many reverse names": ["*.service39.test"],
+    "second line of the hosts file": ["*.line.test"],
+    "alias in the hosts file": ["*.alias.test"],
+    "comment in the hosts file": ["*.comment.test"],
+    "short address": ["127.1"],
+    "hexadecimal address": ["0X7f000001"],
 }
+# Those that do not come from 127.0.0.1
+SOURCES = {"last of many reverse names": "127.0.0.8"} | {
+    name: "127.0.0.7" for name in COMERS if "hosts file" in name
+}
+HOSTS = "127.0.0.7 pod.first.test\n127.0.0.7\tpod.line.test pod.alias.test # pod.comment.test\n"
+
+
+def knock(port: int, how: ssl.SSLContext, source: str) -> bool:
+    try:
+        with (
+            socket.create_connection(("127.0.0.1", port), SECONDS, (source, 0)) as plain,
+            how.wrap_socket(plain, server_hostname="localhost") as secured,
+        ):
+            return ask(secured).startswith(b"HTTP/1.1 200")
+    except OSError:
+        return False
 
 
 def who_comes(directory: Path, kinds: list[str]) -> object:
@@ -199,11 +235,13 @@ def who_comes(directory: Path, kinds: list[str]) -> object:
     authority.issue("server", ["127.0.0.1"])
     for name, hosts in COMERS.items():
         authority.issue(name, hosts)
+    (directory / "hosts").write_text(HOSTS)
     Names(
         {
             ("here.test", A): [address("192.0.2.1"), address("127.0.0.1")],
             ("away.test", A): [address("192.0.2.7")],
-            ("1.0.0.127.in-addr.arpa", PTR): [encoded("back.wild.test")],
+            ("1.0.0.127.in-addr.arpa", PTR): [encoded("back.wild.test"), encoded("pod.second.test")],
+            ("8.0.0.127.in-addr.arpa", PTR): [encoded(f"pod.service{n}.test") for n in range(40)],
         }
     )
     flags = {
@@ -222,7 +260,7 @@ def who_comes(directory: Path, kinds: list[str]) -> object:
             seen: dict[str, object] = {}
             count = 0
             for name in COMERS:
-                if knock(member.peer_port, context(authority, name)):
+                if knock(member.peer_port, context(authority, name), SOURCES.get(name, "127.0.0.1")):
                     seen[name] = ""
                     continue
                 count += 1

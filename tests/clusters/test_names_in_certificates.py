@@ -62,4 +62,5 @@ def test_who_comes_to_the_peers_port_is_where_its_certificate_says_it_is(tmp_pat
     ours, theirs = scene(tmp_path, "who comes", [OURS, GO])  # type: ignore[misc]
     assert ours == theirs
     refused = {name for name, why in ours.items() if why}
-    assert refused == {"away", "unknown", "wild elsewhere", "neither"}
+    elsewhere = {"away", "unknown", "wild elsewhere", "neither", "comment in the hosts file"}
+    assert refused == elsewhere | {"short address", "hexadecimal address"}

@@ -18,6 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
+from drafts import Draft, Signer, revocation_list
 from issued import BOTH, DAY, HOSTS, Form, Issued, element, elements, issue, named_in, names
 from wire_harness import Harness, Seen, eventually, listen_tcp, serving
 
@@ -285,6 +286,45 @@ def test_a_revocation_counts_for_the_next_connection(
     knock()
     client.wait("FAILED", 4)
     assert f"open {listed}: no such file or directory".encode() in told(server, 4)
+
+
+def armoured(der: bytes) -> bytes:
+    return b"-----BEGIN X509 CRL-----\n" + b64encode(der) + b"\n-----END X509 CRL-----\n"
+
+
+# Makes a file of two lists, and names the cause for rejecting a certificate that only the second one revokes.
+TWO_LISTS: dict[str, tuple[Callable[[bytes, bytes], bytes], bytes]] = {
+    "PEM": (lambda one, two: armoured(one) + b"Issuer: x\n" + armoured(two), b" revoked"),
+    "UTF-16": (lambda one, two: (armoured(one) + armoured(two)).decode().encode("utf-16"), b" revoked"),
+    "DER, then PEM": (lambda one, two: one + armoured(two), b" revoked"),
+    "PEM, then DER": (lambda one, two: armoured(one) + two, b"malformed crl"),
+    "without its end": (lambda one, two: armoured(one) + armoured(two)[:-40], b"malformed crl"),
+    "without its beginning": (lambda one, two: armoured(one) + armoured(two)[40:], b"malformed crl"),
+}
+
+
+@pytest.mark.parametrize("form", TWO_LISTS)
+def test_no_revocation_list_of_a_file_is_skipped(
+    server: Harness, client: Harness, tmp_path: Path, form: str
+) -> None:
+    shown = issue(Form(hosts=HOSTS), ROOT)
+    by = Draft(ROOT.certificate.subject.public_bytes(), Signer(ROOT.key))
+    join, cause = TWO_LISTS[form]
+    listed = tmp_path / "revoked.crl"
+    listed.write_bytes(join(revocation_list(by, 7), revocation_list(by, shown.certificate.serial_number)))
+    port = listen_tcp(server.server, 0, Tls(shown.pem, shown.key_pem, ROOT.pem, crl_file=str(listed)))
+    tls = ClientTls(ca=ROOT.pem, cert=shown.pem, key=shown.key_pem)
+    client.server.dial(f"localhost:{port}", "GET", "/", [], tls=tls)
+    assert told(server, 1).endswith(cause)
+
+
+def test_reading_a_certificate_takes_no_step_for_each_pair_of_extensions() -> None:
+    """With such steps, this would outlast the tests' time limit."""
+    many = [b"\x30\x0a\x06\x06%06d\x04\x00" % number for number in range(400_000)]  # digits make an OID too
+    own = issue(Form(hosts=HOSTS), ROOT)
+    root = Draft(ROOT.certificate.subject.public_bytes(), Signer(ROOT.key), [*many, many[-1]])
+    with pytest.raises(ValueError, match=r"invalid extension 1\.11(\.57){5}$"):
+        Tls(own.pem, own.key_pem, ssl.DER_cert_to_PEM_cert(root.issued(root)).encode())
 
 
 @pytest.mark.parametrize("which", [ec.SECP256R1, ec.SECP384R1, ec.SECP521R1])

@@ -12,14 +12,11 @@ use rustls::sign::{public_key_to_spki, CertifiedKey, Signer, SigningKey};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
 use crate::pem::{self, Block};
-use crate::x509::{rsa_bits, Certificate, Reader, INTEGER, OCTETS, RSA_BITS_MIN, SEQUENCE};
+use crate::x509::{Certificate, KeyKind, RSA_BITS_MIN};
 
 const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 /// ring cannot sign with longer keys.
 const RSA_BITS_MAX: usize = 4096;
-
-const EC_KEY: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01";
-const ED25519_KEY: &[u8] = b"\x06\x03\x2b\x65\x70";
 
 const CERTIFICATE: &str = "CERTIFICATE";
 const KEY: &str = "PRIVATE KEY";
@@ -30,29 +27,29 @@ pub fn identity(certificate: &[u8], key: &[u8], provider: &CryptoProvider) -> Re
     let Some(own) = chain.first() else { return Err(no_certificate(&pem::blocks(certificate))) };
     let keys = pem::blocks(key);
     let Some(key) = keys.iter().find(|block| is_key(block)) else { return Err(no_key(&keys)) };
-    let own = Certificate::parse(own)?;
-    if let Some(bits) = rsa_bits(&own).filter(|bits| !(RSA_BITS_MIN..=RSA_BITS_MAX).contains(bits)) {
-        return Err(format!(
-            "tls: the certificate's RSA key has {bits} bits; make a key of {RSA_BITS_MIN} to {RSA_BITS_MAX} bits, or of \
-             a curve, and a certificate for it"
-        ));
-    }
+    let own = Certificate::parse(own)?.key;
+    let kind = match own.kind {
+        KeyKind::Rsa { bits: RSA_BITS_MIN..=RSA_BITS_MAX, .. } => SignatureAlgorithm::RSA,
+        KeyKind::Rsa { bits, .. } => {
+            return Err(format!(
+                "tls: the certificate's RSA key has {bits} bits; make a key of {RSA_BITS_MIN} to {RSA_BITS_MAX} bits, \
+                 or of a curve, and a certificate for it"
+            ))
+        }
+        KeyKind::Ecdsa => SignatureAlgorithm::ECDSA,
+        KeyKind::Ed25519 => SignatureAlgorithm::ED25519,
+        KeyKind::Obsolete | KeyKind::Unknown => return Err("tls: unknown public key algorithm".to_owned()),
+    };
     let unread = || match key.is_encrypted {
         true => "tls: failed to parse private key: it is encrypted; write it to a file without a password".to_owned(),
         false => "tls: failed to parse private key".to_owned(),
     };
     let der = PrivateKeyDer::try_from(key.der.clone()).map_err(|_| unread())?;
     let key = provider.key_provider.load_private_key(der).map_err(|_| unread())?;
-    let kind = match &own.key_algorithm {
-        id if id.starts_with(EC_KEY) => SignatureAlgorithm::ECDSA,
-        id if id.starts_with(ED25519_KEY) => SignatureAlgorithm::ED25519,
-        _ if rsa_bits(&own).is_some() => SignatureAlgorithm::RSA,
-        _ => return Err("tls: unknown public key algorithm".to_owned()),
-    };
     if key.algorithm() != kind {
         return Err("tls: private key type does not match public key type".to_owned());
     }
-    if key.public_key().is_none_or(|public| public.as_ref() != own.public_key_info) {
+    if key.public_key().is_none_or(|public| public.as_ref() != own.info) {
         return Err("tls: private key does not match public key".to_owned());
     }
     Ok(Arc::new(CertifiedKey::new(chain, key)))
@@ -140,11 +137,18 @@ fn with_public_key(der: &PrivateKeyDer<'_>) -> Option<PrivateKeyDer<'static>> {
 }
 
 /// The length of a key's secret, which identifies its curve. The libraries would also accept a smaller curve's secret.
-///
-/// ECPrivateKey ::= SEQUENCE { version, secret, [0] curve?, [1] public key? }
 fn secret_bytes(sec1: &[u8]) -> usize {
-    let secret = Reader(sec1).inner(SEQUENCE).and_then(|mut key| key.number(INTEGER).and(key.content(OCTETS)));
-    secret.map_or(0, <[u8]>::len)
+    asn1::parse_single::<EcPrivateKey<'_>>(sec1).map_or(0, |key| key.secret.len())
+}
+
+#[derive(asn1::Asn1Read)]
+struct EcPrivateKey<'a> {
+    _version: u8,
+    secret: &'a [u8],
+    #[explicit(0)]
+    _curve: Option<asn1::Tlv<'a>>,
+    #[explicit(1)]
+    _public_key: Option<asn1::Tlv<'a>>,
 }
 
 struct Key(Arc<Secret>);

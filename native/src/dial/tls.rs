@@ -21,6 +21,8 @@ use crate::x509::{authorities, check_handshake, Allowed, Trusted, Usage};
 
 pub struct Tls {
     config: Arc<ClientConfig>,
+    /// For names with a final dot. rustls drops it, but a certificate that has it is valid only for such a name.
+    dotted_config: Arc<ClientConfig>,
     /// The name to verify instead of the target's host.
     server_name: Option<String>,
 }
@@ -47,9 +49,10 @@ impl TlsOptions<'_> {
         let algorithms = provider.signature_verification_algorithms;
         let trusted = match self.insecure_skip_verify {
             true => None,
-            false => Some(Trusted::new(authorities(self.ca)?, algorithms)),
+            false => Some(Arc::new(Trusted::new(authorities(self.ca)?, algorithms))),
         };
-        let verifier = ServerVerifier { trusted, algorithms, allowed: self.allowed.clone() };
+        let verifier = ServerVerifier { trusted, algorithms, allowed: self.allowed.clone(), name_end: "" };
+        let dotted_verifier = ServerVerifier { name_end: ".", ..verifier.clone() };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match (self.cert, self.key) {
             (Some(cert), Some(key)) => {
@@ -60,14 +63,21 @@ impl TlsOptions<'_> {
             _ => return Err("cert and key belong together".into()),
         };
         config.alpn_protocols = self.protocols.iter().map(|protocol| protocol.to_vec()).collect();
-        Ok(Tls { config: Arc::new(config), server_name: self.server_name.map(str::to_owned) })
+        let mut dotted = config.clone();
+        dotted.dangerous().set_certificate_verifier(Arc::new(dotted_verifier));
+        let server_name = self.server_name.map(str::to_owned);
+        Ok(Tls { config: Arc::new(config), dotted_config: Arc::new(dotted), server_name })
     }
 }
 
 impl Tls {
+    fn host<'a>(&'a self, target: &'a Target) -> &'a str {
+        self.server_name.as_deref().unwrap_or_else(|| target.host())
+    }
+
     /// The name the server's certificate must bear.
     pub fn name(&self, target: &Target) -> Result<ServerName<'static>, String> {
-        let name = self.server_name.as_deref().unwrap_or_else(|| target.host());
+        let name = self.host(target);
         ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is not a server name"))
     }
 
@@ -75,7 +85,8 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let connector = TlsConnector::from(self.config.clone());
+        let config = if self.host(target).ends_with('.') { &self.dotted_config } else { &self.config };
+        let connector = TlsConnector::from(config.clone());
         connector.connect(self.name(target)?, stream).await.map_err(|error| match error.kind() {
             // Go reports a plain "EOF" during the handshake.
             io::ErrorKind::UnexpectedEof => "EOF".to_owned(),
@@ -119,12 +130,14 @@ impl ClientTls {
 
 /// Accepts servers whose certificate chains to a trusted authority and has an allowed name. The handshake signature is
 /// checked even when certificate verification is off.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ServerVerifier {
     /// None turns certificate verification off.
-    trusted: Option<Trusted>,
+    trusted: Option<Arc<Trusted>>,
     algorithms: WebPkiSupportedAlgorithms,
     allowed: Allowed,
+    /// What rustls has dropped from the server's name.
+    name_end: &'static str,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -137,7 +150,8 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trusted) = &self.trusted {
-            let leaf = trusted.verify(leaf, rest, Usage::Server, Some(name), now)?;
+            let host = format!("{}{}", name.to_str(), self.name_end);
+            let leaf = trusted.verify(leaf, rest, Usage::Server, Some(&host), now)?;
             self.allowed.check(&leaf)?;
         }
         Ok(ServerCertVerified::assertion())

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use crate::error_text::words;
-use crate::pem;
 use crate::x509::revoked;
 
 /// The revoked serial numbers, or the error from reading them. An error rejects every client that has a certificate.
@@ -53,11 +52,7 @@ impl RevocationFile {
 fn read(path: &PathBuf) -> (Option<Stamp>, Arc<Listed>) {
     let stamp = fs::metadata(path).ok().and_then(|found| stamp(&found));
     let listed = match fs::read(path) {
-        Ok(content) => match pem::blocks(&content).into_iter().find(|block| block.kind == "X509 CRL") {
-            // Unlike etcd we also accept PEM, which openssl writes by default.
-            Some(list) => revoked(&list.der),
-            None => revoked(&content),
-        },
+        Ok(content) => revoked(&content),
         Err(error) => {
             let action = if error.kind() == std::io::ErrorKind::IsADirectory { "read" } else { "open" };
             Err(format!("{action} {}: {}", path.display(), words(&error)))

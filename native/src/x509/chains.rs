@@ -11,6 +11,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use asn1::{oid, ObjectIdentifier};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{verify_tls13_signature_with_raw_key, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
@@ -18,7 +19,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, PeerMis
 
 use super::certificate::Certificate;
 use super::hosts::check_host;
-use super::signatures::{check_signature, weakness, BadSignature};
+use super::signatures::{check_signature, BadSignature};
 use super::time::rfc3339;
 
 /// The most signatures checked for one leaf, as in Go. Issuer names can match many candidate chains.
@@ -26,7 +27,7 @@ const SIGNATURES_MAX: usize = 100;
 /// The most signatures checked against intermediates. Anyone can send those, and one check blocks the wire's thread for
 /// up to 4 ms.
 const SENT_MAX: usize = 10;
-const ANY_USAGE: &[u8] = &[0x55, 0x1d, 0x25, 0x00];
+const ANY_USAGE: ObjectIdentifier = oid!(2, 5, 29, 37, 0);
 const OUT_OF_TIME: &str = "certificate has expired or is not yet valid";
 
 /// The role in which a certificate is presented.
@@ -37,10 +38,10 @@ pub enum Usage {
 }
 
 impl Usage {
-    fn id(self) -> &'static [u8] {
+    fn id(self) -> ObjectIdentifier {
         match self {
-            Self::Server => &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01],
-            Self::Client => &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x02],
+            Self::Server => oid!(1, 3, 6, 1, 5, 5, 7, 3, 1),
+            Self::Client => oid!(1, 3, 6, 1, 5, 5, 7, 3, 2),
         }
     }
 }
@@ -97,19 +98,18 @@ impl Trusted {
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
         usage: Usage,
-        host: Option<&ServerName<'_>>,
+        host: Option<&str>,
         now: UnixTime,
     ) -> Result<Certificate, Error> {
-        let parse = |der: &CertificateDer<'_>| Certificate::parse(der).map_err(|_| refusal("malformed certificate"));
-        let leaf = parse(leaf)?;
-        let sent = rest.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        let leaf = parse_sent(leaf)?;
+        let sent = rest.iter().map(parse_sent).collect::<Result<Vec<_>, _>>()?;
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         check_itself(&leaf, 0, now)?;
         if let Some(host) = host {
+            let expected = ServerName::try_from(host.to_owned()).map_err(|error| refusal(error.to_string()))?;
             // This variant carries our text and makes rustls send the alert that Go sends, "bad certificate".
-            let carrying =
-                |words| CertificateError::NotValidForNameContext { expected: host.to_owned(), presented: vec![words] };
-            check_host(&leaf, &host.to_str()).map_err(carrying)?;
+            let carrying = |words| CertificateError::NotValidForNameContext { expected, presented: vec![words] };
+            check_host(&leaf, host).map_err(carrying)?;
         }
         let (signatures, sent_signatures, hint, against) = Default::default();
         let mut search = Search { trusted: self, sent: &sent, usage, now, signatures, sent_signatures, hint, against };
@@ -160,13 +160,12 @@ impl<'a> Search<'a> {
             Some(says) => !says,
             None => parent.version == 3,
         };
-        if is_denied || !parent.signs_certificates {
+        if is_denied || parent.may_not_sign {
             let words = "x509: invalid signature: parent certificate cannot sign this kind of certificate";
             return Err(Some(words.to_owned()));
         }
         let child = chain[chain.len() - 1];
-        let algorithms = self.trusted.algorithms.all;
-        match check_signature(algorithms, &child.signature_algorithm, parent, &child.signed, &child.signature) {
+        match check_signature(self.trusted.algorithms.all, child, &parent.key) {
             Ok(()) => {}
             Err(BadSignature::Wrong) => return Err(None),
             Err(BadSignature::Unsupported(why)) => return Err(Some(why)),
@@ -178,11 +177,16 @@ impl<'a> Search<'a> {
             .map_err(|error| Some(format!("x509: {}", certificate_words(&error))))
     }
 
-    /// Whether a complete chain satisfies its extended key usages and name constraints.
+    /// Whether a complete chain satisfies its policy mappings, extended key usages and name constraints.
     fn accepts(&mut self, chain: &[&Certificate]) -> bool {
-        let wanted = self.usage.id();
-        let serves =
-            |usages: &[Vec<u8>]| usages.is_empty() || usages.iter().any(|usage| usage == ANY_USAGE || usage == wanted);
+        // Mappings count from the top down, until an intermediate has no policies.
+        let intermediates = chain[1..].iter().rev().skip(1);
+        if intermediates.take_while(|each| each.has_policies).any(|each| each.maps_any_policy) {
+            self.against.get_or_insert(refusal("no valid chains built: 1 candidate chains with invalid policies"));
+            return false;
+        }
+        let wanted = [self.usage.id(), ANY_USAGE];
+        let serves = |usages: &[_]| usages.is_empty() || usages.iter().any(|usage| wanted.contains(usage));
         if !chain.iter().all(|certificate| serves(&certificate.usages)) {
             self.against.get_or_insert(CertificateError::InvalidPurpose);
             return false;
@@ -190,7 +194,7 @@ impl<'a> Search<'a> {
         for (place, authority) in chain.iter().enumerate() {
             let Some(constraints) = &authority.constraints else { continue };
             for below in &chain[..place] {
-                if let Err(why) = constraints.check(&below.constrained_names()) {
+                if let Err(why) = constraints.check(below) {
                     let words =
                         format!("a root or intermediate certificate is not authorized to sign for this name: {why}");
                     self.against.get_or_insert(refusal(words));
@@ -213,6 +217,12 @@ impl<'a> Search<'a> {
     }
 }
 
+/// Parse a certificate that the other side has sent.
+fn parse_sent(der: &CertificateDer<'_>) -> Result<Certificate, CertificateError> {
+    let certificate = Certificate::parse(der).map_err(|why| refusal(why.trim_start_matches("x509: ")))?;
+    certificate.key.unwelcome().map_or(Ok(certificate), |why| Err(refusal(why)))
+}
+
 /// Check one certificate on its own. `below` counts the intermediates between it and the leaf.
 fn check_itself(certificate: &Certificate, below: usize, now: i64) -> Result<(), CertificateError> {
     if certificate.has_unknown_demands {
@@ -228,14 +238,14 @@ fn check_itself(certificate: &Certificate, below: usize, now: i64) -> Result<(),
         return Err(CertificateError::ExpiredContext { time, not_after });
     }
     match certificate.path_length {
-        Some(length) if below > length as usize => Err(refusal("too many intermediates for path length constraint")),
+        Some(length) if below > length => Err(refusal("too many intermediates for path length constraint")),
         _ => Ok(()),
     }
 }
 
 /// Whether two certificates belong to the same authority, so that a chain with both would have a loop.
 fn is_same(one: &Certificate, other: &Certificate) -> bool {
-    (&one.subject, &one.public_key_info, &one.names) == (&other.subject, &other.public_key_info, &other.names)
+    (&one.subject, &one.key.info, &one.names) == (&other.subject, &other.key.info, &other.names)
 }
 
 fn name_of(certificate: &Certificate) -> String {
@@ -253,20 +263,20 @@ pub fn check_handshake(
     signed: &DigitallySignedStruct,
     is_tls13: bool,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let certificate = Certificate::parse(certificate).map_err(|_| refusal("malformed certificate"))?;
-    if let Some(weakness) = weakness(&certificate) {
-        return Err(refusal(weakness).into());
+    let key = parse_sent(certificate)?.key;
+    if let Some(why) = key.unusable() {
+        return Err(refusal(why).into());
     }
     if is_tls13 {
-        let key = SubjectPublicKeyInfoDer::from(certificate.public_key_info);
+        let key = SubjectPublicKeyInfoDer::from(key.info);
         return verify_tls13_signature_with_raw_key(message, &key, signed, algorithms);
     }
     // TLS 1.2 names a hash, and leaves the curve to the certificate.
     let fitting = algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);
-    let mut fitting = fitting.filter(|each| each.public_key_alg_id().as_ref() == certificate.key_algorithm);
+    let mut fitting = fitting.filter(|each| each.public_key_alg_id().as_ref() == key.algorithm);
     match fitting.next() {
         None => Err(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into()),
-        Some(algorithm) => match algorithm.verify_signature(&certificate.key, message, signed.signature()) {
+        Some(algorithm) => match algorithm.verify_signature(&key.bytes, message, signed.signature()) {
             Ok(()) => Ok(HandshakeSignatureValid::assertion()),
             Err(_) => Err(CertificateError::BadSignature.into()),
         },

@@ -2,186 +2,146 @@
 //!
 //! As in Go, any constraint rejects a name that cannot be compared, such as a URI without a host.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 
-use super::der::{Reader, DNS_NAME, EMAIL_NAME, IP_ADDRESS, SEQUENCE, URI_NAME};
+use asn1::{ParseResult, SequenceOf};
 
-const PERMITTED: u8 = 0xa0;
-const EXCLUDED: u8 = 0xa1;
+use super::certificate::Certificate;
+use super::layout::{require, GeneralName, NameConstraints, Subtree, INVALID};
+use super::names::{ascii, is_domain, mailbox, uri_host};
+use super::networks::{self, Network};
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Constraints {
     permitted: Subtrees,
     excluded: Subtrees,
-    /// Whether we implement every kind of constraint that is present.
-    pub are_understood: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Subtrees {
     hosts: Vec<String>,
-    /// Pairs of address and mask.
-    networks: Vec<(Vec<u8>, Vec<u8>)>,
+    networks: Vec<Network>,
     emails: Vec<String>,
     uri_hosts: Vec<String>,
+    has_other_kinds: bool,
 }
 
-/// The alternative names of a certificate, by kind.
-pub struct Names<'a> {
-    pub addresses: &'a [IpAddr],
-    pub dns_names: &'a [String],
-    pub uris: &'a [String],
-    pub emails: &'a [String],
-}
+/// Whether a constraint matches a host.
+type Matches = fn(&str, &str) -> bool;
 
 impl Constraints {
-    /// NameConstraints ::= SEQUENCE { [0] permitted?, [1] excluded? }; None: malformed.
-    pub fn read(mut value: Reader<'_>) -> Option<Self> {
-        let mut lists = value.inner(SEQUENCE)?;
-        let permitted = lists.optional(PERMITTED)?.unwrap_or_default();
-        let excluded = lists.optional(EXCLUDED)?.unwrap_or_default();
-        if !lists.is_empty() || permitted.is_empty() && excluded.is_empty() {
-            return None;
-        }
-        let mut found = Self { are_understood: true, ..Self::default() };
-        found.permitted = Subtrees::read(Reader(permitted), &mut found.are_understood)?;
-        found.excluded = Subtrees::read(Reader(excluded), &mut found.are_understood)?;
-        Some(found)
+    pub fn read(NameConstraints { permitted, excluded }: NameConstraints<'_>) -> ParseResult<Self> {
+        require(permitted.iter().chain(&excluded).any(|subtrees| !subtrees.is_empty()))?;
+        let (mut permitted, excluded) = (Subtrees::read(permitted)?, Subtrees::read(excluded)?);
+        networks::arrange(&mut permitted.networks);
+        Ok(Self { permitted, excluded })
     }
 
-    /// Return Go's error text for the first name that is not permitted.
-    pub fn check(&self, names: &Names<'_>) -> Result<(), String> {
-        for address in names.addresses {
-            let within = |subtrees: &Subtrees| subtrees.networks.iter().any(|network| contains(network, *address));
-            self.judge("IP address", &address.to_string(), |subtrees| subtrees.networks.is_empty(), within)?;
+    /// Whether we implement every kind of constraint that is present.
+    pub fn are_understood(&self) -> bool {
+        !self.permitted.has_other_kinds && !self.excluded.has_other_kinds
+    }
+
+    /// Return Go's error text for the first of the certificate's alternative names that is not permitted.
+    pub fn check(&self, certificate: &Certificate) -> Result<(), String> {
+        let Self { permitted, excluded } = self;
+        for address in &certificate.addresses {
+            let is_permitted = permitted.networks.is_empty() || networks::permit(&permitted.networks, *address);
+            let excluding = excluded.networks.iter().find(|network| network.contains(*address));
+            judge("IP address", &address.to_canonical().to_string(), is_permitted, excluding)?;
         }
-        for name in names.dns_names {
-            let host = checked(name).ok_or_else(|| format!("x509: cannot parse dnsName {name:?}"))?;
-            self.judge_host("DNS name", name, host, |subtrees| &subtrees.hosts)?;
+        for name in &certificate.dns_names {
+            if !is_domain(name) {
+                return Err(format!("x509: cannot parse dnsName {name:?}"));
+            }
+            self.judge_text("DNS name", name, |lists| &lists.hosts, |constraint, matches| matches(constraint, name))?;
         }
-        for uri in names.uris {
-            let host = uri_host(uri).and_then(checked);
-            let host = host.ok_or_else(|| format!("URI {uri:?} cannot be matched against constraints"))?;
-            self.judge_host("URI", uri, host, |subtrees| &subtrees.uri_hosts)?;
+        for uri in &certificate.uris {
+            let host = uri_domain(uri).ok_or_else(|| format!("URI {uri:?} cannot be matched against constraints"))?;
+            self.judge_text("URI", uri, |lists| &lists.uri_hosts, |constraint, matches| matches(constraint, host))?;
         }
-        for email in names.emails {
-            let unread = || format!("cannot parse rfc822Name {email:?}");
-            let host = email.rsplit_once('@').and_then(|(_, host)| checked(host)).ok_or_else(unread)?;
-            let within = |subtrees: &Subtrees| {
-                subtrees.emails.iter().any(|constraint| match constraint.rsplit_once('@') {
-                    Some((name, at)) => {
-                        name.len() + 1 + at.len() == email.len()
-                            && email.starts_with(name)
-                            && host.eq_ignore_ascii_case(at)
-                    }
-                    None => is_below(constraint, host),
-                })
+        for email in &certificate.emails {
+            let (local, host) = mailbox(email).ok_or_else(|| format!("cannot parse rfc822Name {email:?}"))?;
+            let fits = |constraint: &str, matches: Matches| match mailbox(constraint) {
+                Some((name, domain)) => name == local && domain.eq_ignore_ascii_case(host),
+                None => matches(constraint, host),
             };
-            self.judge("email address", email, |subtrees| subtrees.emails.is_empty(), within)?;
+            self.judge_text("email address", email, |lists| &lists.emails, fits)?;
         }
         Ok(())
     }
 
-    fn judge_host(&self, kind: &str, name: &str, host: &str, of: fn(&Subtrees) -> &Vec<String>) -> Result<(), String> {
-        if of(&self.excluded).iter().any(|constraint| is_parent(constraint, host)) {
-            return Err(format!("{kind} {name:?} is excluded by a constraint"));
-        }
-        let within = |subtrees: &Subtrees| of(subtrees).iter().any(|constraint| is_below(constraint, host));
-        self.judge(kind, name, |subtrees| of(subtrees).is_empty(), within)
-    }
-
-    /// `is_free` tells whether a list has no constraint of this kind, and `within` whether one matches the name.
-    fn judge(
+    /// Judge a name by the constraints that `of` selects. `fits` compares it with one of them.
+    fn judge_text(
         &self,
         kind: &str,
         name: &str,
-        is_free: impl Fn(&Subtrees) -> bool,
-        within: impl Fn(&Subtrees) -> bool,
+        of: fn(&Subtrees) -> &Vec<String>,
+        fits: impl Fn(&str, Matches) -> bool,
     ) -> Result<(), String> {
-        if !is_free(&self.permitted) && !within(&self.permitted) {
-            return Err(format!("{kind} {name:?} is not permitted by any constraint"));
-        }
-        if within(&self.excluded) {
-            return Err(format!("{kind} {name:?} is excluded by a constraint"));
-        }
-        Ok(())
+        let permitted = of(&self.permitted);
+        let is_permitted = permitted.is_empty() || permitted.iter().any(|constraint| fits(constraint, is_below));
+        judge(kind, name, is_permitted, of(&self.excluded).iter().find(|constraint| fits(constraint, overlaps)))
     }
+}
+
+fn judge(kind: &str, name: &str, is_permitted: bool, excluding: Option<impl Display>) -> Result<(), String> {
+    if !is_permitted {
+        return Err(format!("{kind} {name:?} is not permitted by any constraint"));
+    }
+    excluding.map_or(Ok(()), |constraint| Err(format!("{kind} {name:?} is excluded by constraint \"{constraint}\"")))
 }
 
 impl Subtrees {
-    fn read(mut subtrees: Reader<'_>, are_understood: &mut bool) -> Option<Self> {
+    fn read<'a>(subtrees: Option<SequenceOf<'a, Subtree<'a>>>) -> ParseResult<Self> {
+        let checked = |bytes, fits: fn(&str) -> bool| ascii(bytes).and_then(|text| require(fits(&text)).map(|()| text));
+        let is_uri_host = |text: &str| is_domain_constraint(text) && text.parse::<IpAddr>().is_err();
+        let is_email = |text: &str| mailbox(text).is_some() || !text.contains('@') && is_domain_constraint(text);
         let mut found = Self::default();
-        while !subtrees.is_empty() {
-            let base = subtrees.inner(SEQUENCE)?.any()?;
-            let text = || String::from_utf8(base.content.to_vec()).ok().filter(|text| text.is_ascii());
-            match base.tag {
-                DNS_NAME => found.hosts.push(text()?),
-                URI_NAME => found.uri_hosts.push(text().filter(|host| host.parse::<IpAddr>().is_err())?),
-                EMAIL_NAME => found.emails.push(text()?),
-                IP_ADDRESS if matches!(base.content.len(), 8 | 32) => {
-                    let (network, mask) = base.content.split_at(base.content.len() / 2);
-                    let ones = mask.iter().map(|byte| byte.leading_ones()).sum::<u32>();
-                    if ones != mask.iter().map(|byte| byte.count_ones()).sum::<u32>() || has_gap(mask) {
-                        return None;
-                    }
-                    found.networks.push((network.to_vec(), mask.to_vec()));
-                }
-                IP_ADDRESS => return None,
-                _ => *are_understood = false,
+        for subtree in subtrees.into_iter().flatten() {
+            match subtree.base {
+                GeneralName::Dns(host) => found.hosts.push(checked(host, is_domain_constraint)?),
+                GeneralName::Uri(host) => found.uri_hosts.push(checked(host, is_uri_host)?),
+                GeneralName::Email(email) => found.emails.push(checked(email, is_email)?),
+                GeneralName::Address(bytes) => found.networks.push(Network::read(bytes).ok_or(INVALID)?),
+                GeneralName::Other(_) => found.has_other_kinds = true,
             }
         }
-        Some(found)
+        Ok(found)
     }
 }
 
-/// Whether a mask has ones after a zero, byte by byte.
-fn has_gap(mask: &[u8]) -> bool {
-    mask.windows(2).any(|pair| pair[0] != 0xff && pair[1] != 0)
-}
-
-fn contains((network, mask): &(Vec<u8>, Vec<u8>), address: IpAddr) -> bool {
-    let bytes = match address {
-        IpAddr::V4(address) => address.octets().to_vec(),
-        IpAddr::V6(address) => address.octets().to_vec(),
-    };
-    // A constraint matches only addresses of its own family.
-    let same_family = bytes.len() == network.len();
-    same_family && bytes.iter().zip(network).zip(mask).all(|((byte, base), mask)| byte & mask == base & mask)
+fn is_domain_constraint(text: &str) -> bool {
+    text != "." && is_domain(text.strip_prefix('.').unwrap_or(text))
 }
 
 /// Whether `host` equals the constraint or is a subdomain of it. A leading dot matches subdomains only. An empty
 /// constraint matches every host.
 fn is_below(constraint: &str, host: &str) -> bool {
-    let (constraint, host) = (constraint.to_ascii_lowercase(), host.to_ascii_lowercase());
-    match host.strip_suffix(constraint.as_str()) {
-        None => false,
-        Some(rest) => rest.is_empty() || constraint.is_empty() || constraint.starts_with('.') || rest.ends_with('.'),
-    }
+    let Some(at) = host.len().checked_sub(constraint.len()) else { return false };
+    let (rest, end) = host.split_at(at);
+    let is_whole_label = rest.is_empty() || constraint.is_empty() || constraint.starts_with('.') || rest.ends_with('.');
+    is_whole_label && end.eq_ignore_ascii_case(constraint)
 }
 
-/// Whether `host` is a wildcard that covers the constraint's host.
-fn is_parent(constraint: &str, host: &str) -> bool {
-    let parent = constraint.split_once('.').map(|(_, parent)| parent);
-    host.strip_prefix("*.").is_some_and(|domain| parent.is_some_and(|parent| parent.eq_ignore_ascii_case(domain)))
+/// Whether `host` is below the constraint, or is a wildcard that covers it.
+fn overlaps(constraint: &str, host: &str) -> bool {
+    let parents = constraint.split_once('.').zip(host.split_once('.'));
+    let are_siblings = parents.is_some_and(|((_, one), (_, other))| one.eq_ignore_ascii_case(other));
+    is_below(constraint, host) || host.starts_with('*') && are_siblings
 }
 
-/// Return `host` if all its labels are printable and none is empty.
-fn checked(host: &str) -> Option<&str> {
-    let fits = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic());
-    host.split('.').all(fits).then_some(host)
-}
-
-fn uri_host(uri: &str) -> Option<&str> {
-    let (_, rest) = uri.split_once("://")?;
-    let place = rest.split(['/', '?', '#']).next()?;
-    let place = place.rsplit_once('@').map_or(place, |(_, place)| place);
-    let host = place.split_once(':').map_or(place, |(host, _)| host);
-    (!place.starts_with('[') && host.parse::<IpAddr>().is_err()).then_some(host)
+/// The host of a URI without its port, if that is a domain name.
+fn uri_domain(uri: &str) -> Option<&str> {
+    let place = uri_host(uri).filter(|place| !place.is_empty())?;
+    let host = place.rsplit_once(':').map_or(place, |(host, _)| host);
+    (!host.contains([':', '[']) && host.parse::<IpAddr>().is_err() && is_domain(host)).then_some(host)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{is_below, is_parent, uri_host};
+    use super::{is_below, overlaps, uri_domain};
 
     #[test]
     fn a_host_is_below_its_domain_and_not_beside_it() {
@@ -196,16 +156,16 @@ mod tests {
         ] {
             assert_eq!(is_below(constraint, host), fits, "{constraint} {host}");
         }
-        assert!(is_parent("secret.example.com", "*.example.com"));
-        assert!(!is_parent("example.com", "*.other.com"));
+        assert!(overlaps("secret.example.com", "*.example.com"));
+        assert!(!overlaps("example.com", "*.other.com"));
     }
 
     #[test]
     fn the_host_of_a_uri_is_no_address() {
-        assert_eq!(uri_host("spiffe://cluster.local/ns/a"), Some("cluster.local"));
-        assert_eq!(uri_host("https://me@host.name:1?x"), Some("host.name"));
-        assert_eq!(uri_host("urn:uuid:1"), None);
-        assert_eq!(uri_host("https://10.0.0.1/"), None);
-        assert_eq!(uri_host("https://[::1]/"), None);
+        assert_eq!(uri_domain("spiffe://cluster.local/ns/a"), Some("cluster.local"));
+        assert_eq!(uri_domain("https://me@host.name:1?x"), Some("host.name"));
+        assert_eq!(uri_domain("urn:uuid:1"), None);
+        assert_eq!(uri_domain("https://10.0.0.1/"), None);
+        assert_eq!(uri_domain("https://[::1]/"), None);
     }
 }

@@ -5,8 +5,12 @@ mod authorities;
 mod certificate;
 mod chains;
 mod constraints;
-mod der;
+mod extensions;
 mod hosts;
+mod layout;
+mod names;
+mod networks;
+mod public_key;
 mod revocations;
 mod signatures;
 mod time;
@@ -15,9 +19,9 @@ pub use allowed::Allowed;
 pub use authorities::authorities;
 pub use certificate::Certificate;
 pub use chains::{certificate_words, check_handshake, Trusted, Usage};
-pub use der::{Reader, INTEGER, OCTETS, SEQUENCE};
+pub use hosts::is_host_name;
+pub use public_key::{KeyKind, RSA_BITS_MIN};
 pub use revocations::revoked;
-pub use signatures::{rsa_bits, RSA_BITS_MIN};
 
 /// Bytes as Go prints a number in hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {

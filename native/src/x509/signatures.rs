@@ -1,20 +1,36 @@
-//! Verifies certificate signatures and rejects weak keys and algorithms.
+//! Verifies certificate signatures and rejects weak algorithms.
 
-use rustls::pki_types::SignatureVerificationAlgorithm;
+use asn1::{oid, parse_single, ObjectIdentifier};
+use rustls::pki_types::{alg_id, AlgorithmIdentifier, SignatureVerificationAlgorithm};
 
 use super::certificate::Certificate;
-use super::der::{Reader, INTEGER, SEQUENCE};
+use super::layout::{Algorithm, PssParameters};
+use super::public_key::PublicKey;
 
-/// Shorter keys are insecure. Go accepts 1024 bits, but ring and most OpenSSL installations do not.
-pub const RSA_BITS_MIN: usize = 2048;
-
-const RSA_KEY: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01";
 /// Algorithms that Go knows and refuses, with its names for them.
-const INSECURE: [(&[u8], &str); 3] = [
-    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x04", "MD5-RSA"),
-    (b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05", "SHA1-RSA"),
-    (b"\x06\x07\x2a\x86\x48\xce\x3d\x04\x01", "ECDSA-SHA1"),
+const INSECURE: [(ObjectIdentifier, &str); 3] = [
+    (oid!(1, 2, 840, 113549, 1, 1, 4), "MD5-RSA"),
+    (oid!(1, 2, 840, 113549, 1, 1, 5), "SHA1-RSA"),
+    (oid!(1, 2, 840, 10045, 4, 1), "ECDSA-SHA1"),
 ];
+/// Algorithms whose parameters Go ignores.
+const PLAIN: [(ObjectIdentifier, AlgorithmIdentifier); 6] = [
+    (oid!(1, 2, 840, 113549, 1, 1, 11), alg_id::RSA_PKCS1_SHA256),
+    (oid!(1, 2, 840, 113549, 1, 1, 12), alg_id::RSA_PKCS1_SHA384),
+    (oid!(1, 2, 840, 113549, 1, 1, 13), alg_id::RSA_PKCS1_SHA512),
+    (oid!(1, 2, 840, 10045, 4, 3, 2), alg_id::ECDSA_SHA256),
+    (oid!(1, 2, 840, 10045, 4, 3, 3), alg_id::ECDSA_SHA384),
+    (oid!(1, 2, 840, 10045, 4, 3, 4), alg_id::ECDSA_SHA512),
+];
+/// The hashes of RSA-PSS, each with its length of salt.
+const PSS_HASHES: [(ObjectIdentifier, u8, AlgorithmIdentifier); 3] = [
+    (oid!(2, 16, 840, 1, 101, 3, 4, 2, 1), 32, alg_id::RSA_PSS_SHA256),
+    (oid!(2, 16, 840, 1, 101, 3, 4, 2, 2), 48, alg_id::RSA_PSS_SHA384),
+    (oid!(2, 16, 840, 1, 101, 3, 4, 2, 3), 64, alg_id::RSA_PSS_SHA512),
+];
+const PSS: ObjectIdentifier = oid!(1, 2, 840, 113549, 1, 1, 10);
+const MGF1: ObjectIdentifier = oid!(1, 2, 840, 113549, 1, 1, 8);
+const ED25519: ObjectIdentifier = oid!(1, 3, 101, 112);
 
 pub enum BadSignature {
     /// This key did not make the signature.
@@ -23,46 +39,42 @@ pub enum BadSignature {
     Unsupported(String),
 }
 
-/// Check that `signer`'s key has signed `message` with `algorithm`.
+/// Check that `key` has signed the certificate.
 pub fn check_signature(
     known: &[&dyn SignatureVerificationAlgorithm],
-    algorithm: &[u8],
-    signer: &Certificate,
-    message: &[u8],
-    signature: &[u8],
+    certificate: &Certificate,
+    key: &PublicKey,
 ) -> Result<(), BadSignature> {
-    if let Some((_, name)) = INSECURE.iter().find(|(id, _)| algorithm.starts_with(id)) {
-        let words = format!("x509: cannot verify signature: insecure algorithm {name}");
-        return Err(BadSignature::Unsupported(words));
+    let cannot = |why: &str| BadSignature::Unsupported(format!("x509: cannot verify signature: {why}"));
+    let unimplemented = || cannot("algorithm unimplemented");
+    let algorithm: Algorithm<'_> = parse_single(&certificate.signature_algorithm).map_err(|_| unimplemented())?;
+    if let Some((_, name)) = INSECURE.iter().find(|(id, _)| *id == algorithm.id.0) {
+        return Err(cannot(&format!("insecure algorithm {name}")));
     }
-    if let Some(weakness) = weakness(signer) {
-        return Err(BadSignature::Unsupported(weakness));
+    if let Some(why) = key.unusable() {
+        return Err(BadSignature::Unsupported(why));
     }
-    let named: Vec<_> = known.iter().filter(|each| each.signature_alg_id().as_ref() == algorithm).collect();
-    if named.is_empty() {
-        let words = "x509: cannot verify signature: algorithm unimplemented";
-        return Err(BadSignature::Unsupported(words.to_owned()));
-    }
-    let fitting = named.iter().find(|each| each.public_key_alg_id().as_ref() == signer.key_algorithm);
-    match fitting.map(|each| each.verify_signature(&signer.key, message, signature)) {
-        Some(Ok(())) => Ok(()),
-        _ => Err(BadSignature::Wrong),
+    let id = canonical(algorithm).ok_or_else(unimplemented)?;
+    let mut named = known.iter().filter(|each| each.signature_alg_id() == id);
+    let fitting = named.find(|each| each.public_key_alg_id().as_ref() == key.algorithm).ok_or(BadSignature::Wrong)?;
+    fitting.verify_signature(&key.bytes, &certificate.signed, &certificate.signature).map_err(|_| BadSignature::Wrong)
+}
+
+/// The one encoding by which rustls knows an algorithm. Tools differ in whether they write NULL for no parameters.
+fn canonical(Algorithm { id, parameters }: Algorithm<'_>) -> Option<AlgorithmIdentifier> {
+    match id.0 {
+        PSS => canonical_pss(parameters?.0.parse().ok()?),
+        ED25519 => parameters.is_none().then_some(alg_id::ED25519),
+        id => PLAIN.iter().find(|(plain, _)| *plain == id).map(|(_, found)| *found),
     }
 }
 
-/// The size of an RSA key in bits, or None for another kind of key.
-pub fn rsa_bits(certificate: &Certificate) -> Option<usize> {
-    if !certificate.key_algorithm.starts_with(RSA_KEY) {
-        return None;
-    }
-    let modulus = Reader(&certificate.key).inner(SEQUENCE)?.number(INTEGER)?;
-    Some(modulus.len() * 8 - modulus.first()?.leading_zeros() as usize)
-}
-
-/// An error text with a remedy, if the certificate's key is too weak.
-pub fn weakness(certificate: &Certificate) -> Option<String> {
-    let bits = rsa_bits(certificate).filter(|bits| *bits < RSA_BITS_MIN)?;
-    Some(format!(
-        "the certificate's RSA key has only {bits} bits; make a key of at least {RSA_BITS_MIN} and a certificate for it"
-    ))
+fn canonical_pss(pss: PssParameters<'_>) -> Option<AlgorithmIdentifier> {
+    let (hash, salt_length, found) = PSS_HASHES.iter().find(|(hash, ..)| *hash == pss.hash.id.0)?;
+    let is_hash = |each: Algorithm<'_>| {
+        each.id.0 == *hash && each.parameters.is_none_or(|parameters| parameters.0.parse::<asn1::Null>().is_ok())
+    };
+    let has_mask = pss.mask.id.0 == MGF1 && is_hash(pss.mask.hash);
+    (is_hash(pss.hash) && has_mask && pss.salt_length == *salt_length && pss.trailer.unwrap_or(1) == 1)
+        .then_some(*found)
 }

@@ -1,30 +1,17 @@
 //! Converts certificate times to and from Unix time.
 
-use super::der::{Reader, GENERAL_TIME, UTC_TIME};
+use super::layout::Time;
 
 const DAY_SECONDS: i64 = 86_400;
 
-/// Read a time in UTC. Two-digit years mean 1950 to 2049.
-pub fn read(der: &mut Reader<'_>) -> Option<i64> {
-    let element = der.any()?;
-    let told = std::str::from_utf8(element.content).ok()?.strip_suffix('Z')?;
-    let digits = match element.tag {
-        UTC_TIME if told < "50" => format!("20{told}"),
-        UTC_TIME => format!("19{told}"),
-        GENERAL_TIME => told.to_owned(),
-        _ => return None,
+pub fn unix(time: &Time) -> i64 {
+    let time = match time {
+        Time::Utc(time) => time.as_datetime(),
+        Time::Generalized(time) => time.as_datetime(),
     };
-    if digits.len() != 14 || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
-        return None;
-    }
-    let part = |from: usize, to: usize| digits[from..to].parse::<i64>().ok();
-    let (year, month, day) = (part(0, 4)?, part(4, 6)?, part(6, 8)?);
-    let (hour, minute, second) = (part(8, 10)?, part(10, 12)?, part(12, 14)?);
-    let days = days(year, month, day);
-    // An invalid date, such as 31 April, does not survive the round trip.
-    let exists = (1..=12).contains(&month) && date(days) == (year, month, day);
-    let in_day = hour < 24 && minute < 60 && second < 60;
-    (exists && in_day).then_some(days * DAY_SECONDS + hour * 3600 + minute * 60 + second)
+    let [month, day, hour, minute, second] =
+        [time.month(), time.day(), time.hour(), time.minute(), time.second()].map(i64::from);
+    days(time.year().into(), month, day) * DAY_SECONDS + hour * 3600 + minute * 60 + second
 }
 
 /// A time as Go writes it: `2026-11-27T08:57:14Z`.
@@ -54,7 +41,11 @@ fn date(days: i64) -> (i64, i64, i64) {
 
 #[cfg(test)]
 mod tests {
-    use super::{read, rfc3339, Reader};
+    use super::{rfc3339, unix};
+
+    fn read(der: &[u8]) -> Option<i64> {
+        asn1::parse_single(der).ok().map(|time| unix(&time))
+    }
 
     #[test]
     fn seconds_are_told_as_their_day_and_read_again() {
@@ -69,7 +60,7 @@ mod tests {
             assert_eq!(rfc3339(seconds), told);
             let digits: String = told.chars().filter(char::is_ascii_digit).collect();
             let der = [&[0x18, 15], digits.as_bytes(), b"Z"].concat();
-            assert_eq!(read(&mut Reader(&der)), Some(seconds));
+            assert_eq!(read(&der), Some(seconds));
         }
     }
 
@@ -78,7 +69,7 @@ mod tests {
         for digits in ["20230229000000", "20240431000000", "20241301000000", "20240101240000", "2024010100000"] {
             let length = u8::try_from(digits.len()).expect("short") + 1;
             let der = [&[0x18, length], digits.as_bytes(), b"Z"].concat();
-            assert_eq!(read(&mut Reader(&der)), None, "{digits}");
+            assert_eq!(read(&der), None, "{digits}");
         }
     }
 }

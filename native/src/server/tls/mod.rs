@@ -7,6 +7,9 @@
 //! * `replace` applies to new connections. Unlike etcd, it also closes open connections whose certificate the new list
 //!   revokes. An unreadable list closes none.
 
+mod address;
+mod reverse_names;
+
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -19,9 +22,9 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
-use tokio::net::lookup_host;
 use tokio::sync::watch;
 
+use self::address::check_address;
 use super::revocation_file::{Listed, RevocationFile};
 use crate::crypto::{identity, Choice};
 use crate::x509::{authorities, check_handshake, hex, Allowed, Certificate, Trusted, Usage};
@@ -68,45 +71,6 @@ fn named(listed: &Listed, chain: &[Vec<u8>]) -> Option<String> {
 /// The serial numbers of a chain.
 pub fn serials(chain: &[CertificateDer<'_>]) -> Vec<Vec<u8>> {
     chain.iter().filter_map(|each| Certificate::parse(each).ok()).map(|each| each.serial).collect()
-}
-
-/// If a certificate lists addresses or hosts, the client must connect from one of them.
-async fn check_address(certificate: &Certificate, address: IpAddr) -> Result<(), String> {
-    let host = address.to_string();
-    if certificate.addresses.is_empty() && certificate.dns_names.is_empty() || certificate.addresses.contains(&address)
-    {
-        return Ok(());
-    }
-    if certificate.dns_names.is_empty() {
-        return Err(certificate.not_named(&host));
-    }
-    let mut trouble = String::new();
-    let called = tokio::task::spawn_blocking(move || crate::socket::host_of(address)).await.ok().flatten();
-    match called {
-        Some(called) => {
-            let called = called.trim_end_matches('.');
-            let fits = |name: &String| match name.strip_prefix('*').filter(|rest| rest.starts_with('.')) {
-                Some(domain) => called.ends_with(domain),
-                None => called == name,
-            };
-            if certificate.dns_names.iter().any(fits) {
-                return Ok(());
-            }
-        }
-        None => trouble = format!(" (lookup {host}: no such host)"),
-    }
-    for name in certificate.dns_names.iter().filter(|name| !name.starts_with("*.")) {
-        match lookup_host((name.as_str(), 0)).await {
-            Ok(mut found) => {
-                if found.any(|each| each.ip().to_canonical() == address) {
-                    return Ok(());
-                }
-            }
-            Err(_) => trouble = format!(" (lookup {name}: no such host)"),
-        }
-    }
-    let names: Vec<_> = certificate.dns_names.iter().map(|name| format!("{name:?}")).collect();
-    Err(format!("tls: {host:?} does not match any of DNSNames [{}]{trouble}", names.join(" ")))
 }
 
 /// The IP address of a client, or None for a Unix socket.
