@@ -12,7 +12,7 @@ use rustls::sign::{public_key_to_spki, CertifiedKey, Signer, SigningKey};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
 use crate::pem::{self, Block};
-use crate::x509::{Certificate, KeyKind, RSA_BITS_MIN};
+use crate::x509::{Certificate, EcPrivateKey, KeyKind, RSA_BITS_MIN};
 
 const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 /// ring cannot sign with longer keys.
@@ -139,16 +139,6 @@ fn with_public_key(der: &PrivateKeyDer<'_>) -> Option<PrivateKeyDer<'static>> {
 /// The length of a key's secret, which identifies its curve. The libraries would also accept a smaller curve's secret.
 fn secret_bytes(sec1: &[u8]) -> usize {
     asn1::parse_single::<EcPrivateKey<'_>>(sec1).map_or(0, |key| key.secret.len())
-}
-
-#[derive(asn1::Asn1Read)]
-struct EcPrivateKey<'a> {
-    _version: u8,
-    secret: &'a [u8],
-    #[explicit(0)]
-    _curve: Option<asn1::Tlv<'a>>,
-    #[explicit(1)]
-    _public_key: Option<asn1::Tlv<'a>>,
 }
 
 struct Key(Arc<Secret>);

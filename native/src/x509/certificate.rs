@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use asn1::{parse_single, BigInt, BitString, ObjectIdentifier, ParseError, ParseResult};
+use asn1::{parse_single, BigInt, BitString, ObjectIdentifier};
 
 use super::constraints::Constraints;
-use super::layout::{require, Algorithm, Signed, TbsCertificate, Validity};
+use super::layout::{require, Algorithm, Parsed, Signed, TbsCertificate, Validity};
 use super::names::last_common_name;
 use super::public_key::PublicKey;
 use super::time::unix;
@@ -53,7 +53,6 @@ pub struct Certificate {
 
 impl Certificate {
     pub fn parse(der: &[u8]) -> Result<Self, String> {
-        let invalid = |part| move |_: ParseError| format!("x509: malformed certificate: invalid {part}");
         let signed: Signed<'_> = parse_single(der).map_err(invalid("encoding"))?;
         let tbs: TbsCertificate<'_> = signed.content.parse().map_err(invalid("encoding"))?;
         let version = tbs.version.unwrap_or(0);
@@ -92,6 +91,10 @@ impl Certificate {
     }
 }
 
+fn invalid<E>(part: &str) -> impl Fn(E) -> String + '_ {
+    move |_| format!("x509: malformed certificate: invalid {part}")
+}
+
 /// A number without its sign and leading zeros. etcd compares serial numbers in this form.
 pub fn magnitude(number: BigInt<'_>) -> Vec<u8> {
     let mut bytes = number.as_bytes().to_vec();
@@ -104,6 +107,6 @@ pub fn magnitude(number: BigInt<'_>) -> Vec<u8> {
     bytes.into_iter().skip_while(|byte| *byte == 0).collect()
 }
 
-pub fn whole_bytes<'a>(bits: &BitString<'a>) -> ParseResult<&'a [u8]> {
+pub fn whole_bytes<'a>(bits: &BitString<'a>) -> Parsed<&'a [u8]> {
     require(bits.padding_bits() == 0).map(|()| bits.as_bytes())
 }

@@ -5,10 +5,10 @@
 use std::fmt::Display;
 use std::net::IpAddr;
 
-use asn1::{ParseResult, SequenceOf};
+use asn1::SequenceOf;
 
 use super::certificate::Certificate;
-use super::layout::{require, GeneralName, NameConstraints, Subtree, INVALID};
+use super::layout::{require, GeneralName, Malformed, NameConstraints, Parsed, Subtree};
 use super::names::{ascii, is_domain, mailbox, uri_host};
 use super::networks::{self, Network};
 
@@ -31,7 +31,7 @@ struct Subtrees {
 type Matches = fn(&str, &str) -> bool;
 
 impl Constraints {
-    pub fn read(NameConstraints { permitted, excluded }: NameConstraints<'_>) -> ParseResult<Self> {
+    pub fn read(NameConstraints { permitted, excluded }: NameConstraints<'_>) -> Parsed<Self> {
         require(permitted.iter().chain(&excluded).any(|subtrees| !subtrees.is_empty()))?;
         let (mut permitted, excluded) = (Subtrees::read(permitted)?, Subtrees::read(excluded)?);
         networks::arrange(&mut permitted.networks);
@@ -94,7 +94,7 @@ fn judge(kind: &str, name: &str, is_permitted: bool, excluding: Option<impl Disp
 }
 
 impl Subtrees {
-    fn read<'a>(subtrees: Option<SequenceOf<'a, Subtree<'a>>>) -> ParseResult<Self> {
+    fn read<'a>(subtrees: Option<SequenceOf<'a, Subtree<'a>>>) -> Parsed<Self> {
         let checked = |bytes, fits: fn(&str) -> bool| ascii(bytes).and_then(|text| require(fits(&text)).map(|()| text));
         let is_uri_host = |text: &str| is_domain_constraint(text) && text.parse::<IpAddr>().is_err();
         let is_email = |text: &str| mailbox(text).is_some() || !text.contains('@') && is_domain_constraint(text);
@@ -104,7 +104,7 @@ impl Subtrees {
                 GeneralName::Dns(host) => found.hosts.push(checked(host, is_domain_constraint)?),
                 GeneralName::Uri(host) => found.uri_hosts.push(checked(host, is_uri_host)?),
                 GeneralName::Email(email) => found.emails.push(checked(email, is_email)?),
-                GeneralName::Address(bytes) => found.networks.push(Network::read(bytes).ok_or(INVALID)?),
+                GeneralName::Address(bytes) => found.networks.push(Network::read(bytes).ok_or(Malformed)?),
                 GeneralName::Other(_) => found.has_other_kinds = true,
             }
         }

@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 
-use asn1::{oid, parse_single, BitString, ObjectIdentifier, ParseResult, SequenceOf};
+use asn1::{oid, parse_single, BitString, ObjectIdentifier, SequenceOf};
 
 use super::certificate::Certificate;
 use super::constraints::Constraints;
 use super::layout::{
     require, AccessDescription, AuthorityKeyId, BasicConstraints, DistributionPoint, Extension, Extensions,
-    GeneralName, Oid, Policy, PolicyConstraints, PolicyMapping, INVALID,
+    GeneralName, Malformed, Oid, Parsed, Policy, PolicyConstraints, PolicyMapping,
 };
 use super::names::{address, ascii, uri_host};
 
@@ -44,7 +44,7 @@ impl Certificate {
     }
 
     /// Return whether we understand the extension.
-    fn take(&mut self, extension: &Extension<'_>) -> ParseResult<bool> {
+    fn take(&mut self, extension: &Extension<'_>) -> Parsed<bool> {
         let value = extension.value;
         match extension.id.0 {
             KEY_USAGE => {
@@ -58,7 +58,7 @@ impl Certificate {
             BASIC_CONSTRAINTS => {
                 let basic: BasicConstraints = parse_single(value)?;
                 self.is_authority = Some(basic.is_authority == Some(true));
-                self.path_length = basic.path_length.map(usize::try_from).transpose().map_err(|_| INVALID)?;
+                self.path_length = basic.path_length.map(usize::try_from).transpose().map_err(|_| Malformed)?;
             }
             ALTERNATIVE_NAMES => {
                 self.names = Some(value.to_vec());
@@ -92,16 +92,16 @@ impl Certificate {
     }
 
     /// Return whether any of the names is of a kind that we know.
-    fn take_names(&mut self, names: SequenceOf<'_, GeneralName<'_>>) -> ParseResult<bool> {
+    fn take_names(&mut self, names: SequenceOf<'_, GeneralName<'_>>) -> Parsed<bool> {
         let mut is_any_known = false;
         for name in names {
             match name {
                 GeneralName::Dns(name) => self.dns_names.push(ascii(name)?),
-                GeneralName::Address(bytes) => self.addresses.push(address(bytes).ok_or(INVALID)?),
+                GeneralName::Address(bytes) => self.addresses.push(address(bytes).ok_or(Malformed)?),
                 GeneralName::Email(email) => self.emails.push(ascii(email)?),
                 GeneralName::Uri(uri) => {
                     let uri = ascii(uri)?;
-                    uri_host(&uri).ok_or(INVALID)?;
+                    uri_host(&uri).ok_or(Malformed)?;
                     self.uris.push(uri);
                 }
                 GeneralName::Other(_) => continue,
@@ -113,7 +113,7 @@ impl Certificate {
 }
 
 /// Check an extension that only helps to find an issuer. It must not be critical.
-pub fn check_hint<'a, T: asn1::Asn1Readable<'a>>(extension: &Extension<'a>) -> ParseResult<()> {
+pub fn check_hint<'a, T: asn1::Asn1Readable<'a>>(extension: &Extension<'a>) -> Parsed<()> {
     parse_single::<T>(extension.value)?;
     require(extension.is_critical != Some(true))
 }

@@ -47,7 +47,7 @@ pub fn is_host_name(name: &str) -> bool {
     name.split('.').all(|label| !label.is_empty() && !label.starts_with('-') && label.bytes().all(fits))
 }
 
-/// The host may have a final dot. Anything that is no host name, such as a pattern with a final dot, matches only itself.
+/// The host may have a final dot. What is no host name, such as a pattern with a final dot, matches only itself.
 fn matches(pattern: &str, host: &str) -> bool {
     let bare = host.strip_suffix('.').unwrap_or(host);
     let is_match = match (pattern.strip_prefix("*."), bare.split_once('.')) {

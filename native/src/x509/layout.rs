@@ -1,18 +1,30 @@
-//! Declares the structures of RFC 5280 for the `asn1` crate, which does all the decoding.
+//! Declares the structures of certificates, revocation lists and keys. The `asn1` crate decodes them.
 //!
 //! They accept at most what Go's crypto/x509 accepts. Like Go, and unlike strict DER, they allow a default value to be
 //! written out and a name's attributes to come in any order. A field is a `Tlv` where its exact bytes matter.
+
+#![allow(clippy::result_large_err)] // the derived code returns the library's error
 
 use asn1::{
     Asn1Read, Asn1Readable, BigInt, BigUint, BitString, Depth, Implicit, ObjectIdentifier, ParseError, ParseErrorKind,
     ParseResult, Parser, Sequence, SequenceOf, Set, SimpleAsn1Readable, Tag, Tlv, UtcTime, X509GeneralizedTime,
 };
 
-pub const INVALID: ParseError = ParseError::new(ParseErrorKind::InvalidValue);
+pub struct Malformed;
 
-pub fn require(holds: bool) -> ParseResult<()> {
-    holds.then_some(()).ok_or(INVALID)
+pub type Parsed<T> = Result<T, Malformed>;
+
+impl From<ParseError> for Malformed {
+    fn from(_: ParseError) -> Self {
+        Self
+    }
 }
+
+pub fn require(holds: bool) -> Parsed<()> {
+    holds.then_some(()).ok_or(Malformed)
+}
+
+const INVALID: ParseError = ParseError::new(ParseErrorKind::InvalidValue);
 
 /// A certificate or a revocation list.
 #[derive(Asn1Read)]
@@ -93,6 +105,16 @@ pub struct PublicKeyInfo<'a> {
 pub struct RsaKey<'a> {
     pub modulus: BigInt<'a>,
     pub exponent: i64,
+}
+
+#[derive(Asn1Read)]
+pub struct EcPrivateKey<'a> {
+    _version: u8,
+    pub secret: &'a [u8],
+    #[explicit(0)]
+    _curve: Option<Tlv<'a>>,
+    #[explicit(1)]
+    _public_key: Option<Tlv<'a>>,
 }
 
 #[derive(Asn1Read)]
@@ -216,7 +238,9 @@ impl SimpleAsn1Readable<'_> for Oid {
     fn parse_data(data: &[u8], depth: Depth) -> ParseResult<Self> {
         // Each byte holds seven bits, and a number's last byte is below 0x80.
         let fits = |number: &[u8]| number.len() < 5 || number.len() == 5 && number[0] < 0x88;
-        require(data.split_inclusive(|byte| *byte < 0x80).all(fits))?;
+        if !data.split_inclusive(|byte| *byte < 0x80).all(fits) {
+            return Err(INVALID);
+        }
         ObjectIdentifier::parse_data(data, depth).map(Self)
     }
 }
@@ -227,7 +251,7 @@ pub struct Any<'a>(pub Tlv<'a>);
 impl<'a> Asn1Readable<'a> for Any<'a> {
     fn parse(parser: &mut Parser<'a>) -> ParseResult<Self> {
         let element: Tlv<'a> = parser.read_element()?;
-        require(Self::can_parse(element.tag())).map(|()| Self(element))
+        Self::can_parse(element.tag()).then_some(Self(element)).ok_or(INVALID)
     }
 
     fn can_parse(tag: Tag) -> bool {

@@ -20,6 +20,7 @@ pub use authorities::authorities;
 pub use certificate::Certificate;
 pub use chains::{certificate_words, check_handshake, Trusted, Usage};
 pub use hosts::is_host_name;
+pub use layout::EcPrivateKey;
 pub use public_key::{KeyKind, RSA_BITS_MIN};
 pub use revocations::revoked;
 

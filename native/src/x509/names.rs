@@ -3,17 +3,16 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use asn1::{
-    BMPString, IA5String, NumericString, ObjectIdentifier, ParseResult, PrintableString, SimpleAsn1Readable, Tag, Tlv,
-    Utf8String,
+    BMPString, IA5String, NumericString, ObjectIdentifier, PrintableString, SimpleAsn1Readable, Tag, Tlv, Utf8String,
 };
 
-use super::layout::{require, Name, INVALID};
+use super::layout::{require, Malformed, Name, Parsed};
 
 const COMMON_NAME: ObjectIdentifier = asn1::oid!(2, 5, 4, 3);
 const T61_STRING: Tag = Tag::primitive(0x14);
 
 /// Check every attribute of a subject or issuer, and return the common name that Go chooses.
-pub fn last_common_name(name: Tlv<'_>) -> ParseResult<Option<String>> {
+pub fn last_common_name(name: Tlv<'_>) -> Parsed<Option<String>> {
     let mut last = None;
     for attribute in name.parse::<Name<'_>>()?.flat_map(|attributes| attributes.0) {
         let text = text(attribute.value)?;
@@ -25,7 +24,7 @@ pub fn last_common_name(name: Tlv<'_>) -> ParseResult<Option<String>> {
 }
 
 /// An attribute's value may name a user, so decoding must never be lossy.
-fn text(value: Tlv<'_>) -> ParseResult<String> {
+fn text(value: Tlv<'_>) -> Parsed<String> {
     match value.tag() {
         Utf8String::TAG => Ok(value.parse::<Utf8String<'_>>()?.as_str().to_owned()),
         NumericString::TAG => Ok(value.parse::<NumericString<'_>>()?.as_str().to_owned()),
@@ -44,13 +43,13 @@ fn text(value: Tlv<'_>) -> ParseResult<String> {
                 0xfdd0..=0xfdef | 0xfffe.. => None,
                 _ => char::from_u32(u32::from(unit)),
             };
-            units.map(|unit| character(u16::from_be_bytes([unit[0], unit[1]])).ok_or(INVALID)).collect()
+            units.map(|unit| character(u16::from_be_bytes([unit[0], unit[1]])).ok_or(Malformed)).collect()
         }
-        _ => Err(INVALID),
+        _ => Err(Malformed),
     }
 }
 
-pub fn ascii(bytes: &[u8]) -> ParseResult<String> {
+pub fn ascii(bytes: &[u8]) -> Parsed<String> {
     require(bytes.is_ascii()).map(|()| bytes.iter().copied().map(char::from).collect())
 }
 

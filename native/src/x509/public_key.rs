@@ -1,9 +1,9 @@
 //! Checks that a certificate's public key is well-formed, and tells whether we use keys of its kind and size.
 
-use asn1::{oid, parse_single, ObjectIdentifier, ParseResult, Tlv};
+use asn1::{oid, parse_single, ObjectIdentifier, Tlv};
 
 use super::certificate::whole_bytes;
-use super::layout::{require, Algorithm, Oid, PublicKeyInfo, RsaKey, INVALID};
+use super::layout::{require, Algorithm, Malformed, Oid, Parsed, PublicKeyInfo, RsaKey};
 
 /// Shorter keys are insecure. Go accepts 1024 bits, but ring and most OpenSSL installations do not.
 pub const RSA_BITS_MIN: usize = 2048;
@@ -46,7 +46,7 @@ pub enum KeyKind {
 }
 
 impl PublicKey {
-    pub(super) fn read(info: Tlv<'_>) -> ParseResult<Self> {
+    pub(super) fn read(info: Tlv<'_>) -> Parsed<Self> {
         let PublicKeyInfo { algorithm, key } = info.parse()?;
         let bytes = whole_bytes(&key)?;
         let kind = kind(algorithm.parse()?, bytes)?;
@@ -79,18 +79,18 @@ impl PublicKey {
     }
 }
 
-fn kind(Algorithm { id, parameters }: Algorithm<'_>, key: &[u8]) -> ParseResult<KeyKind> {
+fn kind(Algorithm { id, parameters }: Algorithm<'_>, key: &[u8]) -> Parsed<KeyKind> {
     let parameters = parameters.map(|parameters| parameters.0);
     match id.0 {
         RSA => {
-            parameters.ok_or(INVALID)?.parse::<asn1::Null>()?;
+            parameters.ok_or(Malformed)?.parse::<asn1::Null>()?;
             let RsaKey { modulus, exponent } = parse_single(key)?;
             let bits = modulus.bit_length();
             require(!modulus.is_negative() && bits > 0 && exponent > 0).map(|()| KeyKind::Rsa { bits, exponent })
         }
         ECDSA => {
             require(key.first() == Some(&UNCOMPRESSED))?;
-            let is_on_curve = match parameters.ok_or(INVALID)?.parse::<Oid>()?.0 {
+            let is_on_curve = match parameters.ok_or(Malformed)?.parse::<Oid>()?.0 {
                 P224 => return Ok(KeyKind::Obsolete),
                 P256 => p256::PublicKey::from_sec1_bytes(key).is_ok(),
                 P384 => p384::PublicKey::from_sec1_bytes(key).is_ok(),

@@ -4,11 +4,11 @@
 
 use std::collections::HashSet;
 
-use asn1::{oid, parse_single, strip_tlv, BigInt, Enumerated, ObjectIdentifier, ParseResult, Sequence};
+use asn1::{oid, parse_single, strip_tlv, BigInt, Enumerated, ObjectIdentifier, Sequence};
 
 use super::certificate::magnitude;
 use super::extensions::{check_hint, AUTHORITY_KEY_ID};
-use super::layout::{require, Algorithm, AuthorityKeyId, Signed, TbsCertList};
+use super::layout::{require, Algorithm, AuthorityKeyId, Parsed, Signed, TbsCertList};
 use super::names::last_common_name;
 use crate::pem;
 
@@ -43,7 +43,7 @@ pub fn revoked(file: &[u8]) -> Result<HashSet<Vec<u8>>, String> {
     Ok(found)
 }
 
-fn serials(signed: &Signed<'_>, tbs: TbsCertList<'_>) -> ParseResult<Vec<Vec<u8>>> {
+fn serials(signed: &Signed<'_>, tbs: TbsCertList<'_>) -> Parsed<Vec<Vec<u8>>> {
     require(tbs.algorithm == signed.algorithm)?;
     tbs.algorithm.parse::<Algorithm<'_>>()?;
     last_common_name(tbs.issuer)?;
