@@ -13,6 +13,7 @@ mod dial;
 mod encode;
 mod error_text;
 mod fallocate;
+mod forks;
 mod grpc;
 mod heap;
 mod lookup;

@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use crate::numbers::word_of;
 
-/// `[parts[hash(key) % len(parts)][key] for key in keys]`, where all keys are plain bytes.
+/// `[parts[hash(key) % len(parts)][key] for key in keys]`, where the keys of `parts` are plain bytes.
 #[pyfunction]
 pub fn sharded_values<'py>(parts: &Bound<'py, PyList>, keys: &Bound<'py, PyList>) -> PyResult<Vec<Bound<'py, PyAny>>> {
     let py = parts.py();
@@ -16,7 +16,8 @@ pub fn sharded_values<'py>(parts: &Bound<'py, PyList>, keys: &Bound<'py, PyList>
     if parts.is_empty() {
         return Err(PyValueError::new_err("there are no parts"));
     }
-    let keys: Vec<_> = keys.iter().collect();
+    // The hash or the comparison of a subclass could run Python code.
+    let keys: Vec<_> = keys.iter().map(|key| Ok(key.cast_into_exact::<PyBytes>()?)).collect::<PyResult<_>>()?;
     let hashes: Vec<isize> = keys.iter().map(|key| key.hash()).collect::<PyResult<_>>()?;
     let mut values = Vec::with_capacity(keys.len());
     for (key, hash) in keys.iter().zip(hashes) {

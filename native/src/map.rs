@@ -16,6 +16,7 @@ use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PySlice};
 
+use crate::forks::Local;
 use crate::pages::overflow_of;
 use crate::system;
 
@@ -26,16 +27,14 @@ const ASKED_GAP_PAGES: usize = 32;
 #[pyclass(subclass, module = "pyetcd._native")]
 pub struct Map {
     file: File,
-    address: usize,
+    /// A forked child does not inherit the mapping.
+    address: Local<usize>,
     length: usize,
     exports: usize,
-    /// A forked child does not inherit the mapping, and must not use it.
-    process: u32,
 }
 
 #[pymethods]
 impl Map {
-    /// Raises ValueError if the file is too short, because touching a page past its end would kill the process.
     #[new]
     fn new(fd: RawFd, length: usize) -> PyResult<Self> {
         // SAFETY: a plain system call; the result is checked before it is owned.
@@ -45,11 +44,9 @@ impl Map {
         }
         // SAFETY: `copy` was just returned by the kernel and belongs to nobody else.
         let file = File::from(unsafe { OwnedFd::from_raw_fd(copy) });
-        if file.metadata()?.len() < length as u64 || length == 0 {
-            return Err(PyValueError::new_err("the file is shorter than what is to be mapped"));
-        }
-        let address = system::map(&file, length).map_err(os_error)?;
-        Ok(Self { file, address, length, exports: 0, process: std::process::id() })
+        check_length(&file, length)?;
+        let address = Local::new(system::map(&file, length).map_err(os_error)?);
+        Ok(Self { file, address, length, exports: 0 })
     }
 
     fn __len__(&self) -> usize {
@@ -61,7 +58,7 @@ impl Map {
         if found.step != 1 {
             return Err(PyValueError::new_err("a map is read in one piece"));
         }
-        Ok(PyBytes::new(py, &self.bytes()[found.start as usize..][..found.slicelength]))
+        Ok(PyBytes::new(py, &self.bytes()?[found.start as usize..][..found.slicelength]))
     }
 
     /// Extend the map. The file must already be that long. Pages touched earlier stay mapped.
@@ -69,8 +66,11 @@ impl Map {
         if self.exports > 0 {
             return Err(PyBufferError::new_err("somebody looks at the map"));
         }
+        let address = self.address()?;
+        check_length(&self.file, length)?;
         // SAFETY: nobody holds the old address: there are no exports, and all else reads with the GIL held.
-        self.address = unsafe { system::remap(&self.file, self.address, self.length, length) }.map_err(os_error)?;
+        self.address =
+            Local::new(unsafe { system::remap(&self.file, address, self.length, length) }.map_err(os_error)?);
         self.length = length;
         Ok(())
     }
@@ -94,13 +94,14 @@ impl Map {
     }
 
     /// The overflow pages that the headers of `pages` claim, as far as the map reaches. `pages` should be resident.
-    fn tails(&self, pages: Vec<usize>, page_bytes: usize) -> Vec<usize> {
+    fn tails(&self, pages: Vec<usize>, page_bytes: usize) -> PyResult<Vec<usize>> {
+        let bytes = self.bytes()?;
         let end = self.length.checked_div(page_bytes).unwrap_or(0);
         let tail = |page: usize| {
-            let overflow = overflow_of(&self.bytes()[page * page_bytes..]).unwrap_or(0);
+            let overflow = overflow_of(&bytes[page * page_bytes..]).unwrap_or(0);
             page + 1..end.min(page + 1 + overflow)
         };
-        pages.into_iter().filter(|page| *page < end).flat_map(tail).collect()
+        Ok(pages.into_iter().filter(|page| *page < end).flat_map(tail).collect())
     }
 
     /// Whether `count` pages from `first` on are resident. Pages marked in `free` (one byte each) are ignored.
@@ -145,8 +146,9 @@ impl Map {
     unsafe fn __getbuffer__(slf: Bound<'_, Self>, view: *mut ffi::Py_buffer, flags: c_int) -> PyResult<()> {
         let (address, length) = {
             let mut this = slf.borrow_mut();
+            let address = this.address()?;
             this.exports += 1;
-            (this.address, this.length as isize)
+            (address, this.length as isize)
         };
         // SAFETY: the map lives as long as the view, which holds a reference to it, and does not move meanwhile.
         let code = unsafe { ffi::PyBuffer_FillInfo(view, slf.as_ptr(), address as *mut _, length, 1, flags) };
@@ -165,20 +167,26 @@ impl Map {
 }
 
 impl Map {
-    fn bytes(&self) -> &[u8] {
+    fn address(&self) -> PyResult<usize> {
+        self.address.get().copied().ok_or_else(|| PyValueError::new_err("a forked child does not inherit the map"))
+    }
+
+    fn bytes(&self) -> PyResult<&[u8]> {
+        let address = self.address()?;
         // SAFETY: the mapping is `length` bytes long and stays where it is while `self` is borrowed. Others write to the
         // file, but never to pages that a reader can reach.
-        unsafe { std::slice::from_raw_parts(self.address as *const u8, self.length) }
+        Ok(unsafe { std::slice::from_raw_parts(address as *const u8, self.length) })
     }
 
     /// One byte for each system page of this range, 0 if it is not resident. Empty if the system cannot tell.
     fn residents(&self, offset: usize, length: usize) -> Vec<u8> {
+        let Some(address) = self.address.get() else { return Vec::new() };
         let unit = system_page_bytes();
         let begin = offset / unit * unit;
         let Some(length) = offset.saturating_add(length).min(self.length).checked_sub(begin) else { return Vec::new() };
         let mut found = vec![0u8; length.div_ceil(unit)];
         // SAFETY: the range lies within the mapping, and there is a byte for each page of it.
-        let code = unsafe { libc::mincore((self.address + begin) as *mut _, length, found.as_mut_ptr().cast()) };
+        let code = unsafe { libc::mincore((address + begin) as *mut _, length, found.as_mut_ptr().cast()) };
         if code != 0 {
             return Vec::new();
         }
@@ -189,12 +197,18 @@ impl Map {
 
 impl Drop for Map {
     fn drop(&mut self) {
-        if self.process != std::process::id() {
-            return;
-        }
+        let Some(address) = self.address.get() else { return };
         // SAFETY: every view holds a reference to the map, so no view is left.
-        unsafe { libc::munmap(self.address as *mut _, self.length) };
+        unsafe { libc::munmap(*address as *mut _, self.length) };
     }
+}
+
+/// Touching a page past the file's end would kill the process.
+fn check_length(file: &File, length: usize) -> PyResult<()> {
+    if file.metadata()?.len() < length as u64 || length == 0 {
+        return Err(PyValueError::new_err("the file is shorter than what is to be mapped"));
+    }
+    Ok(())
 }
 
 fn read_at(file: &File, offset: usize, length: usize) -> std::io::Result<Vec<u8>> {

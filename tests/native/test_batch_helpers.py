@@ -91,3 +91,11 @@ ONE = (1).to_bytes(8)
 def test_a_malformed_revision_among_many_is_refused(key: bytes) -> None:
     with pytest.raises(revision.MalformedRevision):
         revision.parse_bucket_keys([ONE + b"_" + ONE, key])
+
+
+def test_keys_that_could_run_code_during_a_look_up_are_refused() -> None:
+    class Key(bytes):
+        pass
+
+    with pytest.raises(TypeError):
+        sharded_values([{b"a": 1}], [b"a", Key(b"a")])

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import gc
 import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -117,3 +119,27 @@ def test_absent_pages_are_the_same_whether_asked_for_together_or_alone(tmp_path:
 def test_the_tails_of_pages_end_with_the_map(file: int) -> None:
     os.pwrite(file, (2).to_bytes(4, "little"), 12)
     assert Map(file, 8 * PAGE).tails([0, 5, 8, 1 << 62], PAGE) == [1, 2, 6, 7]
+
+
+@pytest.mark.parametrize("length", [0, 8 * PAGE + 1])
+def test_it_does_not_grow_beyond_the_end_of_the_file(file: int, length: int) -> None:
+    map = Map(file, PAGE)
+    with pytest.raises(ValueError, match="shorter"):
+        map.grow(length)
+    assert len(map) == PAGE
+
+
+@pytest.mark.parametrize("use", ["map[:1]", "memoryview(map)[0]", "map.tails([0], 4096)", "map.grow(8192)"])
+def test_a_forked_child_gets_an_error_instead_of_memory_that_it_lacks(file: int, use: str) -> None:
+    program = f"""
+import os
+from pyetcd._native import Map
+map = Map({file}, 4096)
+if os.fork() == 0:
+    {use}
+else:
+    os.wait()
+    {use}
+"""
+    done = subprocess.run([sys.executable, "-c", program], pass_fds=[file], capture_output=True, check=True)
+    assert done.stderr.endswith(b"ValueError: a forked child does not inherit the map\n")
