@@ -111,11 +111,13 @@ pub struct Messages {
     gzip: bool,
     partial: BytesMut,
     ready: Bytes,
+    /// The bytes that decompressing has produced since `take_inflated`.
+    inflated: usize,
 }
 
 impl Messages {
     pub fn new(limit: usize, gzip: bool) -> Self {
-        Self { limit, gzip, partial: BytesMut::new(), ready: Bytes::new() }
+        Self { limit, gzip, partial: BytesMut::new(), ready: Bytes::new(), inflated: 0 }
     }
 
     /// Add bytes of the stream. The caller must have taken all earlier messages.
@@ -177,14 +179,20 @@ impl Messages {
         if format == 0 {
             return Ok(Some(message));
         }
-        decompressed(&message, self.limit).map(Some)
+        let whole = decompressed(&message, self.limit);
+        self.inflated += whole.as_ref().map_or(self.limit, Bytes::len);
+        whole.map(Some)
+    }
+
+    pub fn take_inflated(&mut self) -> usize {
+        std::mem::take(&mut self.inflated)
     }
 
     /// Move what is left to `partial`, which will grow to `whole` bytes.
     fn keep_rest(&mut self, whole: usize) {
         if !self.ready.is_empty() {
-            // Cap the reservation, so that a peer cannot claim memory just by announcing a large message.
-            self.partial.reserve(whole.min(64 << 10).max(self.ready.len()));
+            // The reservation follows the bytes received, so that announcing a large message claims no memory.
+            self.partial.reserve(whole.min(4 * self.ready.len()));
             self.partial.extend_from_slice(&self.ready);
             self.ready = Bytes::new();
         }

@@ -28,10 +28,15 @@ mod variant_name;
 mod wake;
 mod x509;
 
+use pyo3::exceptions::PyException;
+use pyo3::panic::PanicException;
 use pyo3::prelude::*;
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    // PyO3 derives a panic from BaseException, so it would pass every `except Exception` that guards a batch.
+    let py = module.py();
+    py.get_type::<PanicException>().setattr("__bases__", (py.get_type::<PyException>(),))?;
     module.add("UNARY", server::UNARY)?;
     module.add("OPEN", server::OPEN)?;
     module.add("MESSAGE", server::MESSAGE)?;
@@ -42,6 +47,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("RESPONSE", server::RESPONSE)?;
     module.add("FAILED", server::FAILED)?;
     module.add("REJECTED", server::REJECTED)?;
+    module.add("PANICKED", server::PANICKED)?;
     module.add_class::<wake::Wake>()?;
     module.add_class::<appender::Appender>()?;
     module.add_class::<lookup::Cache>()?;
@@ -56,7 +62,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<client::Channel>()?;
     module.add_class::<client::ClientStream>()?;
     module.add_class::<client::Calls>()?;
-    module.add("RpcError", module.py().get_type::<client::RpcError>())?;
+    module.add("RpcError", py.get_type::<client::RpcError>())?;
     module.add_function(wrap_pyfunction!(crc::crc32c, module)?)?;
     module.add_function(wrap_pyfunction!(crc::fnv64a, module)?)?;
     module.add_function(wrap_pyfunction!(decode::flat_messages, module)?)?;

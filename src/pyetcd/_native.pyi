@@ -2,7 +2,8 @@
 
 The crate moves bytes and knows nothing of etcd. It never calls back into Python: the loop watches
 `Wake.fileno()` and drains events. Unless noted otherwise, methods are called from the loop's thread and
-return at once. `Channel` is for command-line programs, and blocks with the GIL released.
+return at once. `Channel` is for command-line programs, and blocks with the GIL released. A panic in a call
+from Python raises an `Exception`.
 """
 
 from array import array
@@ -23,6 +24,7 @@ FAILED: Final = 8  # a dialled call has failed and is dead; the payload is Go's 
 # address, requested server name, the certificate's addresses and DNS names (both joined by commas), and
 # reason.
 REJECTED: Final = 9
+PANICKED: Final = 10  # the wire has survived a panic, and ended the call it hit; the payload is its text
 
 Body = bytes | Sequence[bytes]  # parts are written one after the other, never joined in Python
 # kind, call, method, payload, meta
@@ -71,8 +73,11 @@ class Meta:
     @property
     def authority(self) -> str: ...
     @property
+    def common_name(self) -> str:
+        """The name in the client's verified certificate, or "". Of several it is the last, as in Go."""
+    @property
     def certificate_names(self) -> Sequence[str]:
-        """Common names of the verified client certificate chain's leaf; empty without TLS client auth."""
+        """`common_name` as the constructor takes it: a list, which is empty if there is no name."""
     @property
     def headers(self) -> Sequence[tuple[str, str]]:
         """All request headers (metadata), lower-case names, in order; binary values decoded as latin-1."""
@@ -85,6 +90,7 @@ class HttpRequest:
     target: str  # path with query, as sent
     headers: Sequence[tuple[str, str]]  # lower-case names
     body: bytes
+    cut_bytes: int  # if not 0, the body was dropped on reaching this size; see Limits.cut_prefixes
 
 @final
 class HttpResponse:
@@ -113,8 +119,25 @@ class Limits:
         stream_backlog_bytes: int = ...,  # a stream whose unsent bytes pass this is "full" until WRITABLE
         max_pending_events: int = ...,  # undrained events; beyond it reading from sockets stops
         header_bytes: int = ...,
-        connections: int = ...,  # at once; beyond it they wait in the kernel; 0 = no limit
-    ) -> None: ...
+        connections: int = ...,  # at once; an idle one makes way for a new one; 0 = no limit
+        calls_make_way: bool = ...,  # a busy one does too, for a port whose calls are all short
+        held_bytes: int = ...,
+        http_rules_over_tls: bool = ...,
+        cut_prefixes: Sequence[str] = ...,
+        tripwire: str | None = ...,
+    ) -> None:
+        """`held_bytes` bounds the memory of all connections' unanswered requests and unsent plain responses.
+        Beyond a quarter of it, a connection's requests are refused. Beyond all of it, the one that holds most
+        is closed.
+
+        With `http_rules_over_tls`, a TLS listener for both gRPC and HTTP behaves as Go's net/http does: the
+        keepalive limits do not apply, and gRPC requests must be well-formed HTTP/2 too.
+
+        A body above `http_body_bytes` gets status 413, unless its path starts with one of `cut_prefixes`.
+        Then the request is delivered without it.
+
+        `tripwire` is for tests: the wire panics at a request with this path, or a status with this message.
+        """
 
 @final
 class Tls:
@@ -240,6 +263,7 @@ class Server:
         """Finish unary calls with OK and a message, skipping dead calls.
 
         Return the slow calls, each as its event, its index in `replies` and its duration in seconds.
+        An invalid body fails its call, and raises TypeError once the other replies have left.
         """
     def finish_many(self, ends: Sequence[tuple[int, int, str]]) -> list[tuple[Event, int, float]]:
         """Finish calls with `(call, gRPC code, message)`, and return the slow unary ones.
@@ -266,9 +290,9 @@ class Server:
         MESSAGE events (call `consumed` for them), followed by HALF_CLOSE or CANCEL. `send_many` writes raw
         bytes, and `finish_many` closes the connection once they are sent.
         """
-    def consumed(self, call: int, count: int) -> None:
+    def consumed(self, call: int, count: int, kept: int = ...) -> None:
         """Acknowledge `count` bytes of a streamed request body. The wire reads only about 1 MiB ahead, so a
-        slow disk slows the sender down."""
+        slow disk slows the sender down. `kept` is how much of the body the caller still holds in memory."""
     def dial(
         self,
         target: str,  # "host:port" or "unix:path"
@@ -367,7 +391,7 @@ class Cache:
     def clear(self) -> None: ...
 
 def sharded_values(parts: list[dict[bytes, int]], keys: list[bytes]) -> list[int]:
-    """`[parts[hash(key) % len(parts)][key] for key in keys]`."""
+    """`[parts[hash(key) % len(parts)][key] for key in keys]`. A subclass of bytes raises TypeError."""
 
 def sorted_bytes(items: list[bytes]) -> list[bytes]:
     """`sorted(items)`, with fewer cache misses."""
@@ -423,8 +447,8 @@ def crc32c(data: bytes | bytearray | memoryview, crc: int = ...) -> int:
 class Map:
     """A read-only memory map of the first `length` bytes of a file.
 
-    Slicing returns bytes, and blocks the whole interpreter if a page is not resident. The constructor raises
-    ValueError if `length` is 0 or exceeds the file.
+    Slicing returns bytes, and blocks the whole interpreter if a page is not resident. The constructor and
+    `grow` raise ValueError if `length` is 0 or exceeds the file. So does reading the map in a forked child.
     """
 
     def __init__(self, fd: int, length: int) -> None: ...
@@ -432,7 +456,7 @@ class Map:
     def __getitem__(self, part: slice, /) -> bytes: ...
     def __buffer__(self, flags: int, /) -> memoryview: ...
     def grow(self, length: int) -> None:
-        """Extend the map without waiting for the disk. The file must already be that long."""
+        """Extend the map without waiting for the disk."""
     def absent(self, pages: Sequence[int], page_bytes: int) -> list[int]:
         """Return the `pages` that are not resident."""
     def tails(self, pages: Sequence[int], page_bytes: int) -> list[int]:

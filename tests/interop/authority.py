@@ -107,7 +107,8 @@ class Authority:
 
 
 def _named(name: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)] if name else [])
+    """`a+b` is a subject with two common names."""
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, each) for each in name.split("+") if each])
 
 
 def _general(host: str) -> x509.GeneralName:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -18,9 +19,7 @@ from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse, PutR
 
 SECONDS = 10.0
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
-IGNORED = (
-    "CommonName of client sending a request against gateway will be ignored and not used as expected\n"
-)
+IGNORED = "CommonName of client sending a request against gateway will be ignored and not used as expected\n"
 Told = tuple[int, str]
 
 
@@ -36,8 +35,9 @@ class Both:
             "client_cert_auth": "true",
             "bcrypt_cost": 4,
         }
+        self.audit = directory / "audit.log"
         self.servers = [
-            TlsServer(None, directory / "ours", **files),
+            TlsServer(None, directory / "ours", audit_log_path=self.audit, **files),
             TlsServer(mainetcd, directory / "theirs", **files),
         ]
         self.tokens: list[str] = []
@@ -107,7 +107,7 @@ def both(mainetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[B
     directory = tmp_path_factory.mktemp("names")
     authority = Authority(directory / "authority")
     authority.issue("server", ["127.0.0.1", "localhost"])
-    for name in ("root", "low", "stranger"):
+    for name in ("root", "low", "stranger", "root+low", "low+root"):
         authority.issue(name)
     authority.issue("", file="nameless")
     made = Both(mainetcd, authority, directory)
@@ -124,6 +124,19 @@ def test_a_name_in_a_certificate_may_what_the_user_may(both: Both, name: str, ke
     assert ours == theirs
     allowed = name == "root" or (name == "low" and key == b"own")
     assert (ours == (0, "")) is allowed
+
+
+@pytest.mark.parametrize(("name", "user"), [("root+low", "low"), ("low+root", "root")])
+def test_the_last_of_two_common_names_is_the_user(both: Both, name: str, user: str) -> None:
+    key = f"of-{user}"
+    payload = PutRequest(key=key.encode(), value=b"v").SerializeToString()
+    ours, theirs = (both.grpc(server, name, "KV/Put", payload) for server in both.servers)
+    assert ours == theirs == ((0, "") if user == "root" else (7, "etcdserver: permission denied"))
+    deadline = time.monotonic() + SECONDS
+    while not (lines := [line for line in both.audit.read_text().splitlines() if key in line]):
+        assert time.monotonic() < deadline, "the audit log has no line of the put"
+        time.sleep(0.02)
+    assert json.loads(lines[0])["certificate"] == user
 
 
 def test_a_token_goes_before_the_certificate(both: Both) -> None:

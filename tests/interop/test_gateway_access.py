@@ -7,6 +7,7 @@ import hashlib
 import http.client
 import json
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -121,9 +122,20 @@ def test_a_body_without_end_is_cut_off(tmp_path: Path) -> None:
     server = Etcd(tmp_path)
     try:
         told = ask(server, Asked(RANGE, b" " * (5 << 20)))
-        assert told.status == 413
+        assert (told.status, json.loads(told.body)["code"]) == (429, 8)
+        assert ask(server, Asked("/version", b" " * (5 << 20))).status == 413
     finally:
         server.close()
+
+
+def test_a_body_above_the_limit_gets_the_json_error_of_etcd(mainetcd: Path, tmp_path: Path) -> None:
+    body = json.dumps({"key": "YQ==", "value": "x" * (5 << 20)}).encode()
+    with closing(Etcd(tmp_path / "ours")) as ours, closing(RealEtcd(mainetcd, tmp_path / "go")) as theirs:
+        for server in (ours, theirs):
+            told = ask(server, Asked("/v3/kv/put", body))
+            error = json.loads(told.body)
+            assert (told.status, error["code"]) == (429, 8)
+            assert "message larger than max" in error["message"]
 
 
 def test_a_snapshot_comes_as_lines_and_proves_itself(tmp_path: Path) -> None:

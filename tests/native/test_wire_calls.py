@@ -493,11 +493,12 @@ def test_a_harness_without_calls_wakes_nobody():
     assert quiet.seen == []
 
 
-def test_connections_beyond_the_limit_wait_for_one_to_end():
+def test_connections_beyond_the_limit_wait_for_a_busy_one_to_end():
     with serving(Limits(connections=1)) as harness:
-        first, second = Raw(harness.port), Raw(harness.port)
-        first.request(1)
-        assert first.until(DATA, 1)
+        first = Raw(harness.port)
+        first.request(1, "/test.Echo/Hold")
+        harness.wait("UNARY")
+        second = Raw(harness.port)
         second.request(1)
         first.request(3)  # answered after the second, had that been served
         assert first.until(DATA, 3)

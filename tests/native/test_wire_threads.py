@@ -127,9 +127,12 @@ def test_a_stop_waits_for_the_calls_of_every_thread(harness: Harness, connect: C
 def test_the_limit_on_connections_holds_for_all_threads_together(connect: Connect) -> None:
     with serving(Limits(connections=CONNECTIONS), threads=THREADS) as harness:
         raws = connect(harness.port)
+        for raw in raws:  # an idle one would make way
+            raw.request(3, "/test.Echo/Drip", payload=None)
+        harness.wait("OPEN", CONNECTIONS)
         with closing(Raw(harness.port)) as late:
             late.request(1)
-            late.socket.settimeout(0.2)
+            late.socket.settimeout(0.8)
             with pytest.raises(TimeoutError):
                 late.frame()
             raws[-1].close()

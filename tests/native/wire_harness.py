@@ -24,6 +24,7 @@ from pyetcd._native import (
     HTTP,
     MESSAGE,
     OPEN,
+    PANICKED,
     REJECTED,
     RESPONSE,
     UNARY,
@@ -50,7 +51,7 @@ METHODS = [
 ]
 NAMES = {UNARY: "UNARY", OPEN: "OPEN", MESSAGE: "MESSAGE", HALF_CLOSE: "HALF_CLOSE", CANCEL: "CANCEL",
          WRITABLE: "WRITABLE", HTTP: "HTTP", RESPONSE: "RESPONSE", FAILED: "FAILED",
-         REJECTED: "REJECTED"}  # fmt: skip
+         REJECTED: "REJECTED", PANICKED: "PANICKED"}  # fmt: skip
 
 
 def pem(name: str) -> bytes:

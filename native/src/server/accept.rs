@@ -12,7 +12,7 @@ use rustls::server::{Acceptor, ClientHello};
 use rustls::{Error, InvalidMessage, PeerIncompatible};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::{TcpListener, UnixListener};
-use tokio::sync::{watch, OwnedSemaphorePermit};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 
@@ -24,8 +24,9 @@ use super::http2::{self, PREFACE};
 use super::io::{Core, Sniffed, Transport};
 use super::meta::Peer;
 use super::queues::{Event, Payload, REJECTED};
+use super::seats::{Seat, Ticket};
 use super::tls::{ip_of, serials, Current, Secured};
-use super::{hello, http1, lanes};
+use super::{hello, http1, lanes, panics};
 use crate::error_text::words;
 use crate::socket::{Detached, Socket};
 use crate::x509::Certificate;
@@ -58,7 +59,7 @@ struct Admission {
     tls: Option<Arc<Current>>,
     also_plain: bool,
     serves: Serves,
-    _seat: OwnedSemaphorePermit,
+    ticket: Ticket,
     _occupancy: Arc<()>,
 }
 
@@ -84,14 +85,14 @@ pub async fn serve(wire: Rc<Wire>, door: Door) -> io::Result<()> {
         Listener::Tcp(TcpListener::from_std(socket.into())?)
     };
     loop {
-        // Beyond the limit connections wait in the kernel.
-        let seat = wire.seats.clone().acquire_owned().await.expect("seats are never closed");
         match listener.accept().await {
             Ok((socket, address)) => {
+                // While all seats are busy, further connections wait in the kernel.
+                let ticket = wire.seats.admit().await;
                 let number = lanes::choose(&wire.lanes);
                 let (lane, tls) = (&wire.lanes[number], tls.clone());
                 let admission =
-                    Admission { address, tls, also_plain, serves, _seat: seat, _occupancy: lane.occupancy.clone() };
+                    Admission { address, tls, also_plain, serves, ticket, _occupancy: lane.occupancy.clone() };
                 if number == 0 {
                     tokio::task::spawn_local(welcome(wire.clone(), socket, admission));
                 } else if let Ok(socket) = socket.detach() {
@@ -111,11 +112,29 @@ async fn within<T>(limit: Option<Duration>, work: impl Future<Output = io::Resul
     }
 }
 
+/// Serve a connection until it closes, loses its seat or panics.
 async fn welcome(wire: Rc<Wire>, socket: Socket, admission: Admission) {
-    let Admission { address, tls, also_plain, serves, _seat, _occupancy } = admission;
-    let name = tls.as_ref().map(|_| socket.name_from(&address));
+    let Admission { address, tls, also_plain, serves, ticket, _occupancy } = admission;
+    let visit = pin!(visit(&wire, socket, &address, tls, also_plain, serves, &ticket.seat));
+    tokio::select! {
+        biased;
+        reason = poll_fn(|cx| ticket.seat.poll_evicted(cx)) => wire.refusals.note(reason, &address),
+        _ = panics::contain_future(&wire.queues, visit) => {}
+    }
+}
+
+async fn visit(
+    wire: &Rc<Wire>,
+    socket: Socket,
+    address: &str,
+    tls: Option<Arc<Current>>,
+    also_plain: bool,
+    serves: Serves,
+    seat: &Arc<Seat>,
+) {
+    let name = tls.as_ref().map(|_| socket.name_from(address));
     let sniffed = Sniffed { head: BytesMut::new(), socket };
-    let mut guest = Guest { address: address.clone(), ..Guest::default() };
+    let mut guest = Guest { address: address.to_owned(), ..Guest::default() };
     let shaken = within(wire.limits.handshake_timeout, shake_hands(sniffed, &mut guest, tls, also_plain)).await;
     let (transport, peer, standing) = match shaken {
         Ok(shaken) => shaken,
@@ -126,9 +145,9 @@ async fn welcome(wire: Rc<Wire>, socket: Socket, admission: Admission) {
             return;
         }
     };
-    let connection = Connection::new(peer);
+    let connection = Connection::new(peer, seat.clone());
     let _presence = wire.enter(&connection);
-    let mut talk = pin!(talk(&wire, transport, connection, serves));
+    let mut talk = pin!(talk(wire, transport, connection, serves));
     match standing {
         None => {
             drop(guest); // free it now, because connections live long
@@ -153,11 +172,27 @@ async fn talk(wire: &Rc<Wire>, mut transport: Transport, connection: Rc<Connecti
     if head.starts_with(PREFACE) {
         head.advance(PREFACE.len());
         http2::serve(wire.clone(), Core::new(transport, head), connection, serves).await;
+    } else if expects_http2(&transport) || is_foreign_text(&head, serves.grpc && !connection.peer.is_secure) {
+        if !head.is_empty() {
+            wire.refusals.note("neither HTTP/1.1 nor HTTP/2", &connection.peer.address);
+        }
     } else if serves.http && !head.is_empty() {
         let core = Core::new(transport, head).shared();
         core.borrow_mut().request_began = Some(tokio::time::Instant::now());
         http1::serve(wire.clone(), core, connection).await;
     }
+}
+
+fn expects_http2(transport: &Transport) -> bool {
+    matches!(transport, Transport::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
+}
+
+/// Whether the first line is empty, which hyper would skip without end. Where nothing but that line tells the protocols
+/// apart (`is_shared`), any text without an HTTP version counts too: it may be a broken preface.
+fn is_foreign_text(head: &[u8], is_shared: bool) -> bool {
+    let Some(end) = head.iter().position(|byte| !(b' '..=b'~').contains(byte)) else { return false };
+    let has_version = head[..end].windows(6).any(|part| part == b" HTTP/");
+    matches!(head[end], b'\r' | b'\n') && (end == 0 || is_shared && !has_version)
 }
 
 /// The serial numbers of a connected client's chain, kept in case a later revocation list names one.
@@ -277,7 +312,7 @@ async fn shake_hands(
     tls: Option<Arc<Current>>,
     also_plain: bool,
 ) -> io::Result<(Transport, Peer, Option<Standing>)> {
-    let mut peer = Peer { address: guest.address.clone(), certificate_names: Vec::new(), is_secure: false };
+    let mut peer = Peer { address: guest.address.clone(), common_name: String::new(), is_secure: false };
     let Some(tls) = tls else { return Ok((Transport::Plain(sniffed), peer, None)) };
     guest.speaks_tls = !also_plain;
     let mut head = BytesMut::new();
@@ -298,7 +333,7 @@ async fn shake_hands(
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     if let [leaf, ..] = chain {
         let certificate = Certificate::parse(leaf).unwrap_or_default();
-        peer.certificate_names.clone_from(&certificate.common_names);
+        certificate.common_name().clone_into(&mut peer.common_name);
         guest.certificate = certificate;
     }
     secured.check(chain, ip_of(&guest.address)).await.map_err(io::Error::other)?;

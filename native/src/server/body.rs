@@ -15,8 +15,8 @@ use crate::grpc::MESSAGE_HEADER_BYTES;
 
 /// Up to this size a body is copied and joined.
 const JOIN_BYTES_MAX: usize = 64 << 10;
-/// The size of the chunks that a large body is sent in.
-pub const CHUNK_BYTES: usize = 64 << 10;
+/// The size of the chunks that small parts are gathered in.
+const CHUNK_BYTES: usize = 64 << 10;
 /// A part at least this long is shared instead of copied.
 const SHARE_BYTES_MIN: usize = 16 << 10;
 /// The largest message that etcd lets grpc-go send.
@@ -64,7 +64,8 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// The next chunk: at most `CHUNK_BYTES` where parts are small, a slice of a part where they are large.
+    /// The next chunk: at most `CHUNK_BYTES` where parts are small, the whole rest of a part where they are large.
+    /// So a body of one part is one chunk of HTTP/1.1.
     fn next_chunk(&mut self) -> Option<Bytes> {
         if self.left == 0 {
             return None;
@@ -73,9 +74,8 @@ impl Parts {
             let part = self.owner.part(self.part);
             if part.len() - self.offset >= SHARE_BYTES_MIN {
                 let shared = Bytes::from_owner(Shared { owner: self.owner.clone(), part: self.part });
-                let end = part.len().min(self.offset + (CHUNK_BYTES << 4));
-                let chunk = shared.slice(self.offset..end);
-                self.offset = end;
+                let chunk = shared.slice(self.offset..);
+                self.offset = part.len();
                 self.skip_finished();
                 self.left -= chunk.len();
                 return Some(chunk);

@@ -8,6 +8,7 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -18,7 +19,6 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 use slab::Slab;
-use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
@@ -37,7 +37,8 @@ use super::methods::Methods;
 use super::outflow::{self, Answer};
 use super::queues::{Event, Payload, Queues, CANCEL, HALF_CLOSE, MESSAGE};
 use super::refusals::Refusals;
-use super::turn;
+use super::seats::{Charge, Seats};
+use super::{panics, turn};
 use crate::grpc::{self, Status, MESSAGE_HEADER_BYTES};
 
 /// How often a shutdown checks whether any client still waits for a response.
@@ -75,6 +76,17 @@ struct Call {
     is_unary: bool,
     /// The client has finished sending. Always true for a unary call.
     read_to_end: bool,
+    /// For what Python may keep of the request until it answers.
+    charge: Option<Charge>,
+}
+
+impl Drop for Call {
+    /// A panic drops the call that was being answered. Its client must not wait for ever.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.connection.abort(self.stream_id);
+        }
+    }
 }
 
 impl Call {
@@ -116,8 +128,7 @@ pub struct Wire {
     /// The paths of plain HTTP requests whose bodies are streamed to Python.
     pub streamed_paths: Vec<String>,
     deadlines: Deadlines,
-    /// One permit for each allowed concurrent connection. The first lane hands them out for all.
-    pub seats: Arc<Semaphore>,
+    pub seats: Arc<Seats>,
     calls: RefCell<Slab<Call>>,
     generation: Cell<u64>,
     waiting: RefCell<Vec<Waker>>,
@@ -132,12 +143,9 @@ impl Wire {
         limits: Limits,
         methods: Methods,
         refusals: Arc<Refusals>,
+        seats: Arc<Seats>,
         streamed_paths: Vec<String>,
     ) -> Rc<Self> {
-        let seats = match limits.connections {
-            0 => Semaphore::MAX_PERMITS,
-            most => most.min(Semaphore::MAX_PERMITS),
-        };
         Rc::new(Self {
             queues: lanes[lane].queues.clone(),
             counts: lanes[lane].counts.clone(),
@@ -148,7 +156,7 @@ impl Wire {
             refusals,
             streamed_paths,
             deadlines: Deadlines::default(),
-            seats: Arc::new(Semaphore::new(seats)),
+            seats,
             calls: RefCell::default(),
             generation: Cell::new(0),
             waiting: RefCell::default(),
@@ -242,7 +250,7 @@ impl Wire {
         if let Some(timeout) = timeout {
             self.deadlines.note(began, timeout);
         }
-        connection.open.borrow_mut().insert(stream_id, id);
+        connection.add_call(stream_id, id);
         entry.insert(Call {
             id,
             kind,
@@ -257,8 +265,17 @@ impl Wire {
             ahead: None,
             is_unary,
             read_to_end: is_unary,
+            charge: None,
         });
         id
+    }
+
+    /// Charge bytes that Python may keep until it answers this call. A stream that has an answer is charged no more.
+    pub fn charge(&self, id: u64, bytes: usize) {
+        if let Some(mut call) = self.find(id).filter(|call| !matches!(call.sink, Some(Sink::H2Open))) {
+            let seat = call.connection.seat.clone();
+            call.charge.get_or_insert_with(|| Charge::new(&seat, 0)).add(bytes);
+        }
     }
 
     /// Whether this request's body is streamed to Python. GET is excluded: it has no body and may ask for an upgrade.
@@ -268,12 +285,15 @@ impl Wire {
 
     /// Start streaming a request's body to Python.
     pub fn receive<S: Source + 'static>(self: &Rc<Self>, id: u64, body: S) {
-        let ahead = Rc::new(Ahead::default());
-        if let Some(mut call) = self.find(id) {
-            let reader = tokio::task::spawn_local(forward_body(self.clone(), id, body, ahead.clone()));
-            call.reader = Some(reader.abort_handle());
-            call.ahead = Some(ahead);
-        }
+        let Some(mut call) = self.find(id) else { return };
+        let (wire, ahead) = (self.clone(), Rc::new(Ahead::new(Charge::new(&call.connection.seat, 0))));
+        call.ahead = Some(ahead.clone());
+        let reader = tokio::task::spawn_local(async move {
+            if panics::contain_future(&wire.queues, pin!(forward_body(&wire, id, body, &ahead))).await.is_none() {
+                wire.abort(id);
+            }
+        });
+        call.reader = Some(reader.abort_handle());
     }
 
     /// The open call with this ID. The whole table stays borrowed until the result is dropped.
@@ -286,7 +306,7 @@ impl Wire {
     fn take(&self, id: u64) -> Option<Call> {
         self.find(id)?;
         let call = self.calls.borrow_mut().remove(slot_of(id));
-        call.connection.open.borrow_mut().remove(&call.stream_id);
+        call.connection.remove_call(call.stream_id);
         if call.ahead.as_ref().is_some_and(|ahead| !ahead.is_over()) {
             call.connection.unread.set(true);
         }
@@ -352,6 +372,15 @@ impl Wire {
         }
     }
 
+    /// End a call whose work has panicked.
+    pub fn abort(&self, id: u64) {
+        let place = self.find(id).map(|call| (call.connection.clone(), call.stream_id));
+        if let Some((connection, stream)) = place {
+            self.cancel(id);
+            connection.abort(stream);
+        }
+    }
+
     /// End calls whose deadline has passed, even if their clients do not cancel them.
     pub async fn end_late_calls(self: Rc<Self>) {
         loop {
@@ -366,7 +395,8 @@ impl Wire {
             }
             self.deadlines.set(left.into_iter().min());
             for call in late {
-                self.refuse(call, Status::new(grpc::DEADLINE_EXCEEDED, grpc::TOO_LATE));
+                let status = Status::new(grpc::DEADLINE_EXCEEDED, grpc::TOO_LATE);
+                panics::contain(&self.queues, || self.refuse(call, status));
             }
         }
     }
@@ -398,6 +428,7 @@ impl Wire {
 
     pub fn finish(self: &Rc<Self>, id: u64, code: u32, message: String) {
         let Some(mut call) = self.take(id) else { return };
+        self.limits.trip(message.as_bytes());
         self.count_end(&call, code);
         if let Some(sink) = call.sink.take() {
             self.finish_sink(&call, sink, Status { code, message });
@@ -446,10 +477,10 @@ impl Wire {
         }
     }
 
-    pub fn consumed(&self, id: u64, bytes: usize) {
+    pub fn consumed(&self, id: u64, bytes: usize, kept: usize) {
         if let Some(call) = self.find(id) {
             if let Some(ahead) = &call.ahead {
-                ahead.consumed(bytes);
+                ahead.consumed(bytes, kept);
             }
         }
     }
@@ -467,7 +498,7 @@ impl Wire {
                     drop(call);
                     return self.finish(id, grpc::INTERNAL, "internal error: this call is not a stream".into());
                 };
-                call.sink = Some(Sink::H2Open);
+                (call.sink, call.charge) = (Some(Sink::H2Open), None);
                 drop(call);
                 connection.answer(|session| {
                     session.open(stream_id, id, backlog);
@@ -543,7 +574,7 @@ impl Drop for Presence {
 }
 
 /// Forward a request's body to Python until it ends.
-async fn forward_body<S: Source>(wire: Rc<Wire>, call: u64, body: S, ahead: Rc<Ahead>) {
+async fn forward_body<S: Source>(wire: &Wire, call: u64, body: S, ahead: &Ahead) {
     let mut inflow = Inflow::new(body);
     loop {
         poll_fn(|cx| ahead.poll_room(cx)).await;
@@ -558,6 +589,6 @@ async fn forward_body<S: Source>(wire: Rc<Wire>, call: u64, body: S, ahead: Rc<A
             Err(_) => Wire::cancel,
         };
         ahead.end();
-        return end(&wire, call);
+        return end(wire, call);
     }
 }

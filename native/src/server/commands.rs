@@ -18,7 +18,7 @@ pub enum Command {
     Send { call: u64, body: Body },
     Fanout { calls: Vec<u64>, body: Body },
     HttpReply { call: u64, status: StatusCode, headers: HeaderMap, body: Body, end: bool },
-    Consumed { call: u64, bytes: usize },
+    Consumed { call: u64, bytes: usize, kept: usize },
     Dial(Box<Dial>),
     HangUp { call: u64 },
     Open(Door),

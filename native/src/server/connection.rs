@@ -7,21 +7,26 @@ use std::task::Waker;
 
 use rustc_hash::FxHashMap;
 
+use super::http2::frames::Reason;
 use super::http2::session::Session;
 use super::meta::{Peer, Slot};
 use super::outflow::OutBody;
+use super::seats::Seat;
 
 pub struct Connection {
     pub peer: Arc<Peer>,
+    pub seat: Arc<Seat>,
     /// The metadata of the last call, which the next call can usually reuse.
     pub slot: RefCell<Option<Arc<Slot>>>,
     /// Calls Python knows of, by HTTP/2 stream.
-    pub open: RefCell<FxHashMap<u32, u64>>,
+    open: RefCell<FxHashMap<u32, u64>>,
     pub stopping: Cell<bool>,
-    /// Python has asked to close the connection.
+    /// The connection must close at once.
     pub hung_up: Cell<bool>,
     /// The client was answered before it had sent the whole of a request.
     pub unread: Cell<bool>,
+    /// Set while `answer` writes. If it stays set, a panic has left half a frame in the output.
+    is_torn: Cell<bool>,
     waker: RefCell<Option<Waker>>,
     /// Set if the connection uses HTTP/2.
     session: OnceCell<RefCell<Session>>,
@@ -30,18 +35,33 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(peer: Peer) -> Rc<Self> {
+    pub fn new(peer: Peer, seat: Arc<Seat>) -> Rc<Self> {
         Rc::new(Self {
             peer: Arc::new(peer),
+            seat,
             slot: RefCell::default(),
             open: RefCell::default(),
             stopping: Cell::new(false),
             hung_up: Cell::new(false),
             unread: Cell::new(false),
+            is_torn: Cell::new(false),
             waker: RefCell::default(),
             session: OnceCell::new(),
             upgrade: RefCell::default(),
         })
+    }
+
+    pub fn add_call(&self, stream: u32, call: u64) {
+        self.open.borrow_mut().insert(stream, call);
+        self.seat.note_busy();
+    }
+
+    pub fn remove_call(&self, stream: u32) {
+        let mut open = self.open.borrow_mut();
+        open.remove(&stream);
+        if open.is_empty() {
+            self.seat.note_idle();
+        }
     }
 
     pub fn open_calls(&self) -> usize {
@@ -67,7 +87,18 @@ impl Connection {
 
     /// Write to the HTTP/2 session, then wake the connection's task to send the output.
     pub fn answer(&self, write: impl FnOnce(&mut Session)) {
+        let was_torn = self.is_torn.replace(true);
         write(&mut self.session());
+        self.is_torn.set(was_torn);
+        self.wake();
+    }
+
+    /// After a panic: reset the stream, or close the connection if it cannot go on.
+    pub fn abort(&self, stream: u32) {
+        match self.session.get().and_then(|session| session.try_borrow_mut().ok()) {
+            Some(mut session) if !self.is_torn.get() => session.reset(stream, Reason::Internal),
+            _ => self.hung_up.set(true),
+        }
         self.wake();
     }
 

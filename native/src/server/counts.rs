@@ -18,6 +18,8 @@ use crate::grpc;
 const CODES: usize = 17;
 /// The most distinct header values that a lane counts. Further values are not reported.
 const CALLERS_MAX: usize = 1000;
+/// Longer values are not reported either. They would stay in memory, and in every scrape.
+const CALLER_BYTES_MAX: usize = 256;
 
 /// One number with a single writer.
 #[derive(Default)]
@@ -101,7 +103,7 @@ impl Counts {
             return Some(caller.clone());
         }
         let caller = Arc::new(Caller::default());
-        if known < CALLERS_MAX {
+        if known < CALLERS_MAX && value.len() <= CALLER_BYTES_MAX {
             callers.insert(value, caller.clone());
         }
         Some(caller)

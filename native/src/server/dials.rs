@@ -29,6 +29,7 @@ use super::inflow::Inflow;
 use super::links::{Kept, Link};
 use super::meta::{listed, Response};
 use super::outflow::{self, OutBody, SharedOut};
+use super::panics;
 use super::queues::{Payload, FAILED, HALF_CLOSE, MESSAGE, RESPONSE};
 use crate::dial::Target;
 
@@ -65,7 +66,13 @@ impl Dials {
         };
         let out = upload.as_ref().map(|(out, _)| out.clone());
         let exchange = Exchange { wire: wire.clone(), dials: self.clone(), dial, out, long_body: Cell::new(long_body) };
-        let task = tokio::task::spawn_local(exchange.run()).abort_handle();
+        let (wire, dials) = (wire.clone(), self.clone());
+        let run = async move {
+            if panics::contain_future(&wire.queues, std::pin::pin!(exchange.run())).await.is_none() {
+                dials.abort(&wire, call);
+            }
+        };
+        let task = tokio::task::spawn_local(run).abort_handle();
         self.calls.borrow_mut().insert(call, Dialled { task, upload });
     }
 
@@ -95,6 +102,12 @@ impl Dials {
         if let Some(dialled) = found {
             dialled.task.abort();
         }
+    }
+
+    /// End a call whose work has panicked.
+    pub fn abort(&self, wire: &Wire, call: u64) {
+        self.hang_up(call);
+        wire.tell_end(FAILED, call, Payload::Bytes(Bytes::from_static(b"internal error: panic")));
     }
 
     /// Remove a call and queue its last event.

@@ -24,10 +24,11 @@ use super::body::Body;
 use super::calls::{NewCall, Sink, Wire};
 use super::connection::Connection;
 use super::io::{linger, Core, Io};
-use super::meta::{listed, Description, Request, Slot};
+use super::meta::{listed, memory_of, Description, Received, Request, Slot};
 use super::outflow::{response, whole, Answer, Broken, OutBody};
 use super::queues::{Event, Payload, HTTP};
 use super::raw;
+use super::seats::Charge;
 
 /// How long a GET or HEAD may take after the client has half-closed, which we cannot tell from a disconnect. Other
 /// requests are cancelled at once, as in etcd, because an abandoned request must not take effect later.
@@ -40,16 +41,15 @@ pub fn announce(
     stream: u32,
     head: &Parts,
     authority: &str,
-    body: Bytes,
+    body: Received,
     sink: Sink,
 ) -> u64 {
-    let meta = Slot::new(Description::new(connection.peer.clone(), authority, &head.headers), None);
+    let meta = Slot::new(Description::new(connection, authority, &head.headers), None);
     let target = head.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str).to_owned();
     let headers = listed(&head.headers);
     let backlog = Arc::new(Backlog::default());
-    let connection = connection.clone();
-    let new = NewCall::plain(connection, stream, backlog.clone(), sink);
-    let call = wire.open(new);
+    let call = wire.open(NewCall::plain(connection.clone(), stream, backlog.clone(), sink));
+    wire.charge(call, target.len() + memory_of(&head.headers) + body.bytes().len());
     let request = Request { method: head.method.as_str().to_owned(), target, headers, body };
     let payload = Payload::Http(Box::new(request));
     let (meta, backlog) = (Some(meta), Some(backlog));
@@ -69,24 +69,19 @@ impl Drop for Pending<'_> {
     }
 }
 
-enum Collected {
-    Whole(Bytes),
-    TooLarge,
-    Torn,
-}
-
-async fn collect(mut body: Incoming, limit: usize) -> Collected {
+async fn collect(mut body: Incoming, limit: usize, charge: &mut Charge) -> Result<Received, Broken> {
     let mut whole = BytesMut::new();
     loop {
         match poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
-            None => return Collected::Whole(whole.freeze()),
-            Some(Err(_)) => return Collected::Torn,
+            None => return Ok(Received::Whole(whole.freeze())),
+            Some(Err(_)) => return Err(Broken),
             Some(Ok(frame)) => {
                 if let Ok(data) = frame.into_data() {
                     if whole.len() + data.len() > limit {
-                        return Collected::TooLarge;
+                        return Ok(Received::Cut(whole.len() + data.len()));
                     }
                     whole.extend_from_slice(&data);
+                    charge.set(whole.len());
                 }
             }
         }
@@ -103,17 +98,24 @@ async fn handle(
     core.borrow_mut().request_began = None;
     core.borrow_mut().ends_with_half = !matches!(*request.method(), Method::GET | Method::HEAD);
     let (head, body) = request.into_parts();
+    wire.limits.trip(head.uri.path().as_bytes());
     if let Some((status, text)) = trouble(&head) {
         return Ok(response(refusal(&connection, status, text), core));
     }
     if wire.streams_body(&head) {
-        let answer = ask(&wire, &connection, head, Bytes::new(), Some(body)).await?;
+        let answer = ask(&wire, &connection, head, Received::Whole(Bytes::new()), Some(body)).await?;
         return Ok(response(answer, core));
     }
-    let answer = match collect(body, wire.limits.http_body_bytes).await {
-        Collected::Torn => return Err(Broken),
-        Collected::TooLarge => refusal(&connection, StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large\n"),
-        Collected::Whole(body) => ask(&wire, &connection, head, body, None).await?,
+    let mut charge = Charge::new(&connection.seat, 0);
+    let body = collect(body, wire.limits.http_body_bytes, &mut charge).await?;
+    wire.room().await;
+    drop(charge); // from here on, the call has the charge
+    let answer = match body {
+        Received::Whole(_) => ask(&wire, &connection, head, body, None).await?,
+        Received::Cut(_) if wire.limits.cuts_body(head.uri.path()) => {
+            closing(&connection, ask(&wire, &connection, head, body, None).await?)
+        }
+        Received::Cut(_) => refusal(&connection, StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large\n"),
     };
     Ok(response(answer, core))
 }
@@ -143,9 +145,14 @@ fn trouble(head: &Parts) -> Option<(StatusCode, &'static str)> {
 fn refusal(connection: &Connection, status: StatusCode, text: &'static str) -> Answer {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    closing(connection, Answer::new(status, headers, whole(Body::Joined(Bytes::from_static(text.as_bytes())))))
+}
+
+/// Make `answer` the last one, because its request was not read to the end.
+fn closing(connection: &Connection, mut answer: Answer) -> Answer {
+    answer.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     connection.unread.set(true);
-    Answer::new(status, headers, whole(Body::Joined(Bytes::from_static(text.as_bytes()))))
+    answer
 }
 
 /// Pass a request to Python and await the response. If `rest` is given, the body is streamed from it.
@@ -153,7 +160,7 @@ async fn ask(
     wire: &Rc<Wire>,
     connection: &Rc<Connection>,
     head: Parts,
-    body: Bytes,
+    body: Received,
     rest: Option<Incoming>,
 ) -> Result<Answer, Broken> {
     wire.room().await;
@@ -189,6 +196,8 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
     let mut served = http.serve_connection(Io(core.clone()), service);
     let mut timer: Pin<Box<Sleep>> = Box::pin(sleep_until(tokio::time::Instant::now()));
     let mut stopping = false;
+    // hyper's buffer grows to hold the longest head, and stays that large.
+    let (mut buffer, mut head_began, mut longest_head) = (Charge::new(&connection.seat, 0), 0, 0);
     poll_fn(|cx| {
         connection.wakes(cx.waker());
         if connection.stopping.get() && !stopping {
@@ -207,6 +216,12 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
         let mut core = core.borrow_mut();
         if core.flush(cx).is_err() || over {
             return Poll::Ready(());
+        }
+        if core.between_requests && core.request_began.is_some() {
+            longest_head = longest_head.max(core.read_bytes - head_began);
+            buffer.set(longest_head as usize);
+        } else {
+            head_began = core.read_bytes;
         }
         let deadline = if core.between_requests {
             core.request_began.and_then(|began| Some(began + wire.limits.header_timeout?))

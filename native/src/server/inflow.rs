@@ -14,6 +14,8 @@ use bytes::{Bytes, BytesMut};
 use http_body::Body as _;
 use hyper::body::Incoming;
 
+use super::seats::Charge;
+
 /// How far a request body is read ahead of Python.
 const AHEAD_BYTES_MAX: usize = 1 << 20;
 /// The approximate maximum size of one event.
@@ -88,15 +90,27 @@ impl<S: Source> Inflow<S> {
 }
 
 /// Counts the bytes of a request body that are queued for Python and not yet consumed.
-#[derive(Default)]
 pub struct Ahead {
     bytes: Cell<usize>,
+    /// The consumed bytes that Python still holds.
+    kept: Cell<usize>,
+    charge: RefCell<Charge>,
     waker: RefCell<Option<Waker>>,
     /// The body has ended or failed.
     over: Cell<bool>,
 }
 
 impl Ahead {
+    pub fn new(charge: Charge) -> Self {
+        let (bytes, kept, waker, over) = Default::default();
+        Self { bytes, kept, charge: RefCell::new(charge), waker, over }
+    }
+
+    fn set(&self, bytes: usize) {
+        self.bytes.set(bytes);
+        self.charge.borrow_mut().set(bytes + self.kept.get());
+    }
+
     pub fn is_over(&self) -> bool {
         self.over.get()
     }
@@ -106,11 +120,12 @@ impl Ahead {
     }
 
     pub fn add(&self, bytes: usize) {
-        self.bytes.set(self.bytes.get() + bytes);
+        self.set(self.bytes.get() + bytes);
     }
 
-    pub fn consumed(&self, bytes: usize) {
-        self.bytes.set(self.bytes.get().saturating_sub(bytes));
+    pub fn consumed(&self, bytes: usize, kept: usize) {
+        self.kept.set(kept);
+        self.set(self.bytes.get().saturating_sub(bytes));
         if let Some(waker) = self.waker.borrow_mut().take() {
             waker.wake();
         }

@@ -25,7 +25,7 @@ use crate::socket::Socket;
 pub const READ_BYTES: usize = 64 << 10;
 /// The bytes one connection may read before it yields to the others.
 const READ_BYTES_PER_TURN: usize = 256 << 10;
-/// Unwritten bytes beyond which the HTTP library has to wait.
+/// Unwritten bytes beyond which the HTTP library has to wait, and the most that one of its writes adds.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// A write buffer larger than this is not kept while idle.
 const WRITE_BYTES_KEPT: usize = 32 << 10;
@@ -245,10 +245,13 @@ impl Core {
                 return Poll::Pending;
             }
         }
+        let mut taken = 0;
         for buf in bufs {
-            self.unwritten.extend_from_slice(buf);
+            let length = buf.len().min(WRITE_BYTES_MAX - taken);
+            self.unwritten.extend_from_slice(&buf[..length]);
+            taken += length;
         }
-        Poll::Ready(Ok(bufs.iter().map(|buf| buf.len()).sum()))
+        Poll::Ready(Ok(taken))
     }
 
     /// Write as much of the buffer as the socket accepts. If some remains, the waker is registered.

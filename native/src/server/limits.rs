@@ -21,6 +21,23 @@ pub struct Limits {
     pub max_pending_events: usize,
     pub header_bytes: u32,
     pub connections: usize,
+    pub calls_make_way: bool,
+    pub held_bytes: usize,
+    pub http_rules_over_tls: bool,
+    pub cut_prefixes: Vec<String>,
+    tripwire: Option<String>,
+}
+
+impl Limits {
+    /// Panic if a test has asked for that at this text.
+    pub fn trip(&self, text: &[u8]) {
+        assert!(self.tripwire.as_ref().is_none_or(|tripwire| tripwire.as_bytes() != text), "the tripwire was touched");
+    }
+
+    /// Whether Python answers a request to this path whose body is too large.
+    pub fn cuts_body(&self, path: &str) -> bool {
+        self.cut_prefixes.iter().any(|prefix| path.starts_with(prefix))
+    }
 }
 
 /// A duration from seconds; 0 is None.
@@ -48,6 +65,11 @@ impl Limits {
         max_pending_events = 16384,
         header_bytes = 1 << 20,
         connections = 0,
+        calls_make_way = false,
+        held_bytes = 1 << 30,
+        http_rules_over_tls = false,
+        cut_prefixes = vec![],
+        tripwire = None,
     ))]
     #[allow(clippy::too_many_arguments)]
     fn new(
@@ -64,9 +86,16 @@ impl Limits {
         max_pending_events: usize,
         header_bytes: u32,
         connections: usize,
+        calls_make_way: bool,
+        held_bytes: usize,
+        http_rules_over_tls: bool,
+        cut_prefixes: Vec<String>,
+        tripwire: Option<String>,
     ) -> PyResult<Self> {
-        if stream_backlog_bytes == 0 || max_pending_events == 0 {
-            return Err(PyValueError::new_err("stream_backlog_bytes and max_pending_events must be positive"));
+        if stream_backlog_bytes == 0 || max_pending_events == 0 || held_bytes == 0 {
+            return Err(PyValueError::new_err(
+                "held_bytes, stream_backlog_bytes and max_pending_events must be positive",
+            ));
         }
         Ok(Self {
             recv_message_bytes,
@@ -82,6 +111,11 @@ impl Limits {
             max_pending_events,
             header_bytes,
             connections,
+            calls_make_way,
+            held_bytes,
+            http_rules_over_tls,
+            cut_prefixes,
+            tripwire,
         })
     }
 }

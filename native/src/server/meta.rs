@@ -11,9 +11,14 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
+use super::connection::Connection;
 use super::counts::{Caller, Counts};
 use super::http2::head::Head;
+use super::seats::Charge;
 use crate::grpc::is_grpc;
+
+/// The memory that a header takes besides its name and value.
+const HEADER_BYTES: usize = 96;
 
 /// Whether a header only concerns the transport of one call. Handlers do not need those.
 fn is_per_call(name: &HeaderName) -> bool {
@@ -23,7 +28,8 @@ fn is_per_call(name: &HeaderName) -> bool {
 /// The client of a connection.
 pub struct Peer {
     pub address: String,
-    pub certificate_names: Vec<String>,
+    /// The name in its verified certificate, or empty.
+    pub common_name: String,
     pub is_secure: bool,
 }
 
@@ -32,18 +38,26 @@ pub struct Description {
     peer: Arc<Peer>,
     authority: String,
     headers: Vec<(HeaderName, HeaderValue)>,
+    _charge: Option<Charge>,
 }
 
 impl Description {
-    pub fn new(peer: Arc<Peer>, authority: &str, headers: &HeaderMap) -> Self {
+    pub fn new(connection: &Connection, authority: &str, headers: &HeaderMap) -> Self {
+        // The slot or the request has a second copy.
+        let _charge = Some(Charge::new(&connection.seat, 2 * (authority.len() + memory_of(headers))));
         let kept = headers.iter().filter(|(name, _)| !is_per_call(name));
         let headers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-        Self { peer, authority: authority.to_owned(), headers }
+        Self { peer: connection.peer.clone(), authority: authority.to_owned(), headers, _charge }
     }
 
     fn find(&self, wanted: &str) -> Option<String> {
         self.headers.iter().find(|(name, _)| name.as_str() == wanted).map(|(_, value)| latin1(value))
     }
+}
+
+/// The memory that a copy of these headers takes.
+pub fn memory_of(headers: &HeaderMap) -> usize {
+    headers.iter().map(|(name, value)| name.as_str().len() + value.len() + HEADER_BYTES).sum()
 }
 
 fn latin1(value: &HeaderValue) -> String {
@@ -100,9 +114,9 @@ impl Slot {
         Arc::new(Self { description: Arc::new(description), caller, content, came_as, object: OnceLock::new() })
     }
 
-    /// The metadata of a request, or None if a header is invalid. `last` caches that of the connection's previous
-    /// request.
-    pub fn of(head: &Head, peer: &Arc<Peer>, counts: &Counts, last: &mut Option<Arc<Self>>) -> Option<Arc<Self>> {
+    /// The metadata of a request, or None if a header is invalid.
+    pub fn of(head: &Head, connection: &Connection, counts: &Counts) -> Option<Arc<Self>> {
+        let mut last = connection.slot.borrow_mut();
         if let Some(slot) = &*last {
             if slot.came_as.1 == head.common && slot.came_as.0 == head.authority {
                 return Some(slot.clone());
@@ -112,7 +126,7 @@ impl Slot {
         let host = headers.get(http::header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();
         let authority = String::from_utf8_lossy(if head.authority.is_empty() { host } else { &head.authority });
         let slot = Arc::new(Self {
-            description: Arc::new(Description::new(peer.clone(), &authority, &headers)),
+            description: Arc::new(Description::new(connection, &authority, &headers)),
             caller: counts.caller(&headers),
             content: Content::of(&headers),
             came_as: (head.authority.clone(), head.common.clone()),
@@ -154,18 +168,21 @@ impl Meta {
         authority: &str,
         headers: Vec<(String, String)>,
         timeout_seconds: Option<f64>,
-        certificate_names: Vec<String>,
+        mut certificate_names: Vec<String>,
     ) -> PyResult<Self> {
-        let peer = Arc::new(Peer { address: peer, certificate_names, is_secure: false });
-        let mut kept = HeaderMap::with_capacity(headers.len());
+        let common_name = certificate_names.pop().unwrap_or_default();
+        let peer = Arc::new(Peer { address: peer, common_name, is_secure: false });
+        let mut kept = Vec::with_capacity(headers.len());
         for (name, value) in headers {
             let bad = |what: &str| PyValueError::new_err(format!("bad {what} of header {name:?}"));
             let bytes: Result<Vec<u8>, _> = value.chars().map(|char| u8::try_from(u32::from(char))).collect();
             let bytes = bytes.map_err(|_| bad("value"))?;
             let value = HeaderValue::from_bytes(&bytes).map_err(|_| bad("value"))?;
-            kept.append(HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad("name"))?, value);
+            kept.push((HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad("name"))?, value));
         }
-        Ok(Self { description: Arc::new(Description::new(peer, authority, &kept)), timeout_seconds })
+        kept.retain(|(name, _)| !is_per_call(name));
+        let description = Description { peer, authority: authority.to_owned(), headers: kept, _charge: None };
+        Ok(Self { description: Arc::new(description), timeout_seconds })
     }
 
     fn header(&self, name: &str) -> Option<String> {
@@ -194,8 +211,13 @@ impl Meta {
     }
 
     #[getter]
-    fn certificate_names(&self) -> Vec<String> {
-        self.description.peer.certificate_names.clone()
+    fn common_name(&self) -> &str {
+        &self.description.peer.common_name
+    }
+
+    #[getter]
+    fn certificate_names(&self) -> Vec<&str> {
+        Some(self.common_name()).filter(|name| !name.is_empty()).into_iter().collect()
     }
 
     #[getter]
@@ -204,12 +226,28 @@ impl Meta {
     }
 }
 
+/// The body of a plain HTTP request.
+pub enum Received {
+    Whole(Bytes),
+    /// It was dropped, because it had grown to this many bytes.
+    Cut(usize),
+}
+
+impl Received {
+    pub fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Whole(bytes) => bytes,
+            Self::Cut(_) => &[],
+        }
+    }
+}
+
 /// A plain HTTP request, whole.
 pub struct Request {
     pub method: String,
     pub target: String,
     pub headers: Vec<(HeaderName, HeaderValue)>,
-    pub body: Bytes,
+    pub body: Received,
 }
 
 #[pyclass(frozen, module = "pyetcd._native")]
@@ -243,7 +281,15 @@ impl HttpRequest {
 
     #[getter]
     fn body<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
-        PyBytes::new(py, &self.request.body)
+        PyBytes::new(py, self.request.body.bytes())
+    }
+
+    #[getter]
+    fn cut_bytes(&self) -> usize {
+        match self.request.body {
+            Received::Whole(_) => 0,
+            Received::Cut(bytes) => bytes,
+        }
     }
 }
 

@@ -26,24 +26,26 @@ mod links;
 mod meta;
 mod methods;
 mod outflow;
+mod panics;
 mod queues;
 mod raw;
 mod refusals;
 mod requests;
 mod revocation_file;
+mod seats;
 mod thread;
 mod tls;
 mod turn;
 
 pub use limits::Limits;
 pub use meta::{HttpRequest, HttpResponse, Meta};
-pub use queues::{CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, OPEN, REJECTED, RESPONSE, UNARY, WRITABLE};
+pub use queues::{CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, OPEN, PANICKED, REJECTED, RESPONSE, UNARY, WRITABLE};
 pub use tls::Tls;
 
 use std::net::IpAddr;
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,7 +55,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
 
 use crate::dial::{ClientTls, Proxies, Target};
-use crate::grpc::MESSAGE_HEADER_BYTES;
+use crate::grpc::{self, MESSAGE_HEADER_BYTES};
 use crate::wake::Wake;
 use backlog::Backlog;
 use body::{Body, SEND_MESSAGE_BYTES_MAX};
@@ -67,6 +69,7 @@ use methods::Methods;
 use queues::{Event, Payload, Queues};
 use refusals::Refusals;
 use requests::header_map;
+use seats::Seats;
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Server {
@@ -83,7 +86,8 @@ pub struct Server {
 
 impl Server {
     fn known(&self) -> MutexGuard<'_, KnownCalls> {
-        self.known.lock().expect("nobody panics while holding the calls")
+        // A panic leaves the table whole, and must not fail every later call.
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Append an event to `told`, unless it is obsolete.
@@ -101,7 +105,7 @@ impl Server {
             && event.timeout_seconds.zip(arrived).is_some_and(|(most, since)| since.elapsed().as_secs_f64() >= most);
         // Skip events of calls that Python has finished or never received.
         let is_news = begins && !is_late
-            || kind == REJECTED
+            || matches!(kind, REJECTED | PANICKED)
             || if event.ends { known.leave(id).is_some() } else { known.find(id).is_some() };
         if !is_news {
             return Ok(());
@@ -156,14 +160,22 @@ impl Server {
         }
         let bounds = counts::bounds(duration_bounds)?;
         let slow = limits::optional("slow_seconds", slow_seconds)?;
-        let refusals = Arc::<Refusals>::default();
+        let (refusals, seats) = (Arc::<Refusals>::default(), Seats::new(limits));
         let lane = |_| {
             let counts = Counts::new(methods.len(), bounds.clone(), caller_header.clone());
             Lane::new(Queues::new(wake.bell.clone(), limits), counts)
         };
         let lanes = Lanes::start((0..threads).map(lane).collect(), |lanes, number| {
             let methods = Methods::new(methods.clone());
-            thread::spawn(lanes, number, limits.clone(), methods, refusals.clone(), streamed_paths.clone())
+            thread::spawn(
+                lanes,
+                number,
+                limits.clone(),
+                methods,
+                refusals.clone(),
+                seats.clone(),
+                streamed_paths.clone(),
+            )
         })?;
         let proxies = Proxies::from_environment();
         Ok(Self { lanes, known: Mutex::default(), limits: limits.clone(), refusals, slow, local, proxies })
@@ -235,22 +247,30 @@ impl Server {
     }
 
     /// Finish unary calls with OK and this message. Dead calls are skipped. Returns which of them were slow.
+    /// An invalid body fails its call, and its error is raised once the others have left.
     fn reply_many(&self, replies: &Bound<'_, PyAny>) -> PyResult<Vec<Slow>> {
         let mut commands = Vec::new();
         let mut clock = SlowClock::new(self.slow);
         let mut known = self.known();
-        each(replies, |pair| {
+        let mut invalid = None;
+        let visited = each(replies, |pair| {
             let (call, body) = pair_of(pair)?;
             if let Some(known) = known.leave(call) {
                 clock.look(known);
-                commands.push(Command::Reply { call, body: Body::message(&body)? });
+                commands.push(match Body::message(&body) {
+                    Ok(body) => Command::Reply { call, body },
+                    Err(error) => {
+                        invalid = Some(error);
+                        Command::Finish { call, code: grpc::INTERNAL, message: "internal error: no message".into() }
+                    }
+                });
             }
             clock.at += 1;
             Ok(())
-        })?;
+        });
         drop(known);
         self.lanes.command_many(commands);
-        Ok(clock.slow)
+        visited.and(invalid.map_or(Ok(clock.slow), Err))
     }
 
     /// Finish calls with `(call, gRPC code, message)` and return the slow unary ones. For a dialled call, code 0 ends
@@ -356,10 +376,11 @@ impl Server {
         Ok(())
     }
 
-    /// Acknowledge `count` bytes of a streamed request body.
-    fn consumed(&self, call: u64, count: usize) {
+    /// Acknowledge `count` bytes of a streamed request body, of which Python still holds `kept` in all.
+    #[pyo3(signature = (call, count, kept = 0))]
+    fn consumed(&self, call: u64, count: usize, kept: usize) {
         if self.known().find(call).is_some() {
-            self.lanes.command(Command::Consumed { call, bytes: count });
+            self.lanes.command(Command::Consumed { call, bytes: count, kept });
         }
     }
 

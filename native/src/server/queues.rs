@@ -33,6 +33,8 @@ pub const RESPONSE: u8 = 7;
 pub const FAILED: u8 = 8;
 /// A rejected connection. This event has no call ID.
 pub const REJECTED: u8 = 9;
+/// The wire has survived a panic. This event has no call ID.
+pub const PANICKED: u8 = 10;
 
 const RING_AFTER: usize = 128;
 /// So many held commands are worth a wake-up: the wire then works beside the loop.
@@ -52,7 +54,7 @@ impl Payload {
         match self {
             Self::None => 0,
             Self::Bytes(bytes) => bytes.len(),
-            Self::Http(request) => request.body.len(),
+            Self::Http(request) => request.body.bytes().len(),
             Self::Response(response) => response.body.len(),
         }
     }

@@ -3,6 +3,7 @@
 //! The headers select a `Reader` for the body: unary gRPC, streaming gRPC or plain HTTP. Each DATA frame then goes to
 //! that reader. Most bodies fit into one frame.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -22,23 +23,49 @@ use super::http2::frames::Reason;
 use super::http2::head::Head;
 use super::http2::reader::{Opening, Plain, Reader, SharedBody};
 use super::inflow::Source;
-use super::meta::{Content, Slot};
+use super::meta::{memory_of, Content, Received, Slot};
 use super::outflow;
 use super::queues::{Event, Payload, MESSAGE, OPEN, UNARY};
 use super::turn;
 use crate::grpc::{self, Messages, Status};
+
+/// Smaller messages are not charged to the seat, which spares most calls that work.
+const CHARGED_BYTES_MIN: usize = 4 << 10;
+const TOO_MUCH: &str = "the requests of this connection hold too much memory";
 
 /// Where a request came in.
 pub struct Place<'a> {
     pub wire: &'a Rc<Wire>,
     pub connection: &'a Rc<Connection>,
     pub stream: u32,
+    /// The bytes that the connection has made us process in this turn.
+    pub work: &'a Cell<usize>,
 }
 
 impl Place<'_> {
+    fn note_work(&self, bytes: usize) {
+        self.work.set(self.work.get() + bytes);
+    }
+
     /// Answer with a status alone.
     fn fail(&self, http_status: StatusCode, code: u32, text: impl Into<String>) {
         self.connection.answer(|session| session.fail(self.stream, http_status, &Status::new(code, text)));
+    }
+
+    /// Whether the connection holds too much to be charged for this message.
+    fn lacks_room_for(&self, message: &[u8]) -> bool {
+        message.len() >= CHARGED_BYTES_MIN && self.connection.session().is_full()
+    }
+
+    fn charge(&self, call: u64, message_bytes: usize) {
+        if message_bytes >= CHARGED_BYTES_MIN {
+            self.wire.charge(call, message_bytes);
+        }
+    }
+
+    fn refuse_header(&self) {
+        self.wire.refusals.note("a malformed header", &self.connection.peer.address);
+        self.connection.answer(|session| session.reset(self.stream, Reason::Protocol));
     }
 
     /// Attach `reader` to the stream for the rest of the body.
@@ -54,17 +81,22 @@ impl Place<'_> {
 }
 
 /// Handle the headers of a new request. `ended` means that it has no body.
-pub fn begin(place: &Place<'_>, serves: Serves, head: &Head, ended: bool) {
-    let Place { wire, connection, stream } = *place;
+pub fn begin(place: &Place<'_>, serves: Serves, follows_grpc_go: bool, head: &Head, ended: bool) {
+    let Place { wire, connection, stream, .. } = *place;
     if head.is_too_large() {
         let (status, text) = (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "request header fields too large");
         let (status, headers, body) = outflow::plain(status, text);
         return connection.answer(|session| session.answer(stream, status, headers, body, &wire.queues));
     }
-    let Some(slot) = Slot::of(head, &connection.peer, &wire.counts, &mut connection.slot.borrow_mut()) else {
-        wire.refusals.note("a malformed header", &connection.peer.address);
-        return connection.answer(|session| session.reset(stream, Reason::Protocol));
-    };
+    wire.limits.trip(&head.path);
+    let Some(slot) = Slot::of(head, connection, &wire.counts) else { return place.refuse_header() };
+    // grpc-go's own server overlooks what net/http refuses, and gRPC clients rely on that.
+    if !follows_grpc_go || matches!(slot.content, Content::Other) {
+        if head.has_http1_header || ended && head.content_length.is_some_and(|length| length != 0) {
+            return place.refuse_header();
+        }
+        connection.session().expect_bytes(stream, head.content_length);
+    }
     let reader = match &slot.content {
         Content::Grpc { gzip } if serves.grpc => begin_grpc(place, head, *gzip, slot.clone()),
         Content::UnknownCoding(coding) if serves.grpc => {
@@ -128,11 +160,12 @@ fn begin_plain(place: &Place<'_>, head: &Head) -> Option<Reader> {
         place.connection.answer(|session| session.answer(place.stream, status, headers, body, &place.wire.queues));
         return None;
     };
-    let plain = Plain { parts, authority, whole: BytesMut::new() };
+    let head_bytes = head.path.len() + authority.len() + memory_of(&parts.headers);
+    let plain = Plain { parts, authority, head_bytes, whole: BytesMut::new() };
     if !place.wire.streams_body(&plain.parts) {
         return Some(Reader::Plain(Box::new(plain)));
     }
-    let call = plain.announce(place);
+    let call = plain.announce(place, Received::Whole(Bytes::new()));
     let body = SharedBody::default();
     let incoming = Incoming { body: body.clone(), connection: place.connection.clone(), stream: place.stream };
     place.wire.receive(call, incoming);
@@ -170,6 +203,7 @@ impl Opening {
             backlog: backlog.clone(),
             sink: Sink::H2,
         });
+        place.charge(call, payload.len());
         wire.queues.push(Event {
             kind,
             call,
@@ -186,9 +220,8 @@ impl Opening {
 }
 
 impl Plain {
-    fn announce(&self, place: &Place<'_>) -> u64 {
-        let (body, sink) = (Bytes::copy_from_slice(&self.whole), Sink::H2);
-        http1::announce(place.wire, place.connection, place.stream, &self.parts, &self.authority, body, sink)
+    fn announce(&self, place: &Place<'_>, body: Received) -> u64 {
+        http1::announce(place.wire, place.connection, place.stream, &self.parts, &self.authority, body, Sink::H2)
     }
 }
 
@@ -198,13 +231,18 @@ impl Reader {
         let goes_on = match &mut self {
             Self::Unary { messages, .. } => {
                 messages.feed_some(data);
-                match messages.next_message() {
+                let message = messages.next_message();
+                place.note_work(messages.take_inflated());
+                match message {
                     Ok(None) if ended => {
                         // These are grpc-go's texts for a truncated and a missing message.
                         let text = if messages.is_torn() { "unexpected EOF" } else { "EOF" };
                         return place.fail(StatusCode::OK, grpc::UNKNOWN, text);
                     }
                     Ok(None) => true,
+                    Ok(Some(message)) if place.lacks_room_for(&message) => {
+                        return place.fail(StatusCode::OK, grpc::RESOURCE_EXHAUSTED, TOO_MUCH);
+                    }
                     Ok(Some(message)) => {
                         let Self::Unary { opening, .. } = self else { unreachable!("matched above") };
                         opening.announce(place, UNARY, Payload::Bytes(message), None);
@@ -213,7 +251,11 @@ impl Reader {
                     Err(Status { code, message }) => return place.fail(StatusCode::OK, code, message),
                 }
             }
-            Self::Stream { call, method, messages } => read_stream(place.wire, *call, *method, messages, data, ended),
+            Self::Stream { call, method, messages } => {
+                let goes_on = read_stream(place, *call, *method, messages, data, ended);
+                place.note_work(messages.take_inflated());
+                goes_on
+            }
             Self::Plain(plain) => read_plain(place, plain, data, ended),
             Self::Parts(body) => {
                 body.borrow_mut().add(data, ended);
@@ -227,11 +269,17 @@ impl Reader {
 }
 
 /// Returns false if the stream was refused.
-fn read_stream(wire: &Rc<Wire>, call: u64, method: u32, messages: &mut Messages, data: &[u8], ended: bool) -> bool {
+fn read_stream(place: &Place<'_>, call: u64, method: u32, messages: &mut Messages, data: &[u8], ended: bool) -> bool {
+    let wire = place.wire;
     messages.feed_some(data);
     loop {
         match messages.next_message() {
+            Ok(Some(message)) if place.lacks_room_for(&message) => {
+                wire.refuse(call, Status::new(grpc::RESOURCE_EXHAUSTED, TOO_MUCH));
+                return false;
+            }
             Ok(Some(message)) => {
+                place.charge(call, message.len());
                 wire.counts.message(method, message.len());
                 wire.tell(MESSAGE, call, Payload::Bytes(message));
             }
@@ -254,14 +302,20 @@ fn read_stream(wire: &Rc<Wire>, call: u64, method: u32, messages: &mut Messages,
 
 /// Returns false if the body is too large.
 fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) -> bool {
-    if plain.whole.len() + data.len() > place.wire.limits.http_body_bytes {
+    let (limits, length) = (&place.wire.limits, plain.whole.len() + data.len());
+    if length > limits.http_body_bytes {
+        if limits.cuts_body(plain.parts.uri.path()) {
+            plain.announce(place, Received::Cut(length));
+            return false;
+        }
         let (status, headers, body) = outflow::plain(StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large");
         place.connection.answer(|session| session.answer(place.stream, status, headers, body, &place.wire.queues));
         return false;
     }
     plain.whole.extend_from_slice(data);
     if ended {
-        plain.announce(place);
+        let body = std::mem::take(&mut plain.whole).freeze();
+        plain.announce(place, Received::Whole(body));
     }
     true
 }
@@ -294,13 +348,13 @@ impl Source for Incoming {
 
 /// Validate and convert headers from Python.
 pub fn header_map(headers: Vec<(String, String)>) -> Result<HeaderMap, String> {
-    let mut map = HeaderMap::with_capacity(headers.len());
+    let mut map = HeaderMap::new();
     for (name, value) in headers {
         let parsed_name =
             http::HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("bad header name {name:?}"))?;
         let parsed =
             http::HeaderValue::from_str(&value).map_err(|_| format!("bad value of header {name}: {value:?}"))?;
-        map.append(parsed_name, parsed);
+        map.try_append(parsed_name, parsed).map_err(|_| "too many headers")?;
     }
     Ok(map)
 }

@@ -21,7 +21,8 @@ use super::lanes::Lane;
 use super::limits::Limits;
 use super::methods::Methods;
 use super::refusals::Refusals;
-use super::turn;
+use super::seats::Seats;
+use super::{panics, turn};
 
 /// Start the thread. It ends with a Shutdown command.
 pub fn spawn(
@@ -30,6 +31,7 @@ pub fn spawn(
     limits: Limits,
     methods: Methods,
     refusals: Arc<Refusals>,
+    seats: Arc<Seats>,
     streamed_paths: Vec<String>,
 ) -> std::io::Result<JoinHandle<()>> {
     // The queues hold a waker, and through it the runtime. A strong reference back would leak their descriptors.
@@ -43,7 +45,7 @@ pub fn spawn(
     });
     std::thread::Builder::new().name("pyetcd-wire".into()).spawn(move || {
         let runtime = builder.build_local(LocalOptions::default()).expect("the kernel grants an epoll descriptor");
-        let wire = Wire::new(lanes, lane, limits, methods, refusals, streamed_paths);
+        let wire = Wire::new(lanes, lane, limits, methods, refusals, seats, streamed_paths);
         runtime.block_on(run(&wire));
         // This drops every connection, and with it every call. A name that is still being looked up is not waited for.
         runtime.shutdown_background();
@@ -99,19 +101,37 @@ async fn run(wire: &Rc<Wire>) {
 
 /// Pass a command to its served or dialled call. Commands for listeners, connections and shutdown are returned.
 fn run_call_command(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Option<Command> {
-    let send = |call, body| if is_dialled(call) { dials.send(call, body) } else { wire.send(call, body) };
+    if let Command::Fanout { calls, body } = command {
+        for call in calls {
+            run_call_command(wire, dials, Command::Send { call, body: body.clone() });
+        }
+        return None;
+    }
+    let call = command.call();
+    panics::contain(&wire.queues, || carry_out(wire, dials, command)).unwrap_or_else(|| {
+        if is_dialled(call) {
+            dials.abort(wire, call);
+        } else {
+            wire.abort(call);
+        }
+        None
+    })
+}
+
+fn carry_out(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Option<Command> {
     match command {
         Command::Reply { call, body } => wire.reply(call, body),
         Command::Finish { call, code, .. } if is_dialled(call) => dials.finish(call, code),
         Command::Finish { call, code, message } => wire.finish(call, code, message),
-        Command::Send { call, body } => send(call, body),
-        Command::Fanout { calls, body } => calls.into_iter().for_each(|call| send(call, body.clone())),
+        Command::Send { call, body } if is_dialled(call) => dials.send(call, body),
+        Command::Send { call, body } => wire.send(call, body),
         Command::HttpReply { call, status, headers, body, end } => wire.http_reply(call, status, headers, body, end),
-        Command::Consumed { call, bytes } => wire.consumed(call, bytes),
+        Command::Consumed { call, bytes, kept } => wire.consumed(call, bytes, kept),
         Command::Dial(dial) => dials.begin(wire, *dial),
         Command::HangUp { call } if is_dialled(call) => dials.hang_up(call),
         Command::HangUp { call } => wire.hang_up(call),
-        other @ (Command::Open(_)
+        other @ (Command::Fanout { .. }
+        | Command::Open(_)
         | Command::Adopt(_)
         | Command::StopAccepting
         | Command::SayGoodbye

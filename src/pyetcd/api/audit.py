@@ -192,9 +192,8 @@ class Audit:
         user = self.names.of(meta)
         if user:
             line["user"] = user
-        certificates = meta.certificate_names
-        if certificates:
-            line["certificate"] = certificates[0]
+        if meta.common_name:
+            line["certificate"] = meta.common_name
         line["remote"] = meta.peer
         if is_json:
             line["via"] = "gateway"

@@ -9,8 +9,8 @@ Rules that hold here:
 * An **async** handler is a coroutine function with the same parameters that returns the body. Use it only for
   infrequent calls.
 * A **stream** method is a class (or function) called with `(call, meta)` at OPEN, which returns a `Stream`.
-* An exception in a handler fails only that call, with a clear status. A payload that cannot be decoded
-  (protobuf's DecodeError) gets grpc-go's error.
+* An exception in a handler fails only that call, with a clear status. So does a panic of the crate. Both are
+  reported to `Failures`. A payload that cannot be decoded (protobuf's DecodeError) gets grpc-go's error.
 * A request ends with its client. If the call ends while its proposal is still queued, the proposal is
   dropped.
 * Responses collect in the `Outbox` and leave in one `reply_many` at the end of the turn. The wire counts and
@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from functools import partial
 from typing import Final, Protocol
 
 from google.protobuf.message import DecodeError
@@ -32,6 +33,7 @@ from pyetcd._native import (
     HTTP,
     MESSAGE,
     OPEN,
+    PANICKED,
     REJECTED,
     UNARY,
     WRITABLE,
@@ -40,6 +42,7 @@ from pyetcd._native import (
     Meta,
     Server,
 )
+from pyetcd.api.failures import Failures
 from pyetcd.api.held_stream import HeldStream
 from pyetcd.api.local_calls import LocalCalls, Wire
 from pyetcd.logs.rejected import log_rejected
@@ -107,6 +110,7 @@ class Outbox:
         self.replies: list[tuple[int, Body]] = []
         self.on_slow: OnSlow = lambda event, body, seconds, code, message: None
         self.on_stream_end: OnStreamEnd | None = None
+        self.failures = Failures()
         self._loop = loop
         self._ends: list[tuple[int, int, str]] = []
         self._callbacks: list[Callable[[], object]] = []
@@ -134,7 +138,7 @@ class Outbox:
     def finish(self, call: int, code: int, message: str) -> None:
         """Finish a call or stream with a gRPC status. It gets no more events."""
         if self.streams.pop(call, None) is not None and self.on_stream_end is not None:
-            self.on_stream_end(call, code, message)
+            self.failures.contain(partial(self.on_stream_end, call, code, message))
         if call < 0:
             self.local.finish(call, code, message)
             return
@@ -151,7 +155,7 @@ class Outbox:
             _log.error("a request met data that has changed on disk", {"error": error})
             self.finish(call, errors.CORRUPT.code, errors.CORRUPT.message)
             return
-        _log.warn("request handler failed", {"error": repr(error)}, exc=error)
+        self.failures.note(error)
         self.finish(call, UNKNOWN, f"internal error: {type(error).__name__}")
 
     def _schedule(self) -> None:
@@ -163,17 +167,23 @@ class Outbox:
         if self._callbacks:
             callbacks, self._callbacks = self._callbacks, []
             for callback in callbacks:
-                callback()
+                try:
+                    callback()
+                except Exception as error:
+                    self.failures.note(error)
         if self._ends:
             self.server.hold()
         if self.replies:
             replies, self.replies = self.replies, []
-            for event, at, seconds in self._server.reply_many(replies):
-                self.on_slow(event, replies[at][1], seconds, OK, "")
+            try:
+                for event, at, seconds in self._server.reply_many(replies):
+                    self.on_slow(event, replies[at][1], seconds, OK, "")
+            except Exception as error:  # the replies have left nevertheless
+                self.failures.note(error)
         if self._ends:
             ends, self._ends = self._ends, []
             for event, at, seconds in self._server.finish_many(ends):
-                self.on_slow(event, None, seconds, ends[at][1], ends[at][2])
+                self.failures.contain(partial(self.on_slow, event, None, seconds, ends[at][1], ends[at][2]))
         self.server.end_turn()
 
 
@@ -236,7 +246,7 @@ class Dispatcher:
                         self._start(call, method, payload, meta)  # type: ignore[arg-type]
                 else:
                     self._other(kind, call, method, payload, meta)
-            except Exception as error:
+            except (Exception, asyncio.CancelledError) as error:
                 self._failed(kind, call, method, error)
         if self._ended:
             self._tell_ended()
@@ -244,7 +254,7 @@ class Dispatcher:
 
     def _tell_ended(self) -> None:
         ended, self._ended = self._ended, []
-        self._on_ended(set(ended))
+        self._outbox.failures.contain(partial(self._on_ended, set(ended)))
 
     def local(self, kind: int, call: int, name: str, payload: bytes | None, meta: Meta | None) -> None:
         """Handle one event of a local call, like one from the wire."""
@@ -330,11 +340,15 @@ class Dispatcher:
             return f"unknown method {method} for service {service}"
         return f"unknown service {service}"
 
-    def _failed(self, kind: int, call: int, method: int, error: Exception) -> None:
-        """Fail the call whose handler raised `error`."""
+    def _failed(self, kind: int, call: int, method: int, error: BaseException) -> None:
+        """Fail the call whose handler raised `error`. Cleaning up after it may fail too."""
+        failures = self._outbox.failures
         stream = self._streams.get(call)
         if stream is not None:
-            stream.on_cancel()
+            failures.contain(stream.on_cancel)
+        failures.contain(partial(self._finish_failed, kind, call, method, error))
+
+    def _finish_failed(self, kind: int, call: int, method: int, error: BaseException) -> None:
         if not isinstance(error, DecodeError):
             self._outbox.fail(call, error)
         elif kind == UNARY:
@@ -375,6 +389,9 @@ class Dispatcher:
         elif kind == REJECTED:
             assert isinstance(payload, bytes)
             log_rejected(_log, "client", payload)
+        elif kind == PANICKED:
+            assert isinstance(payload, bytes)
+            self._outbox.failures.note_panic(payload)
         else:
             assert kind == HTTP
             assert isinstance(payload, HttpRequest)
@@ -408,8 +425,11 @@ class Dispatcher:
         try:
             async with limit:
                 body = await handler(call, payload, meta)
-        except asyncio.CancelledError:
-            raise
+        except asyncio.CancelledError as error:
+            task = asyncio.current_task()
+            if task is None or task.cancelling():
+                raise
+            self._failed(UNARY, call, method, error)  # something that the handler awaited was cancelled
         except Exception as error:
             if limit.expired():
                 self._outbox.finish(call, DEADLINE_EXCEEDED_CODE, TOO_LATE)

@@ -7,20 +7,51 @@ fails to come up. They have their own wire, so scrapes and client requests never
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from pyetcd import logs
-from pyetcd._native import HTTP, REJECTED, HttpRequest, Limits, Server, Wake
+from pyetcd._native import HTTP, PANICKED, REJECTED, HttpRequest, Limits, Meta, Server, Wake
+from pyetcd.api.failures import Failures
 from pyetcd.api.http import HttpRoutes
 from pyetcd.api.http_health import HealthChecks, HealthSource
 from pyetcd.api.http_metrics import Scrapes
+from pyetcd.api.http_reply import Reply
 from pyetcd.listen import Entrance
 from pyetcd.logs.rejected import log_rejected
 
 EVENTS_PER_TURN = 64
 CONNECTIONS_MAX = 64
+HELD_BYTES_MAX = 64 << 20
 
 _log = logs.get("api")
+
+
+def metrics_server(wake: Wake) -> Server:
+    """Make the wire for a member's or a proxy's metrics addresses."""
+    return Server(
+        wake, [], Limits(connections=CONNECTIONS_MAX, calls_make_way=True, held_bytes=HELD_BYTES_MAX)
+    )
+
+
+def handle_events(server: Server, http: Callable[[int, HttpRequest, Meta], None], failures: Failures) -> bool:
+    """Handle one batch of that wire's events. Return whether more may be waiting."""
+    events = server.drain(EVENTS_PER_TURN)
+    for kind, call, _, payload, meta in events:
+        if kind == HTTP:
+            assert isinstance(payload, HttpRequest)
+            assert meta is not None
+            try:
+                http(call, payload, meta)
+            except Exception as error:
+                failures.note(error)
+                server.http_reply(call, *Reply.error(500, "Internal Server Error"))
+        elif kind == REJECTED:
+            assert isinstance(payload, bytes)
+            log_rejected(_log, "client", payload)
+        elif kind == PANICKED:
+            assert isinstance(payload, bytes)
+            failures.note_panic(payload)
+    return len(events) == EVENTS_PER_TURN
 
 
 class MetricsPort:
@@ -31,11 +62,13 @@ class MetricsPort:
         member: HealthSource,
         checks: HealthChecks,
         scrapes: Scrapes,
+        failures: Failures,
         loop: asyncio.AbstractEventLoop,
     ) -> None:
         self._loop = loop
+        self._failures = failures
         self._wake = Wake()
-        self._server = Server(self._wake, [], Limits(connections=CONNECTIONS_MAX))
+        self._server = metrics_server(self._wake)
         self._http = HttpRoutes(self._server, member, checks, scrapes)
 
     def listen(self, entrances: Sequence[Entrance]) -> None:
@@ -47,16 +80,7 @@ class MetricsPort:
 
     def _turn(self) -> None:
         self._wake.clear()
-        events = self._server.drain(EVENTS_PER_TURN)
-        for kind, call, _, payload, meta in events:
-            if kind == HTTP:
-                assert isinstance(payload, HttpRequest)
-                assert meta is not None
-                self._http.handle(call, payload, meta)
-            elif kind == REJECTED:
-                assert isinstance(payload, bytes)
-                log_rejected(_log, "client", payload)
-        if len(events) == EVENTS_PER_TURN:
+        if handle_events(self._server, self._http.handle, self._failures):
             self._loop.call_soon(self._turn)
 
     async def close(self) -> None:

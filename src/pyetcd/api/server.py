@@ -23,7 +23,7 @@ from pyetcd.api.election import Election
 from pyetcd.api.entrances import Entrances, log_serving
 from pyetcd.api.gateway.exchanges import Parts
 from pyetcd.api.gateway.gateway import Gateway
-from pyetcd.api.gateway.paths import STREAMED
+from pyetcd.api.gateway.paths import PREFIXES, STREAMED
 from pyetcd.api.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
 from pyetcd.api.health import Health
 from pyetcd.api.http import Access, HttpRoutes
@@ -128,6 +128,7 @@ class ClientServer:
         self._metrics_port: MetricsPort | None = None
         self._http: HttpRoutes = self._plain_http(registry, metrics)
         self._count_calls(registry, metrics)
+        outbox.failures.export(registry)
         self._refusals = Refusals(registry, self._server.refusals, loop)
         self._entrances: Sequence[Entrance] = ()
         self._serving = False
@@ -220,7 +221,7 @@ class ClientServer:
         if config.listen_metrics_urls:
             from pyetcd.api.metrics_port import MetricsPort
 
-            self._metrics_port = MetricsPort(member, checks, scrapes, loop)
+            self._metrics_port = MetricsPort(member, checks, scrapes, outbox.failures, loop)
         access = Access(frozenset(config.cors), frozenset(config.host_whitelist))
         gateway = None
         if config.enable_grpc_gateway:
@@ -328,4 +329,6 @@ def _limits(config: ServerConfig, connections: int) -> Limits:
         stream_backlog_bytes=STREAM_BACKLOG_BYTES,
         header_bytes=HEADER_BYTES,
         connections=connections,
+        http_rules_over_tls=True,
+        cut_prefixes=PREFIXES if config.enable_grpc_gateway else (),
     )

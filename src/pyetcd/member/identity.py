@@ -72,7 +72,7 @@ class Identity:
     def _named_by_certificate(self, meta: Meta) -> Caller | None:
         if not self._trusts_certificates:
             return None
-        names = meta.certificate_names
-        if not names or meta.header(GATEWAY) is not None:
+        name = meta.common_name
+        if not name or meta.header(GATEWAY) is not None:
             return None
-        return Caller(names[0], self._auth.revision)
+        return Caller(name, self._auth.revision)

@@ -19,6 +19,7 @@ from pyetcd._native import (
     HTTP,
     MESSAGE,
     OPEN,
+    PANICKED,
     REJECTED,
     UNARY,
     WRITABLE,
@@ -159,6 +160,9 @@ class Front:
         elif kind == REJECTED:
             assert isinstance(payload, bytes)
             log_rejected(_log, "client", payload)
+        elif kind == PANICKED:
+            assert isinstance(payload, bytes)
+            self._outbox.failures.note_panic(payload)
         elif kind == HTTP:
             assert isinstance(payload, HttpRequest)
             assert meta is not None
@@ -169,7 +173,7 @@ class Front:
     def _drop_stream(self, call: int) -> None:
         stream = self._outbox.streams.pop(call, None)
         if stream is not None:
-            stream.on_cancel()
+            self._outbox.failures.contain(stream.on_cancel)
 
     def _undecodable(self, kind: int, call: int, method: int, error: DecodeError) -> None:
         self._drop_stream(call)

@@ -16,6 +16,7 @@ from urllib.parse import unquote
 
 from pyetcd import logs
 from pyetcd._native import ClientTls, HttpRequest, HttpResponse, Meta, Server
+from pyetcd.api.failures import Failures
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_profiles import PREFIX, Profiles
 from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, Reply
@@ -118,6 +119,7 @@ class Routes:
         *,
         profiles: bool,
         fetch_securely: bool,
+        failures: Failures,
     ) -> None:
         self._server = server
         self._loop = loop
@@ -128,6 +130,7 @@ class Routes:
         self._tls = tls
         self._profiles = Profiles() if profiles else None
         self._fetch_securely = fetch_securely
+        self._failures = failures
         self._fetches: dict[int, asyncio.Future[HttpResponse | None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -203,7 +206,7 @@ class Routes:
         try:
             reply = await answer
         except Exception as error:
-            _log.warn("HTTP handler failed", {"error": repr(error)}, exc=error)
+            self._failures.note(error)
             reply = Reply.error(500, "Internal Server Error")
         self._send(server, call, reply)
 

@@ -9,13 +9,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from pyetcd import logs
-from pyetcd._native import HTTP, ClientTls, HttpRequest, Limits, Server, Wake
+from pyetcd._native import ClientTls, Limits, Server, Wake
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.grpc_metrics import CALLER_HEADER, GrpcMetrics
 from pyetcd.api.http_metrics import Scrapes
+from pyetcd.api.metrics_port import handle_events, metrics_server
 from pyetcd.listen import Entrance
 from pyetcd.metrics import Registry
 from pyetcd.proto.errors import EtcdError
@@ -43,7 +45,6 @@ from pyetcd.proxy.watch_news import News
 RECEIVED_BYTES_MAX: Final = 4 << 20  # grpc-go's default limit for a client's message
 STREAM_BACKLOG_BYTES: Final = 1 << 20
 RETRY_SECONDS: Final = 1.0
-METRICS_CONNECTIONS_MAX: Final = 64
 MAX_INT32: Final = (1 << 31) - 1
 
 _log = logs.get("grpcproxy")
@@ -129,6 +130,7 @@ class GrpcProxy:
             tls,
             profiles=config.profiles,
             fetch_securely=is_secure,
+            failures=self._outbox.failures,
         )
         self._metrics_server: Server | None = None
         self._metrics_wake = Wake()
@@ -142,8 +144,7 @@ class GrpcProxy:
         for entrance in entrances:
             entrance.open(self._server)
         if metrics:
-            limits = Limits(connections=METRICS_CONNECTIONS_MAX)
-            self._metrics_server = Server(self._metrics_wake, [], limits)
+            self._metrics_server = metrics_server(self._metrics_wake)
             for entrance in metrics:
                 entrance.open(self._metrics_server)
             self._loop.add_reader(self._metrics_wake.fileno(), self._metrics_turn)
@@ -241,6 +242,7 @@ class GrpcProxy:
             self._wake, Front.methods(unary_names, stream_names), self._limits, caller_header=CALLER_HEADER
         )
         outbox = self._outbox = Outbox(self._server, self._loop)
+        outbox.failures.export(registry)
         upstream, config = self._upstream, self._config
         service = KvService(self._kv, self._cache)
         unary: Mapping[str, Unary] = {
@@ -310,11 +312,9 @@ class GrpcProxy:
     def _metrics_turn(self) -> None:
         assert self._metrics_server is not None
         self._metrics_wake.clear()
-        for kind, call, _, payload, meta in self._metrics_server.drain(512):
-            if kind == HTTP:
-                assert isinstance(payload, HttpRequest)
-                assert meta is not None
-                self._routes.handle(call, payload, meta, self._metrics_server)
+        http = partial(self._routes.handle, server=self._metrics_server)
+        if handle_events(self._metrics_server, http, self._outbox.failures):
+            self._loop.call_soon(self._metrics_turn)
 
 
 SOURCES: Final = ("/etcdserverpb.Maintenance/Snapshot", "/v3electionpb.Election/Observe")

@@ -19,12 +19,16 @@ use crate::grpc::{percent_encode, Status};
 use crate::server::backlog::Backlog;
 use crate::server::body::Body;
 use crate::server::queues::Queues;
+use crate::server::seats::Charge;
 use crate::server::turn;
 
 /// When the write buffer holds this much, responses wait in their flows.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// The largest frame we send, even if the client allows more.
 const FRAME_BYTES_MAX: usize = 64 << 10;
+/// An unsent plain response is charged to the seat, because anybody may ask for one. Those above this size are data for
+/// a client with a right to it, and must not cost it its connection.
+const CHARGED_BYTES_MAX: usize = 1 << 20;
 /// The WINDOW_UPDATE frames that each DATA frame of ours adds to the client's budget.
 const UPDATES_PER_FRAME: u32 = 4;
 
@@ -90,9 +94,13 @@ impl Session {
         if is_whole {
             return self.finish(id);
         }
+        let charged = body.len().min(CHARGED_BYTES_MAX);
         self.begin_flow(id, 0, None);
         self.push(id, body, queues);
         self.end(id, End::Data, queues);
+        if let Some(flow) = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut()) {
+            flow.charge = Some(Charge::new(&self.seat, charged));
+        }
     }
 
     /// Send more of an answer, or queue it.

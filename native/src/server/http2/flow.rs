@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::grpc::Status;
 use crate::server::backlog::Backlog;
 use crate::server::body::Body;
+use crate::server::seats::Charge;
 
 /// How an answer ends once all of it is sent.
 pub enum End {
@@ -28,6 +29,7 @@ pub struct Flow {
     /// The call that gets the WRITABLE event.
     pub call: u64,
     pub backlog: Option<Arc<Backlog>>,
+    pub charge: Option<Charge>,
 }
 
 impl Flow {

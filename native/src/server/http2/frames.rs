@@ -86,6 +86,16 @@ impl<'a> Frame<'a> {
         Ok(content)
     }
 
+    /// Whether this PRIORITY or HEADERS frame makes its stream depend on itself.
+    pub fn depends_on_itself(&self) -> bool {
+        let priority = match self.kind {
+            PRIORITY => Some(self.payload),
+            HEADERS if self.has(PRIORITIZED) => self.payload.get(usize::from(self.has(PADDED))..),
+            _ => None,
+        };
+        priority.and_then(<[u8]>::first_chunk).is_some_and(|on| u32::from_be_bytes(*on) & 0x7fff_ffff == self.stream)
+    }
+
     /// The payload as a 31-bit number.
     pub fn number(&self) -> Result<u32, Fault> {
         let number =

@@ -3,11 +3,15 @@
 //! Requests on a connection usually differ only in their per-call headers. All other headers are stored in one byte
 //! string, so a single comparison shows whether they match those of the previous request (see `meta`).
 
-use http::header::{HeaderMap, HeaderName, HeaderValue, CONNECTION, CONTENT_LENGTH};
+use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 use super::hpack::ENTRY_BYTES;
 
-const GRPC_TIMEOUT: &[u8] = b"grpc-timeout";
+/// The bits of `Head::pseudos`.
+const METHOD: u8 = 1;
+const PATH: u8 = 2;
+const AUTHORITY: u8 = 4;
+const SCHEME: u8 = 8;
 
 #[derive(Default)]
 pub struct Head {
@@ -19,8 +23,14 @@ pub struct Head {
     /// The per-call headers, in the same format.
     own: Vec<u8>,
     pub timeout: Option<Vec<u8>>,
-    has_scheme: bool,
-    size: usize,
+    /// One that is invalid, or differs from an earlier one, is `u64::MAX`: no body has that length.
+    pub content_length: Option<u64>,
+    /// A header concerns the connection, which HTTP/2 forbids.
+    pub has_http1_header: bool,
+    /// The pseudo-headers seen.
+    pseudos: u8,
+    /// The size of the headers, as HPACK counts it.
+    pub size: usize,
     size_max: usize,
     /// The headers break a rule of HTTP/2.
     is_malformed: bool,
@@ -32,7 +42,8 @@ impl Head {
         for part in [&mut self.method, &mut self.path, &mut self.authority, &mut self.common, &mut self.own] {
             part.clear();
         }
-        (self.timeout, self.has_scheme, self.size, self.is_malformed) = (None, false, 0, false);
+        (self.timeout, self.content_length, self.has_http1_header) = (None, None, false);
+        (self.pseudos, self.size, self.is_malformed) = (0, 0, false);
         self.size_max = size_max;
     }
 
@@ -46,11 +57,20 @@ impl Head {
             self.is_malformed |= !self.common.is_empty() || !self.own.is_empty() || !self.add_pseudo(name, value);
             return;
         }
-        let is_own = name == GRPC_TIMEOUT || name == CONTENT_LENGTH.as_str().as_bytes();
-        if name == GRPC_TIMEOUT && self.timeout.is_none() {
-            self.timeout = Some(value.to_vec());
+        match name {
+            b"grpc-timeout" if self.timeout.is_none() => self.timeout = Some(value.to_vec()),
+            b"content-length" => {
+                let digits = std::str::from_utf8(value).ok().filter(|digits| !digits.starts_with('+'));
+                let length = digits.and_then(|digits| digits.parse().ok());
+                let agrees = |length: &u64| self.content_length.is_none_or(|earlier| earlier == *length);
+                self.content_length = Some(length.filter(agrees).unwrap_or(u64::MAX));
+            }
+            b"connection" => self.is_malformed = true,
+            b"te" => self.has_http1_header |= !matches!(value, b"trailers" | b""),
+            b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => self.has_http1_header = true,
+            _ => {}
         }
-        self.is_malformed |= name == CONNECTION.as_str().as_bytes();
+        let is_own = matches!(name, b"grpc-timeout" | b"content-length");
         let list = if is_own { &mut self.own } else { &mut self.common };
         for length in [name.len(), value.len()] {
             list.extend_from_slice(&length.to_ne_bytes());
@@ -59,31 +79,35 @@ impl Head {
         list.extend_from_slice(value);
     }
 
-    /// Returns false for an unknown or repeated pseudo-header.
+    /// Returns false for an unknown, repeated or invalid pseudo-header.
     fn add_pseudo(&mut self, name: &[u8], value: &[u8]) -> bool {
-        let part = match name {
-            b":method" => &mut self.method,
-            b":path" => &mut self.path,
-            b":authority" => &mut self.authority,
-            b":scheme" => return !std::mem::replace(&mut self.has_scheme, true),
+        let (bit, part) = match name {
+            b":method" => (METHOD, Some(&mut self.method)),
+            b":path" => (PATH, Some(&mut self.path)),
+            b":authority" => (AUTHORITY, Some(&mut self.authority)),
+            b":scheme" => (SCHEME, None),
             _ => return false,
         };
-        let is_first = part.is_empty();
-        part.extend_from_slice(value);
-        is_first
+        if let Some(part) = part {
+            part.extend_from_slice(value);
+        }
+        let is_first = self.pseudos & bit == 0;
+        self.pseudos |= bit;
+        // Without an early exit, the compiler checks many bytes at a time.
+        is_first && !value.iter().fold(false, |found, byte| found | (byte.is_ascii_control() & (*byte != b'\t')))
     }
 
     pub fn is_too_large(&self) -> bool {
         self.size > self.size_max
     }
 
-    /// Trailers have neither a method nor a path.
+    /// Trailers have no pseudo-headers.
     pub fn is_trailers(&self) -> bool {
-        self.method.is_empty() && self.path.is_empty()
+        self.pseudos == 0
     }
 
     pub fn is_request(&self) -> bool {
-        !self.is_malformed && self.has_scheme && !self.method.is_empty() && !self.path.is_empty()
+        !self.is_malformed && self.pseudos & SCHEME != 0 && !self.method.is_empty() && !self.path.is_empty()
     }
 
     /// All headers except the per-call ones, or None if one is invalid.

@@ -16,7 +16,7 @@ pub mod session;
 
 pub use frames::PREFACE;
 
-use std::cell::{RefCell, RefMut};
+use std::cell::{Cell, RefCell, RefMut};
 use std::future::{poll_fn, Future};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -29,13 +29,15 @@ use super::calls::Wire;
 use super::connection::Connection;
 use super::door::Serves;
 use super::io::{linger, Core, READ_BYTES};
+use super::panics;
 use super::requests::{self, Place};
 use frames::{Fault, Frame, Reason, HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use head::Head;
 use session::{News, Session};
 
-/// The bytes one connection may read before it yields to the others.
+/// The bytes one connection may read before it yields to the others, and the bytes that it may make us decompress.
 const READ_BYTES_PER_TURN: usize = 256 << 10;
+const WORK_BYTES_PER_TURN: usize = 2 << 20;
 /// Reading stops at this many unwritten bytes, because the client is not reading its responses.
 const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
 /// The excess pings we tolerate, and how often a client without calls may ping. Both values are grpc-go's.
@@ -70,6 +72,10 @@ struct Driver {
     wire: Rc<Wire>,
     connection: Rc<Connection>,
     serves: Serves,
+    /// Go would serve this connection with grpc-go's own server. Its net/http has no keepalive rules, and is stricter.
+    follows_grpc_go: bool,
+    /// The bytes of headers and messages that were decompressed in this turn.
+    work: Cell<usize>,
     ping_sent: Option<Instant>,
     started: Instant,
     timer: Pin<Box<Sleep>>,
@@ -83,11 +89,14 @@ struct Driver {
 /// Serve one connection whose first bytes were the HTTP/2 preface, to its end.
 pub async fn serve(wire: Rc<Wire>, core: Core, connection: Rc<Connection>, serves: Serves) {
     let now = Instant::now();
-    connection.begin_session(Session::new(core, &wire.limits));
+    connection.begin_session(Session::new(core, &wire.limits, &connection.seat));
+    let follows_grpc_go = serves.grpc && !(wire.limits.http_rules_over_tls && serves.http && connection.peer.is_secure);
     let mut driver = Driver {
         wire,
         connection: connection.clone(),
         serves,
+        follows_grpc_go,
+        work: Cell::new(0),
         ping_sent: None,
         started: now,
         timer: Box::pin(sleep_until(now)),
@@ -98,7 +107,9 @@ pub async fn serve(wire: Rc<Wire>, core: Core, connection: Rc<Connection>, serve
     };
     poll_fn(|cx| driver.poll(cx)).await;
     drop(driver);
-    linger(|cx| connection.session().core.poll_goodbye(cx)).await;
+    if !connection.hung_up.get() {
+        linger(|cx| connection.session().core.poll_goodbye(cx)).await;
+    }
 }
 
 impl Driver {
@@ -107,6 +118,9 @@ impl Driver {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.connection.hung_up.get() {
+            return Poll::Ready(());
+        }
         if self.connection.stopping.get() && self.farewell.is_none() {
             let now = Instant::now();
             (self.farewell, self.farewell_ends) = (Some(now + FAREWELL), now + FAREWELL_MAX);
@@ -117,7 +131,8 @@ impl Driver {
             self.wire.refusals.note(fault.1, &self.connection.peer.address);
             self.session().give_up(fault);
         }
-        over = over.map(|over| over | self.write(cx));
+        over = over.map(|over| over | (self.connection.hung_up.get() || self.write(cx)));
+        self.session().account();
         if over != Ok(false) || self.poll_timer(cx) {
             // `poll_goodbye` flushes the remaining output.
             return Poll::Ready(());
@@ -137,7 +152,8 @@ impl Driver {
 
     fn read_at(&mut self, desk: &mut Desk, cx: &mut Context<'_>) -> Result<bool, Fault> {
         let mut turn_bytes = 0;
-        while turn_bytes < READ_BYTES_PER_TURN {
+        self.work.set(0);
+        while turn_bytes < READ_BYTES_PER_TURN && self.work.get() < WORK_BYTES_PER_TURN {
             if !self.wire.has_room(cx.waker()) || self.session().core.unwritten_bytes() >= UNWRITTEN_BYTES_MAX {
                 return Ok(false);
             }
@@ -154,21 +170,25 @@ impl Driver {
         Ok(false)
     }
 
-    /// Handle complete frames while the event queue has room. Returns the number of bytes consumed.
+    /// Handle complete frames while the turn lasts and the event queue has room. Returns the number of bytes consumed.
     fn frames(&mut self, input: &[u8], head: &mut Head, cx: &mut Context<'_>) -> Result<usize, Fault> {
         let mut at = 0;
         while let Some(frame) = Frame::cut(&input[at..])? {
-            if !self.wire.has_room(cx.waker()) {
+            if self.work.get() >= WORK_BYTES_PER_TURN || !self.wire.has_room(cx.waker()) {
                 self.session().core.has_whole = true;
                 break;
             }
             at += HEADER_BYTES + frame.payload.len();
             let news = self.session().frame(&frame, head)?;
-            let place = |stream| Place { wire: &self.wire, connection: &self.connection, stream };
             match news {
                 News::Nothing => {}
-                News::Request { stream, ended } => requests::begin(&place(stream), self.serves, head, ended),
-                News::Body { stream, reader: Some(reader), data, ended } => reader.read(&place(stream), data, ended),
+                News::Request { stream, ended } => {
+                    self.work.set(self.work.get() + head.size.min(self.wire.limits.header_bytes as usize));
+                    self.serve(stream, |place| requests::begin(place, self.serves, self.follows_grpc_go, head, ended));
+                }
+                News::Body { stream, reader: Some(reader), data, ended } => {
+                    self.serve(stream, |place| reader.read(place, data, ended));
+                }
                 News::Body { .. } => {}
                 News::Gone { stream, refused } => {
                     if let Some(why) = refused {
@@ -182,6 +202,17 @@ impl Driver {
             }
         }
         Ok(at)
+    }
+
+    /// Work on one request. A panic ends only that.
+    fn serve(&self, stream: u32, work: impl FnOnce(&Place<'_>)) {
+        let place = Place { wire: &self.wire, connection: &self.connection, stream, work: &self.work };
+        if panics::contain(&self.wire.queues, || work(&place)).is_none() {
+            if let Some(call) = self.connection.call_of(stream) {
+                self.wire.cancel(call);
+            }
+            self.connection.abort(stream);
+        }
     }
 
     /// Flush the output and the waiting streams. Returns true if the connection has failed or finished shutting down.
@@ -206,7 +237,9 @@ impl Driver {
 
     /// grpc-go's keepalive enforcement.
     fn note_ping(&mut self) -> Result<(), Fault> {
-        let Some(min_time) = self.wire.limits.keepalive_min_time else { return Ok(()) };
+        let Some(min_time) = self.wire.limits.keepalive_min_time.filter(|_| self.follows_grpc_go) else {
+            return Ok(());
+        };
         let now = self.session().core.last_read;
         let last = self.last_ping.replace(now);
         if std::mem::take(&mut self.session().spoke) {
@@ -287,12 +320,16 @@ impl Driver {
         let headers = session.unfinished_since(self.started).and_then(|since| Some(since + limits.header_timeout?));
         let ping = match self.ping_sent {
             Some(sent) => Some(sent + limits.keepalive_timeout),
-            None => limits.keepalive_interval.map(|interval| last_read + interval),
+            None => self.keepalive_interval().map(|interval| last_read + interval),
         };
         [headers, ping, self.farewell, session.patience(), session.pings.deadline()].into_iter().flatten().min()
     }
 
+    fn keepalive_interval(&self) -> Option<Duration> {
+        self.wire.limits.keepalive_interval.filter(|_| self.follows_grpc_go)
+    }
+
     fn is_quiet_too_long(&self, now: Instant) -> bool {
-        self.wire.limits.keepalive_interval.is_some_and(|interval| now >= self.session().core.last_read + interval)
+        self.keepalive_interval().is_some_and(|interval| now >= self.session().core.last_read + interval)
     }
 }

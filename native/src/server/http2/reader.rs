@@ -36,13 +36,12 @@ impl Reader {
         matches!(self, Self::Parts(_))
     }
 
-    /// The size of the incomplete message that the reader holds.
+    /// The size of the incomplete request or message that the reader holds. A `Slot` has a charge of its own.
     pub fn held_bytes(&self) -> usize {
         match self {
             Self::Unary { messages, .. } | Self::Stream { messages, .. } => messages.held_bytes(),
-            Self::Plain(plain) => plain.whole.len(),
-            // The client's window bounds it.
-            Self::Parts(_) => 0,
+            Self::Plain(plain) => plain.head_bytes + plain.whole.len(),
+            Self::Parts(body) => body.borrow().data.len(),
         }
     }
 }
@@ -58,6 +57,8 @@ pub struct Opening {
 pub struct Plain {
     pub parts: Parts,
     pub authority: String,
+    /// The memory that both take.
+    pub head_bytes: usize,
     pub whole: BytesMut,
 }
 

@@ -4,12 +4,14 @@
 //! explains why we do not use a library.
 //!
 //! Rules that hold here:
-//! * Buffered input is bounded: one header block, and at most one incomplete message for each stream.
+//! * Buffered input is bounded: one header block, and at most one incomplete message for each stream. All of it is
+//!   charged to the connection's seat.
 //! * Received bytes return to the connection's window at once, so no stream blocks the others. They return to the
 //!   stream's window when its reader has taken them.
 //! * Unproductive frames and rapid resets are charged to a `Budget`.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustc_hash::FxHashMap;
@@ -24,6 +26,7 @@ use super::pings::Pings;
 use super::reader::Reader;
 use crate::server::io::Core;
 use crate::server::limits::Limits;
+use crate::server::seats::{Charge, Seat};
 
 /// Our receive windows for one stream and for the connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -33,8 +36,12 @@ const USUAL_WINDOW_BYTES: u32 = 65_535;
 const WINDOW_BYTES_MAX: i64 = (1 << 31) - 1;
 /// The limit on concurrent streams if none is configured. No honest client needs as many.
 const STREAMS_MAX: usize = 200_000;
-/// The total size of incomplete messages on one connection.
-const HELD_BYTES_MAX: usize = 256 << 20;
+/// What an open stream is charged, and the steps in which the session's charge changes. Most requests cause none.
+const STREAM_BYTES: usize = 1 << 10;
+const CHARGE_STEP_BYTES: usize = 16 << 10;
+/// A header block may decode to this many bytes, plus so many for each of its own. Referring to every entry of HPACK's
+/// tables takes far less, and so does the shortest literal header. Only many references to one entry exceed it.
+const DECODED_BYTES: (usize, usize) = (64 << 10, 12);
 /// Limits on unsent responses. Above the first, new requests are refused. Above the second, the connection ends if
 /// nothing could be sent for `STALLED_MAX`.
 const UNSENT_BYTES_MAX: usize = 1 << 30;
@@ -53,6 +60,9 @@ const HASTE: Duration = Duration::from_secs(1);
 /// The payloads of our keepalive ping and of the ping that follows GOAWAY.
 const PING_ALIVE: [u8; 8] = *b"alive???";
 const PING_GOODBYE: [u8; 8] = *b"goodbye!";
+
+const SELF_DEPENDENT: Fault = Fault(Reason::Protocol, "a stream that depends on itself");
+const WRONG_LENGTH: Fault = Fault(Reason::Protocol, "a body that contradicts its content-length");
 
 /// Identifiers of SETTINGS, section 6.5.2.
 mod setting {
@@ -98,6 +108,8 @@ pub struct Stream {
     unreturned: u32,
     /// The size of the incomplete message in the reader.
     held_bytes: usize,
+    /// The rest of the body according to its `content-length`, if that is checked.
+    expected_bytes: Option<u64>,
     began: Instant,
     /// Our send window, relative to `Session::initial_window`.
     pub credit: i64,
@@ -106,6 +118,15 @@ pub struct Stream {
     pub is_bodiless: bool,
     /// The unsent part of the response.
     pub flow: Option<Box<Flow>>,
+}
+
+impl Stream {
+    /// Count a piece of the body. Returns false if it contradicts the announced length.
+    fn expects(&mut self, bytes: usize, ended: bool) -> bool {
+        let Some(expected) = self.expected_bytes else { return true };
+        self.expected_bytes = expected.checked_sub(bytes as u64);
+        self.expected_bytes.is_some_and(|rest| rest == 0 || !ended)
+    }
 }
 
 /// An incomplete header block.
@@ -131,6 +152,8 @@ pub struct Session {
     pub unsent_bytes: usize,
     pub last_sent: Instant,
     held_bytes: usize,
+    pub seat: Arc<Seat>,
+    charge: Charge,
     /// We have sent headers or data since the client's last ping.
     pub spoke: bool,
     pub pings: Pings,
@@ -150,7 +173,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(core: Core, limits: &Limits) -> Self {
+    pub fn new(core: Core, limits: &Limits, seat: &Arc<Seat>) -> Self {
         let now = core.last_read;
         let (idle, hasty) = (IDLE_FRAMES, HASTY_RESETS);
         let mut session = Self {
@@ -164,6 +187,8 @@ impl Session {
             unsent_bytes: 0,
             last_sent: now,
             held_bytes: 0,
+            seat: seat.clone(),
+            charge: Charge::new(seat, 0),
             spoke: false,
             pings: Pings::default(),
             decoder: Decoder::new(),
@@ -268,6 +293,7 @@ impl Session {
             frames::GOAWAY if frame.stream != 0 => return Err(Fault(Reason::Protocol, "GOAWAY on a stream")),
             frames::PRIORITY if frame.stream == 0 => return Err(Fault(Reason::Protocol, "PRIORITY on no stream")),
             frames::PRIORITY if frame.payload.len() != 5 => return Err(Fault(Reason::FrameSize, "PRIORITY")),
+            frames::PRIORITY if frame.depends_on_itself() => return Err(SELF_DEPENDENT),
             // Frames that we do not know must be ignored.
             _ => {}
         }
@@ -318,15 +344,34 @@ impl Session {
     /// Attach a reader for the rest of a body. If the connection buffers too much, reset the stream and return false.
     pub fn read_on(&mut self, id: u32, reader: Reader) -> bool {
         let held = reader.held_bytes();
-        if self.held_bytes + held > HELD_BYTES_MAX {
-            self.reset(id, Reason::EnhanceYourCalm);
-            return false;
-        }
         if let Some(stream) = self.streams.get_mut(&id) {
             (stream.held_bytes, stream.reader) = (held, Some(reader));
             self.held_bytes += held;
         }
+        if held > 0 && self.is_full() {
+            self.reset(id, Reason::EnhanceYourCalm);
+            return false;
+        }
         true
+    }
+
+    /// Reset the stream later if its body does not have this length.
+    pub fn expect_bytes(&mut self, id: u32, length: Option<u64>) {
+        if let Some(stream) = length.and_then(|_| self.streams.get_mut(&id)) {
+            stream.expected_bytes = length;
+        }
+    }
+
+    /// Charge the seat with what the session holds now.
+    pub fn account(&mut self) {
+        let block = self.block.as_ref().map_or(0, |block| block.bytes.len());
+        let bytes = self.held_bytes + self.streams.len() * STREAM_BYTES + block;
+        self.charge.set(bytes - bytes % CHARGE_STEP_BYTES);
+    }
+
+    pub fn is_full(&mut self) -> bool {
+        self.account();
+        self.seat.is_full()
     }
 
     /// The deadline for a client with a large backlog to read some of it.
@@ -350,8 +395,14 @@ impl Session {
             let more = std::mem::take(&mut self.unreturned);
             self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
         }
-        // The client may have sent this before it learned that the stream was closed.
-        let Some(stream) = self.streams.get_mut(&frame.stream) else { return self.idle() };
+        let Some(stream) = self.streams.get_mut(&frame.stream) else {
+            // This is no offence: the client may have sent it before it learned that the stream was closed. A request
+            // that came after our GOAWAY gets no reset, so that the client repeats it elsewhere.
+            if frame.stream <= self.last_taken {
+                self.put(frames::RST_STREAM, 0, frame.stream, &(Reason::StreamClosed as u32).to_be_bytes());
+            }
+            return self.idle();
+        };
         if !stream.is_read {
             return self.refuse(frame.stream, Fault(Reason::StreamClosed, "data behind the end of a request"));
         }
@@ -360,6 +411,9 @@ impl Session {
         };
         stream.window = window;
         let ended = frame.has(END_STREAM);
+        if !stream.expects(data.len(), ended) {
+            return self.refuse(frame.stream, WRONG_LENGTH);
+        }
         stream.is_read = !ended;
         let reader = stream.reader.take();
         self.held_bytes -= std::mem::take(&mut stream.held_bytes);
@@ -392,6 +446,9 @@ impl Session {
             return Err(Fault(Reason::Protocol, "a client's streams have odd numbers"));
         }
         let (content, ended) = (frame.content()?, frame.has(END_STREAM));
+        if frame.depends_on_itself() {
+            return Err(SELF_DEPENDENT);
+        }
         if frame.has(END_HEADERS) {
             return self.block(frame.stream, ended, content, head);
         }
@@ -418,15 +475,18 @@ impl Session {
 
     /// Handle a complete header block: either a new request or the trailers of an open one.
     fn block<'a>(&mut self, id: u32, ended: bool, bytes: &[u8], head: &mut Head) -> Result<News<'a>, Fault> {
-        head.clear(self.header_bytes_max);
+        head.clear(self.header_bytes_max.min(DECODED_BYTES.0 + DECODED_BYTES.1 * bytes.len()));
         let read = self.decoder.decode(bytes, |name, value| head.add(name, value));
         read.map_err(|_| Fault(Reason::Compression, "headers that cannot be read"))?;
         if let Some(stream) = self.streams.get_mut(&id) {
             if !stream.is_read {
                 return Err(Fault(Reason::StreamClosed, "headers behind the end of a request"));
             }
-            if !ended {
+            if !ended || !head.is_trailers() {
                 return self.refuse(id, Fault(Reason::Protocol, "headers in the midst of a request"));
+            }
+            if !stream.expects(0, ended) {
+                return self.refuse(id, WRONG_LENGTH);
             }
             stream.is_read = false;
             self.held_bytes -= std::mem::take(&mut stream.held_bytes);
@@ -451,6 +511,9 @@ impl Session {
         if self.unsent_bytes > UNSENT_BYTES_MAX {
             return self.refuse(id, Fault(Reason::RefusedStream, "too many answers that were not taken"));
         }
+        if self.is_full() {
+            return self.refuse(id, Fault(Reason::RefusedStream, "requests that hold too much memory"));
+        }
         if !head.is_too_large() && !head.is_request() {
             return self.refuse(id, Fault(Reason::Protocol, "a malformed request"));
         }
@@ -461,6 +524,7 @@ impl Session {
             window: STREAM_WINDOW_BYTES,
             unreturned: 0,
             held_bytes: 0,
+            expected_bytes: None,
             began: self.core.last_read,
             credit: 0,
             is_answered: false,

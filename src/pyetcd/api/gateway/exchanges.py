@@ -139,37 +139,44 @@ class Exchange(ABC):
 
     def _run(self, job: Generator[None, None, Result], done: Callable[[Result], None]) -> None:
         """Run the first slice now and the rest as a job. Only one such job may run at a time."""
-        try:
-            next(job)
-        except StopIteration as stop:
-            done(stop.value)
-            return
-        except Exception as error:
-            self._failed(error)
-            return
 
         def finished(result: Result) -> None:
             self._running = None
-            done(result)
+            try:
+                done(result)
+            except Exception as error:
+                self._failed(error)
 
-        self._running = self._parts.jobs.start(job, finished, self._failed)
+        try:
+            next(job)
+        except StopIteration as stop:
+            finished(stop.value)
+        except Exception as error:
+            self._failed(error)
+        else:
+            self._running = self._parts.jobs.start(job, finished, self._failed)
 
     def _failed(self, error: Exception) -> None:
         """Cancel the call and report the error of a failed conversion."""
         self._running = None
         self._give_up(CANCELED_CODE)
-        if isinstance(error, EtcdError):
-            self.refuse(error)
-        elif isinstance(error, (BadJson, Refused)):
-            self.refuse(EtcdError(INVALID_ARGUMENT, str(error)))
-        else:
-            self.refuse(EtcdError(INTERNAL, f"internal error: {type(error).__name__}"))
+        self.refuse(error_of(error, self._parts))
 
     def refuse(self, error: EtcdError) -> None:
         """Respond with an error, in the form used before a call has sent anything."""
         if self._is_open:
             self._let_go()
             send_error(self._parts.server, self._http, error, self._headers)
+
+
+def error_of(error: Exception, parts: Parts) -> EtcdError:
+    """Return what the client is told of `error`. An unexpected one is also logged and counted."""
+    if isinstance(error, EtcdError):
+        return error
+    if isinstance(error, (BadJson, Refused)):
+        return EtcdError(INVALID_ARGUMENT, str(error))
+    parts.outbox.failures.note(error)
+    return EtcdError(INTERNAL, f"internal error: {type(error).__name__}")
 
 
 def send_error(server: Server, http: int, error: EtcdError, headers: Headers) -> None:
@@ -196,8 +203,11 @@ def first_message(table: Table, text: bytes, limit: int) -> Generator[None, None
 def check_size(payload: bytes, limit: int) -> None:
     """Raise EtcdError if the message exceeds the gRPC size limit."""
     if len(payload) > limit:
-        text = f"grpc: received message larger than max ({len(payload)} vs. {limit})"
-        raise EtcdError(RESOURCE_EXHAUSTED, text)
+        raise too_large(len(payload), limit)
+
+
+def too_large(size: int, limit: int) -> EtcdError:
+    return EtcdError(RESOURCE_EXHAUSTED, f"grpc: received message larger than max ({size} vs. {limit})")
 
 
 def joined(body: Body) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd._native import HttpRequest, Meta
 from pyetcd.api.gateway import handshake
-from pyetcd.api.gateway.exchanges import Parts, send_error
+from pyetcd.api.gateway.exchanges import Parts, error_of, send_error, too_large
 from pyetcd.api.gateway.handshake import header
 from pyetcd.api.gateway.metadata import meta_of
 from pyetcd.api.gateway.paths import rpcs
@@ -25,6 +25,15 @@ class Gateway:
 
     def handle(self, call: int, request: HttpRequest, meta: Meta, path: str, headers: Headers) -> None:
         """Serve a request. `path` is already unescaped; `headers` go on every response of this port."""
+        try:
+            self._route(call, request, meta, path, headers)
+        except Exception as error:
+            exchange = self._parts.outbox.streams.get(call)
+            if exchange is not None:
+                exchange.on_cancel()
+            send_error(self._parts.server, call, error_of(error, self._parts), headers)
+
+    def _route(self, call: int, request: HttpRequest, meta: Meta, path: str, headers: Headers) -> None:
         if handshake.is_upgrade(request):
             self._open_socket(call, request, meta, path, headers)
             return
@@ -37,11 +46,9 @@ class Gateway:
             error = NO_SUCH_PATH if rpc is None else NO_SUCH_METHOD
             send_error(self._parts.server, call, error, headers)
             return
-        try:
-            passed = meta_of(request.headers, meta)
-        except EtcdError as error:
-            send_error(self._parts.server, call, error, headers)
-            return
+        passed = meta_of(request.headers, meta)
+        if request.cut_bytes:
+            raise too_large(request.cut_bytes, self._parts.message_bytes_max)
         if rpc.takes_several:
             StreamOfMany(self._parts, call, rpc, passed, headers, body)
         elif rpc.gives_several:

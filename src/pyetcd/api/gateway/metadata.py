@@ -46,6 +46,7 @@ _PERMANENT: Final = frozenset(
 _NAME: Final = re.compile(r"[a-z0-9._-]+")
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]*")
 _TEXT: Final = re.compile(r"[\x20-\x7e]*")
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # no header may hold these
 _TIMEOUT: Final = re.compile(r"([-+]?[0-9]+)([HMSmun])")
 _UNITS: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 _INT64_MAX: Final = (1 << 63) - 1
@@ -83,7 +84,7 @@ def meta_of(headers: Sequence[tuple[str, str]], meta: Meta) -> Meta:
         authority=meta.authority,
         headers=passed,
         timeout_seconds=timeout or None,  # to Go, 0 means no timeout
-        certificate_names=list(meta.certificate_names),
+        certificate_names=meta.certificate_names,
     )
 
 
@@ -104,7 +105,7 @@ def _pass(name: str, value: str, passed: list[tuple[str, str]]) -> None:
         value = decoded.decode("latin-1")
     elif not _TEXT.fullmatch(value):
         return
-    if _NAME.fullmatch(key) and "\n" not in value and "\r" not in value and "\0" not in value:
+    if _NAME.fullmatch(key) and not _CONTROL.search(value):
         passed.append((key, value))
 
 

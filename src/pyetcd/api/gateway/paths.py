@@ -13,7 +13,8 @@ from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 
 PATHS: Final = {f"/v3/{path}": rpc.path for rpc in TABLE for path in rpc.json_paths}
 _HELD_OPEN: Final = ("watch", "lease/keepalive")
-STREAMED: Final = tuple(prefix + path for prefix in ("/v3/", "/v3beta/") for path in _HELD_OPEN)
+PREFIXES: Final = ("/v3/", "/v3beta/")
+STREAMED: Final = tuple(prefix + path for prefix in PREFIXES for path in _HELD_OPEN)
 """Paths whose request body may continue during the response. The wire delivers it as it arrives."""
 
 

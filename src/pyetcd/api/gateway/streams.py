@@ -1,7 +1,8 @@
 """Serves gateway requests whose response is a stream, with one line of JSON for each message.
 
 Each message is a `{"result":…}` line. A failed stream ends with an `{"error":…}` line. If nothing was sent
-before the error, it also sets the HTTP status.
+before the error, it also sets the HTTP status. Each line is one HTTP chunk, because clients such as etcd3gw
+parse chunk by chunk.
 
 Small messages are converted to JSON at once. A large one is converted in a job, and later messages queue
 behind it. Queued bytes count towards the client's backlog, so handlers pause and resume at the same limit as
@@ -25,6 +26,7 @@ from pyetcd.api.gateway.exchanges import (
     check_size,
     first_message,
     joined,
+    too_large,
 )
 from pyetcd.api.gateway.json_tokens import Refused
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
@@ -52,6 +54,12 @@ class Answers(Exchange):
         self._is_full = False
         self._unsent = 0  # the backlog that the wire last reported
         self._converting = False
+        self._input_bytes = 0
+
+    def _consumed(self, count: int, unparsed: int) -> None:
+        """Acknowledge input. Until its first answer, a call that waits for its token keeps all of it."""
+        self._input_bytes += count
+        self._parts.server.consumed(self._http, count, unparsed if self._has_begun else self._input_bytes)
 
     def replied(self, body: Body) -> None:
         raise AssertionError("a stream has no single answer")
@@ -95,6 +103,8 @@ class Answers(Exchange):
             next(job)
         except StopIteration as stop:
             self._converted(stop.value)
+        except Exception as error:  # the sender serves other clients too, and must not be re-entered
+            self._parts.loop.call_soon(self._failed, error)
         else:
             self._running = self._parts.jobs.start(job, self._converted_later, self._failed)
 
@@ -133,7 +143,7 @@ class Answers(Exchange):
         self._parts.server.http_reply(self._http, status, headers, b"", end=False)
 
     def _put(self, line: list[bytes]) -> None:
-        self._unsent = self._parts.server.send_many([(self._http, line)])[0]
+        self._unsent = self._parts.server.send_many([(self._http, b"".join(line))])[0]
 
     def _over(self) -> None:
         self._parts.server.finish_many([(self._http, OK, "")])
@@ -205,8 +215,10 @@ class StreamOfMany(Answers):
             self._text += payload
             if b"}" in payload:  # else no message ends here
                 yield from self._look()
-            self._parts.server.consumed(self._http, len(payload))
-            if len(self._text) > 2 * self._parts.message_bytes_max or self._looks > LOOKS_MAX:
+            self._consumed(len(payload), len(self._text))
+            if len(self._text) > 2 * self._parts.message_bytes_max:
+                raise too_large(len(self._text), self._parts.message_bytes_max)
+            if self._looks > LOOKS_MAX:
                 self._has_ended = True
                 self._heard.clear()
         if self._has_ended and self._call:

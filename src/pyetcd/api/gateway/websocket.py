@@ -94,7 +94,7 @@ class WebSocket(Answers):
                     self._has_spoken = False
                     yield from self._messages()
             if self._is_open:
-                self._parts.server.consumed(self._http, len(payload))
+                self._consumed(len(payload), len(self._text))
 
     def _hear(self, data: bytes) -> None:
         try:

@@ -1,0 +1,206 @@
+//! Bounds what all connections of a server can take together: their number, and the memory that they hold.
+//!
+//! The wire cannot know who is authenticated, so the bounds apply to everybody. At a bound, the one who causes it pays:
+//! * When all seats are taken, the connection that has been without a call for longest makes way for a new one.
+//!   With `calls_make_way`, being busy only puts a connection last in that order.
+//! * Memory that a client makes us keep is charged to its seat. One seat may hold a quarter of the total. When the total
+//!   is exceeded, the connection that holds most is closed.
+
+use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use atomic_waker::AtomicWaker;
+use slab::Slab;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::limits::Limits;
+use super::turn;
+
+/// A connection keeps its seat for this long without a call, so that a burst of new ones does not displace itself.
+const IDLE_MIN: Duration = Duration::from_millis(500);
+/// How often a connection that waits for a seat looks for an idle one.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// `Seat::idle_since` while a call is open.
+const BUSY: u64 = u64::MAX;
+/// `Seat::held` once its charges no longer count. It stays negative whatever is added or removed later.
+const VACATED: isize = isize::MIN / 2;
+
+/// The connections of one server, on all its lanes.
+pub struct Seats {
+    permits: Arc<Semaphore>,
+    taken: Mutex<Slab<Arc<Seat>>>,
+    held: AtomicIsize,
+    held_max: isize,
+    calls_make_way: bool,
+    opened: Instant,
+}
+
+impl Seats {
+    pub fn new(limits: &Limits) -> Arc<Self> {
+        let permits = match limits.connections {
+            0 => Semaphore::MAX_PERMITS,
+            most => most.min(Semaphore::MAX_PERMITS),
+        };
+        Arc::new(Self {
+            permits: Arc::new(Semaphore::new(permits)),
+            taken: Mutex::default(),
+            held: AtomicIsize::new(0),
+            held_max: limits.held_bytes.try_into().unwrap_or(isize::MAX),
+            calls_make_way: limits.calls_make_way,
+            opened: Instant::now(),
+        })
+    }
+
+    fn taken(&self) -> MutexGuard<'_, Slab<Arc<Seat>>> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Nanoseconds since the server's start.
+    fn now(&self) -> u64 {
+        turn::now().saturating_duration_since(self.opened).as_nanos() as u64
+    }
+
+    /// Seat a new connection. This waits until one is free.
+    pub async fn admit(self: &Arc<Self>) -> Ticket {
+        let permit = loop {
+            if self.permits.available_permits() == 0 {
+                self.evict_idlest();
+            }
+            if let Ok(Ok(permit)) = timeout(LOOK_INTERVAL, self.permits.clone().acquire_owned()).await {
+                break permit;
+            }
+        };
+        let now = self.now();
+        let seat = Arc::new(Seat {
+            all: self.clone(),
+            held: AtomicIsize::new(0),
+            admitted: now,
+            idle_since: AtomicU64::new(now),
+            evicted_for: OnceLock::new(),
+            waker: AtomicWaker::new(),
+        });
+        let key = self.taken().insert(seat.clone());
+        Ticket { seat, key, _permit: permit }
+    }
+
+    fn evict_idlest(&self) {
+        let Some(latest) = self.now().checked_sub(IDLE_MIN.as_nanos() as u64) else { return };
+        let taken = self.taken();
+        let idle_since = |seat: &&Arc<Seat>| seat.idle_since.load(Ordering::Relaxed);
+        let may_go = |seat: &&Arc<Seat>| if self.calls_make_way { seat.admitted } else { idle_since(seat) } <= latest;
+        if let Some(seat) = taken.iter().map(|(_, seat)| seat).filter(may_go).min_by_key(idle_since) {
+            seat.evict("a connection made way for a new one");
+        }
+    }
+
+    fn evict_heaviest(&self) {
+        let taken = self.taken();
+        // Another lane may have made room while we waited for the lock.
+        if self.held.load(Ordering::Relaxed) > self.held_max {
+            if let Some((_, seat)) = taken.iter().max_by_key(|(_, seat)| seat.held.load(Ordering::Relaxed)) {
+                seat.evict("the connection that held most memory");
+            }
+        }
+    }
+}
+
+/// One connection's share.
+pub struct Seat {
+    all: Arc<Seats>,
+    held: AtomicIsize,
+    admitted: u64,
+    idle_since: AtomicU64,
+    evicted_for: OnceLock<&'static str>,
+    waker: AtomicWaker,
+}
+
+impl Seat {
+    pub fn note_busy(&self) {
+        self.idle_since.store(BUSY, Ordering::Relaxed);
+    }
+
+    pub fn note_idle(&self) {
+        self.idle_since.store(self.all.now(), Ordering::Relaxed);
+    }
+
+    /// Whether the connection must not make us hold more.
+    pub fn is_full(&self) -> bool {
+        !(0..=self.all.held_max / 4).contains(&self.held.load(Ordering::Relaxed))
+    }
+
+    /// Ready with the reason once the connection must close.
+    pub fn poll_evicted(&self, cx: &Context<'_>) -> Poll<&'static str> {
+        self.waker.register(cx.waker());
+        self.evicted_for.get().map_or(Poll::Pending, |reason| Poll::Ready(*reason))
+    }
+
+    fn add(&self, bytes: isize) {
+        if self.held.fetch_add(bytes, Ordering::Relaxed) >= 0 {
+            let total = self.all.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
+            if bytes > 0 && total > self.all.held_max {
+                self.all.evict_heaviest();
+            }
+        }
+    }
+
+    fn evict(&self, reason: &'static str) {
+        self.vacate();
+        self.evicted_for.get_or_init(|| reason);
+        self.waker.wake();
+    }
+
+    /// Take the seat's charges out of the total. Python may drop the last of them much later.
+    fn vacate(&self) {
+        self.all.held.fetch_sub(self.held.swap(VACATED, Ordering::Relaxed).max(0), Ordering::Relaxed);
+    }
+}
+
+/// Keeps a seat taken.
+pub struct Ticket {
+    pub seat: Arc<Seat>,
+    key: usize,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.seat.all.taken().remove(self.key);
+        self.seat.vacate();
+        // The waker would keep the runtime's descriptors open for as long as Python keeps a `Meta`.
+        self.seat.waker.take();
+    }
+}
+
+/// Memory that counts against a seat until this value is dropped.
+pub struct Charge {
+    seat: Arc<Seat>,
+    bytes: usize,
+}
+
+impl Charge {
+    pub fn new(seat: &Arc<Seat>, bytes: usize) -> Self {
+        let mut charge = Self { seat: seat.clone(), bytes: 0 };
+        charge.set(bytes);
+        charge
+    }
+
+    pub fn add(&mut self, bytes: usize) {
+        self.set(self.bytes + bytes);
+    }
+
+    pub fn set(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            self.seat.add(bytes as isize - self.bytes as isize);
+            self.bytes = bytes;
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}

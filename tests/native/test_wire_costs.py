@@ -1,0 +1,247 @@
+"""What a client can make the wire hold or do follows from the bytes it sends, and is bounded."""
+
+from __future__ import annotations
+
+import gzip
+import struct
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+
+import pytest
+from wire_harness import (
+    ACK,
+    CONTINUATION,
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    HEADERS,
+    PING,
+    REFUSED_STREAM,
+    RST_STREAM,
+    SETTINGS,
+    Harness,
+    Raw,
+    eventually,
+    frame,
+    message,
+    serving,
+)
+
+from pyetcd._native import Limits
+
+HELD_BYTES = 4 << 20
+SHARE = 800_000  # below the quarter that one connection may hold
+PIECE = 16_000
+HEAVIEST = "the connection that held most memory"
+LARGE = ("x-large", "v" * 3000)  # fits into HPACK's table, so each repetition is one byte
+
+
+@pytest.fixture
+def harness() -> Iterator[Harness]:
+    with serving(Limits(held_bytes=HELD_BYTES), streamed_paths=["/hold-streamed"]) as running:
+        yield running
+
+
+def refusals(harness: Harness) -> dict[str, int]:
+    return {reason: count for reason, count, _ in harness.server.refusals()}
+
+
+def plain_head(raw: Raw, path: str) -> bytes:
+    return raw.encoder.encode([(":method", "POST"), (":scheme", "http"), (":path", path)])
+
+
+def begin_with_large_headers(raw: Raw, stream: int, head: bytes) -> None:
+    """Each request differs from the one before, so they share nothing."""
+    block = head + raw.encoder.encode([*[LARGE] * 16, ("x-number", str(stream))])
+    raw.send(frame(HEADERS, END_HEADERS, stream, block))
+
+
+def test_headers_that_decode_to_far_more_than_they_took_are_refused(harness: Harness) -> None:
+    raw = Raw(harness.port)
+    raw.send(frame(HEADERS, END_HEADERS, 1, raw.head() + raw.encoder.encode([LARGE] * 250)))
+    assert dict(raw.decoder.decode(raw.until(HEADERS, 1).payload))[":status"] == "431"
+
+
+def test_thousands_of_tiny_headers_that_are_spelled_out_are_served(harness: Harness) -> None:
+    raw = Raw(harness.port)
+    raw.send(frame(HEADERS, END_HEADERS, 1, raw.head() + b"\0\1a\0" * 4000))
+    raw.send(frame(DATA, END_STREAM, 1, message(b"hi")))
+    assert raw.until(DATA, 1).payload == message(b"hi")
+
+
+@pytest.mark.parametrize("path", ["/test.Echo/Say", "/test.Echo/Drip", "/plain", "/hold-streamed"])
+def test_the_decoded_headers_of_open_requests_count(harness: Harness, path: str) -> None:
+    raw = Raw(harness.port)
+    for stream in range(1, 61, 2):
+        begin_with_large_headers(raw, stream, raw.head(path) if "Echo" in path else plain_head(raw, path))
+    raw.send(frame(PING, 0, 0, bytes(8)))
+    found = raw.until(RST_STREAM)
+    assert 1 < found.stream < 61
+    assert raw.until(PING, flags=ACK), "the connection goes on"
+
+
+def test_streams_count_even_if_they_hold_nothing_else(harness: Harness) -> None:
+    raw = Raw(harness.port)
+    raw.send(b"".join(frame(HEADERS, END_HEADERS, stream, raw.head()) for stream in range(1, 6001, 2)))
+    assert raw.until(RST_STREAM).error == REFUSED_STREAM
+
+
+def compressed(size: int) -> bytes:
+    packed = gzip.compress(bytes(size))
+    return b"\1" + struct.pack(">I", len(packed)) + packed
+
+
+def test_unary_messages_count_at_their_full_size_until_they_are_answered(harness: Harness) -> None:
+    raw = Raw(harness.port)
+    for stream in (1, 3, 5):
+        raw.request(stream, "/test.Echo/Hold", payload=None, grpc_encoding="gzip")
+    for stream in (1, 3, 5):
+        raw.send(frame(DATA, END_STREAM, stream, compressed(SHARE)))
+    assert raw.status(5)[0] == "8"
+    harness.server.finish_many([(event.call, 5, "") for event in harness.wait("UNARY", 2)])
+    assert raw.status(3)[0] == "5"
+    raw.request(7, payload=bytes(PIECE))
+    assert raw.status(7)[0] == "0"
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+def test_the_messages_of_a_stream_count_until_its_first_answer(harness: Harness, is_answered: bool) -> None:
+    raw = Raw(harness.port)
+    raw.request(1, "/test.Echo/Drip", payload=None, grpc_encoding="gzip")
+    call = harness.wait("OPEN")[0].call
+    if is_answered:
+        harness.server.send_many([(call, b"")])
+        raw.until(DATA, 1)
+    raw.send(frame(DATA, 0, 1, compressed(SHARE)) * 3)
+    if is_answered:
+        assert len(harness.wait("MESSAGE", 3)) == 3
+    else:
+        assert raw.status(1)[0] == "8"
+
+
+def test_what_has_ended_counts_no_longer(harness: Harness) -> None:
+    raw = Raw(harness.port)
+    for stream in range(1, 201, 2):
+        begin_with_large_headers(raw, stream, raw.head())
+        raw.send(frame(DATA, END_STREAM, stream, message(b"")))
+        assert raw.status(stream)[0] == "0"
+        harness.seen.clear()  # the metadata counts for as long as Python keeps it
+    assert not refusals(harness)
+
+
+def hold_headers(harness: Harness, raw: Raw) -> None:
+    for stream in range(1, 17, 2):
+        begin_with_large_headers(raw, stream, raw.head())
+
+
+def hold_a_header_block(harness: Harness, raw: Raw) -> None:
+    raw.send(frame(HEADERS, 0, 1, raw.head()) + frame(CONTINUATION, 0, 1, bytes(PIECE)) * (SHARE // PIECE))
+
+
+def hold_a_message(harness: Harness, raw: Raw) -> None:
+    raw.request(1, payload=None)
+    raw.send(frame(DATA, 0, 1, b"\0" + struct.pack(">I", 2 * SHARE)))
+    raw.send(frame(DATA, 0, 1, bytes(PIECE)) * (SHARE // PIECE))
+
+
+def hold_a_response(harness: Harness, raw: Raw) -> None:
+    harness.on_http = lambda call, _: harness.server.http_reply(call, 200, [], bytes(SHARE))
+    raw.send(frame(SETTINGS, 0, 0, struct.pack(">HI", 4, 0)))
+    raw.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, plain_head(raw, "/metrics")))
+
+
+def hold_an_http1_head(harness: Harness, raw: Raw) -> None:
+    raw.send(b"GET / HTTP/1.1\r\nx: " + b"v" * SHARE)
+
+
+def hold_an_http1_body(harness: Harness, raw: Raw) -> None:
+    raw.send(b"POST / HTTP/1.1\r\nhost: h\r\ncontent-length: %d\r\n\r\n" % (2 * SHARE) + bytes(SHARE))
+
+
+def hold_an_http1_request(harness: Harness, raw: Raw) -> None:
+    raw.send(b"POST /hold HTTP/1.1\r\nhost: h\r\ncontent-length: %d\r\n\r\n" % SHARE + bytes(SHARE))
+
+
+def hold_an_http1_body_in_python(harness: Harness, raw: Raw) -> None:
+    harness.on_http = lambda call, _: harness.server.consumed(call, 0, SHARE)
+    raw.send(b"POST /hold-streamed HTTP/1.1\r\nhost: h\r\ncontent-length: 1\r\n\r\n")
+
+
+@pytest.mark.parametrize(
+    "hold",
+    [
+        hold_headers,
+        hold_a_header_block,
+        hold_a_message,
+        hold_a_response,
+        hold_an_http1_head,
+        hold_an_http1_body,
+        hold_an_http1_request,
+        hold_an_http1_body_in_python,
+    ],
+)
+def test_when_all_together_hold_too_much_the_heaviest_go(
+    harness: Harness, hold: Callable[[Harness, Raw], None]
+) -> None:
+    honest = Raw(harness.port)
+    honest.request(1, "/test.Echo/Chat", payload=None)
+    harness.wait("OPEN")
+    heavy = [Raw(harness.port, hello="http1" not in hold.__name__) for _ in range(9)]
+    for raw in heavy:
+        with suppress(ConnectionError):
+            hold(harness, raw)
+    eventually(lambda: refusals(harness).get(HEAVIEST, 0) >= 3)
+    honest.send(frame(DATA, 0, 1, message(b"still here")))
+    assert honest.until(DATA, 1).payload == message(b"still here")
+    assert harness.server.connections() > 1, "only as many go as must"
+
+
+def test_the_connection_that_is_idle_for_longest_makes_way_for_a_new_one() -> None:
+    with serving(Limits(connections=3)) as harness:
+        busy = Raw(harness.port)
+        busy.request(1, "/test.Echo/Chat", payload=None)
+        harness.wait("OPEN")
+        used, silent = Raw(harness.port), Raw(harness.port, hello=False)
+        eventually(lambda: harness.server.connections() == 3)
+        used.request(1)
+        used.until(DATA, 1)
+        newcomers = []
+        for idle in (silent, used):
+            new = Raw(harness.port)
+            newcomers.append(new)
+            new.request(1, "/test.Echo/Chat", payload=None)
+            new.send(frame(DATA, 0, 1, message(b"new")))
+            assert new.until(DATA, 1)
+            assert idle.ends()
+        busy.send(frame(DATA, 0, 1, message(b"still here")))
+        assert busy.until(DATA, 1).payload == message(b"still here")
+        assert refusals(harness) == {"a connection made way for a new one": 2}
+
+
+def test_on_a_port_for_probes_even_a_busy_connection_makes_way() -> None:
+    with serving(Limits(connections=1, calls_make_way=True)) as harness:
+        busy = Raw(harness.port)
+        busy.request(1, "/test.Echo/Hold")
+        harness.wait("UNARY")
+        probe = Raw(harness.port)
+        probe.request(1)
+        assert probe.until(DATA, 1)
+        assert busy.ends()
+
+
+def test_a_long_caller_header_is_not_kept() -> None:
+    with serving(caller_header="x-caller") as harness:
+        raw = Raw(harness.port)
+        for stream, caller in ((1, "3.7"), (3, "v" * 1000)):
+            raw.request(stream, x_caller=caller)
+            assert raw.until(DATA, stream)
+        assert harness.server.caller_counts() == [("3.7", 1, 0)]
+
+
+def test_many_compressed_messages_in_one_read_all_arrive() -> None:
+    """The connection yields to others several times while it inflates them, and must go on by itself."""
+    with serving() as harness:
+        raw = Raw(harness.port)
+        raw.request(1, "/test.Echo/Drip", payload=None, grpc_encoding="gzip")
+        raw.send(frame(DATA, 0, 1, compressed(1 << 20)) * 9)
+        assert len(harness.wait("MESSAGE", 9)) == 9
