@@ -28,6 +28,7 @@ PROGRAMS = {
     "gobolt": ("tests/interop/go", "./gobolt"),
     "gowal": ("tests/interop/go", "./gowal"),
     "goclient": ("tests/interop/go", "./goclient"),
+    "h2spec": ("tests/interop/h2spec", "github.com/summerwind/h2spec/cmd/h2spec"),
     "etcd36": ("tests/clusters/go36", "."),
     "client33": ("tests/interop/old_clients/v33", "."),
     "client350": ("tests/interop/old_clients/v350", "."),
