@@ -95,8 +95,12 @@ class Port:
 
     def _open(self, call: int, meta: Meta) -> Any:
         """A gRPC stream fails at its first message and again when it is cancelled. A JSON one is answered."""
+
+        def respond(payload: bytes) -> None:
+            self.outbox.server.send_many([(call, b"")])
+
         if call < 0:
-            return mock.Mock(on_message=lambda _: self.outbox.server.send_many([(call, b"")]))
+            return mock.Mock(on_message=respond, on_half_close=lambda: None, on_cancel=lambda: None)
         return mock.Mock(on_message=panic, on_cancel=panic)
 
     def _turn(self) -> None:
