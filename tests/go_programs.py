@@ -29,6 +29,7 @@ PROGRAMS = {
     "gowal": ("tests/interop/go", "./gowal"),
     "goclient": ("tests/interop/go", "./goclient"),
     "h2spec": ("tests/interop/h2spec", "github.com/summerwind/h2spec/cmd/h2spec"),
+    "gox509": ("tests/interop/go", "./gox509"),
     "etcd36": ("tests/clusters/go36", "."),
     "client33": ("tests/interop/old_clients/v33", "."),
     "client350": ("tests/interop/old_clients/v350", "."),

@@ -241,7 +241,7 @@ impl Guest {
             _ if error.raw_os_error().is_some() => format!("read {connection}: read: {}", words(error)),
             _ => self.reason(error),
         };
-        let addresses: Vec<_> = self.certificate.addresses.iter().map(ToString::to_string).collect();
+        let addresses: Vec<_> = self.certificate.addresses.iter().map(|each| each.to_canonical().to_string()).collect();
         let (addresses, names) = (addresses.join(","), self.certificate.dns_names.join(","));
         let told = [&self.address, &self.server_name, &addresses, &names, &error].map(String::as_str).join("\0");
         Event::more(REJECTED, 0, Payload::Bytes(Bytes::from(told)))
@@ -333,7 +333,7 @@ async fn shake_hands(
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     if let [leaf, ..] = chain {
         let certificate = Certificate::parse(leaf).unwrap_or_default();
-        certificate.common_name().clone_into(&mut peer.common_name);
+        peer.common_name.clone_from(&certificate.common_name);
         guest.certificate = certificate;
     }
     secured.check(chain, ip_of(&guest.address)).await.map_err(io::Error::other)?;

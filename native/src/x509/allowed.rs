@@ -16,9 +16,7 @@ impl Allowed {
         if self.common_names.is_empty() && self.hosts.is_empty() {
             return Ok(());
         }
-        let common_name = certificate.common_name();
-        if self.common_names.iter().any(|name| name == common_name)
-            || self.hosts.iter().any(|host| certificate.names(host))
+        if self.common_names.contains(&certificate.common_name) || self.hosts.iter().any(|host| certificate.names(host))
         {
             return Ok(());
         }

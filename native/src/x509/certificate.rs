@@ -24,8 +24,8 @@ pub struct Certificate {
     /// Names are compared as they are encoded.
     pub issuer: Vec<u8>,
     pub subject: Vec<u8>,
-    /// Holds only the subject's last common name, if it has one.
-    pub common_names: Vec<String>,
+    /// The subject's last common name, or empty. It names the user, and allowed names are compared with it.
+    pub common_name: String,
     /// The first and last second of validity, in Unix time.
     pub begin: i64,
     pub end: i64,
@@ -71,7 +71,7 @@ impl Certificate {
             signature: whole_bytes(&signed.signature).map_err(invalid("signature"))?.to_vec(),
             issuer: tbs.issuer.full_data().to_vec(),
             subject: tbs.subject.full_data().to_vec(),
-            common_names: Vec::from_iter(last_common_name(tbs.subject).map_err(invalid("subject"))?),
+            common_name: last_common_name(tbs.subject).map_err(invalid("subject"))?.unwrap_or_default(),
             begin: unix(&validity.begin),
             end: unix(&validity.end),
             key: PublicKey::read(tbs.key).map_err(invalid("public key"))?,
@@ -83,11 +83,6 @@ impl Certificate {
             found.extend(extensions).map_err(|id| format!("x509: malformed certificate: invalid extension {id}"))?;
         }
         Ok(found)
-    }
-
-    /// The name of the user, and the one that allowed names are compared with. Empty if there is none.
-    pub fn common_name(&self) -> &str {
-        self.common_names.last().map_or("", String::as_str)
     }
 }
 

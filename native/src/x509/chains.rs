@@ -249,7 +249,7 @@ fn is_same(one: &Certificate, other: &Certificate) -> bool {
 }
 
 fn name_of(certificate: &Certificate) -> String {
-    match certificate.common_name() {
+    match certificate.common_name.as_str() {
         "" => format!("serial:{}", super::hex(&certificate.serial)),
         name => name.to_owned(),
     }

@@ -29,7 +29,7 @@ pub fn check_host(certificate: &Certificate, host: &str) -> Result<(), String> {
     if certificate.names(host) {
         return Ok(());
     }
-    if certificate.names.is_none() && matches(certificate.common_name(), host) {
+    if certificate.names.is_none() && matches(&certificate.common_name, host) {
         return Err("certificate relies on legacy Common Name field, use SANs instead".to_owned());
     }
     if host.parse::<IpAddr>().is_ok() {
