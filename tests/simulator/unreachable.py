@@ -183,7 +183,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         "if unheard is not None and not future.cancelled() and future.exception() is None:",
     ),
     *_never_false("member/identity.py", TLS, "if not self._trusts_certificates:"),
-    Unreachable("member/identity.py", TLS, text="names = meta.certificate_names"),
+    Unreachable("member/identity.py", TLS, text="name = meta.common_name"),
 )
 
 # The modules of `member` that only configure, log or count. All others decide something.

@@ -57,6 +57,8 @@ def joined(body: Body) -> bytes:
 class Request:
     """`_native.HttpRequest`."""
 
+    cut_bytes = 0
+
     def __init__(self, method: str, target: str, headers: Headers, body: bytes) -> None:
         self.method = method
         self.target = target
@@ -212,7 +214,7 @@ class Server:
         if isinstance(connection, Exchange):
             connection.answer(status, headers, joined(body), end)
 
-    def consumed(self, call: int, count: int) -> None:
+    def consumed(self, call: int, count: int, kept: int = 0) -> None:
         """Reading ahead has no bound here."""
 
     def hang_up(self, call: int) -> None:

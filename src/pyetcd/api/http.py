@@ -21,6 +21,7 @@ from urllib.parse import unquote
 
 from pyetcd import logs
 from pyetcd.api import http_log_level
+from pyetcd.api.failures import Failures
 from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_health import HealthChecks, HealthSource
 from pyetcd.api.http_metrics import Scrapes
@@ -100,6 +101,7 @@ class HttpRoutes:
         recent: RecentRequests | None = None,
         is_secure: Callable[[Meta], bool] = lambda meta: meta.is_secure,
         ignores_names: Callable[[], bool] = lambda: False,
+        failures: Failures | None = None,
     ) -> None:
         self._server = server
         self._member = member
@@ -113,6 +115,7 @@ class HttpRoutes:
         self._recent = recent
         self._is_secure = is_secure
         self._ignores_names = ignores_names
+        self._failures = failures or Failures()
         self._tasks: set[asyncio.Task[None]] = set()
 
     def handle(self, call: int, request: HttpRequest, meta: Meta) -> None:
@@ -160,7 +163,7 @@ class HttpRoutes:
     def _is_nameless_call(self, request: HttpRequest, meta: Meta) -> bool:
         """Return whether this is a gateway request whose certificate name would be ignored. etcd refuses such
         a request even if it has a token."""
-        if self._gateway is None or not meta.certificate_names:
+        if self._gateway is None or not meta.common_name:
             return False
         path = unquote(_without_origin(request.target).partition("?")[0])
         return path.startswith((GATEWAY_PREFIX, _BETA_PREFIX))
@@ -222,7 +225,7 @@ class HttpRoutes:
         try:
             reply = await answer
         except Exception as error:
-            _log.warn("HTTP handler failed", {"error": repr(error)}, exc=error)
+            self._failures.note(error)
             reply = Reply.error(500, "Internal Server Error")
         self._send(call, reply, headers)
 

@@ -69,7 +69,7 @@ class MetricsPort:
         self._failures = failures
         self._wake = Wake()
         self._server = metrics_server(self._wake)
-        self._http = HttpRoutes(self._server, member, checks, scrapes)
+        self._http = HttpRoutes(self._server, member, checks, scrapes, failures=failures)
 
     def listen(self, entrances: Sequence[Entrance]) -> None:
         """Start serving."""

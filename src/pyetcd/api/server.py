@@ -245,6 +245,7 @@ class ClientServer:
             profiles=profiles,
             recent=self._observers.recent,
             ignores_names=lambda: member.auth.enabled and config.client_tls.client_cert_auth,
+            failures=outbox.failures,
         )
 
     def _count_calls(self, registry: Registry, metrics: MemberMetrics) -> None:

@@ -23,6 +23,7 @@ from pyetcd._native import (
     FAILED,
     HALF_CLOSE,
     HTTP,
+    PANICKED,
     REJECTED,
     RESPONSE,
     ClientTls,
@@ -230,6 +231,9 @@ class PeerWire:
                 elif kind == REJECTED:
                     assert isinstance(payload, bytes)
                     log_rejected(_log, "peer", payload)
+                elif kind == PANICKED:
+                    assert isinstance(payload, bytes)
+                    _log.error("the wire panicked", {"error": payload.decode(errors="replace")})
                 else:
                     self._hand_over(kind, call, payload)
             except Exception as error:
