@@ -34,9 +34,8 @@ use pyo3::prelude::*;
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    // PyO3 derives a panic from BaseException, so it would pass every `except Exception` that guards a batch.
     let py = module.py();
-    py.get_type::<PanicException>().setattr("__bases__", (py.get_type::<PyException>(),))?;
+    module.add("FAILURES", (py.get_type::<PyException>(), py.get_type::<PanicException>()))?;
     module.add("UNARY", server::UNARY)?;
     module.add("OPEN", server::OPEN)?;
     module.add("MESSAGE", server::MESSAGE)?;

@@ -2,8 +2,7 @@
 
 The crate moves bytes and knows nothing of etcd. It never calls back into Python: the loop watches
 `Wake.fileno()` and drains events. Unless noted otherwise, methods are called from the loop's thread and
-return at once. `Channel` is for command-line programs, and blocks with the GIL released. A panic in a call
-from Python raises an `Exception`.
+return at once. `Channel` is for command-line programs, and blocks with the GIL released.
 """
 
 from array import array
@@ -25,6 +24,10 @@ FAILED: Final = 8  # a dialled call has failed and is dead; the payload is Go's 
 # reason.
 REJECTED: Final = 9
 PANICKED: Final = 10  # the wire has survived a panic, and ended the call it hit; the payload is its text
+
+# Catch these where a failure must stay in its call. `Exception` alone would let a panic of the crate pass,
+# because PyO3 derives that from BaseException.
+FAILURES: Final[tuple[type[Exception], ...]]
 
 Body = bytes | Sequence[bytes]  # parts are written one after the other, never joined in Python
 # kind, call, method, payload, meta

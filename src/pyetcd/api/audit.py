@@ -23,7 +23,7 @@ from typing import Final, Protocol
 from google.protobuf.message import DecodeError
 
 from pyetcd import logs
-from pyetcd._native import HttpRequest, HttpResponse, Meta
+from pyetcd._native import FAILURES, HttpRequest, HttpResponse, Meta
 from pyetcd.api.audit_fields import Fields, fields_of, range_fields
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.stream_interceptor import StreamInterceptor
@@ -121,7 +121,7 @@ class Audit:
             except EtcdError as error:
                 self.ended(call, error.code, error.message)
                 raise
-            except Exception:
+            except FAILURES:
                 self.ended(call, INTERNAL, "")
                 raise
 

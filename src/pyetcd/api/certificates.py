@@ -17,7 +17,7 @@ from concurrent.futures import Executor
 from typing import Final
 
 from pyetcd import logs
-from pyetcd._native import ClientTls, Tls
+from pyetcd._native import FAILURES, ClientTls, Tls
 from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import ServerConfig, TlsConfig
 from pyetcd.member.tls_choice import UnknownSuite, suite_numbers, suites_not_offered, version_numbers
@@ -218,7 +218,7 @@ def _again(watched: _Watched) -> None:
         watched.reload()
     except _NoFile as error:
         _log.warn("failed to find peer cert files", {**files, "error": str(error)})
-    except Exception as error:  # whatever half-written files cause, the next change must still be loaded
+    except FAILURES as error:  # whatever half-written files cause, the next change must still be loaded
         _log.warn("failed to create peer certificate", {**files, "error": str(error)})
     else:
         _log.info("certificates were loaded again", files)

@@ -29,6 +29,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd._native import (
     CANCEL,
+    FAILURES,
     HALF_CLOSE,
     HTTP,
     MESSAGE,
@@ -81,6 +82,8 @@ UNKNOWN: Final = 2  # the gRPC code for an unexpected error
 BAD_REQUEST: Final = "grpc: error unmarshalling request: "
 BAD_MESSAGE: Final = "grpc: failed to unmarshal the received message: "
 TOO_LATE: Final = "context deadline exceeded"
+
+_HANDLER_FAILURES: Final[tuple[type[BaseException], ...]] = (*FAILURES, asyncio.CancelledError)
 
 _log = logs.get("api")
 
@@ -169,7 +172,7 @@ class Outbox:
             for callback in callbacks:
                 try:
                     callback()
-                except Exception as error:
+                except FAILURES as error:
                     self.failures.note(error)
         if self._ends:
             self.server.hold()
@@ -178,7 +181,7 @@ class Outbox:
             try:
                 for event, at, seconds in self._server.reply_many(replies):
                     self.on_slow(event, replies[at][1], seconds, OK, "")
-            except Exception as error:  # the replies have left nevertheless
+            except FAILURES as error:  # the replies have left nevertheless
                 self.failures.note(error)
         if self._ends:
             ends, self._ends = self._ends, []
@@ -246,7 +249,7 @@ class Dispatcher:
                         self._start(call, method, payload, meta)  # type: ignore[arg-type]
                 else:
                     self._other(kind, call, method, payload, meta)
-            except (Exception, asyncio.CancelledError) as error:
+            except _HANDLER_FAILURES as error:
                 self._failed(kind, call, method, error)
         if self._ended:
             self._tell_ended()
@@ -273,7 +276,7 @@ class Dispatcher:
                 self._other(kind, call, method, payload, meta)
                 if self._ended:  # no turn may follow that would report it
                     self._tell_ended()
-        except Exception as error:
+        except FAILURES as error:
             self._failed(kind, call, method, error)
 
     def _answer(self, call: int, method: int, payload: bytes, meta: Meta) -> None:
@@ -296,7 +299,7 @@ class Dispatcher:
             self._deferred.remove(call)
             try:
                 self._answer(call, method, payload, meta)
-            except Exception as error:
+            except FAILURES as error:
                 self._failed(UNARY, call, method, error)
 
         def fail(error: Exception) -> None:
@@ -322,7 +325,7 @@ class Dispatcher:
                         stream.on_message(payload)
                 if held.is_half_closed and self._streams.get(call) is stream:
                     stream.on_half_close()
-            except Exception as error:
+            except FAILURES as error:
                 self._failed(OPEN, call, method, error)
 
         def fail(error: Exception) -> None:
@@ -430,7 +433,7 @@ class Dispatcher:
             if task is None or task.cancelling():
                 raise
             self._failed(UNARY, call, method, error)  # something that the handler awaited was cancelled
-        except Exception as error:
+        except FAILURES as error:
             if limit.expired():
                 self._outbox.finish(call, DEADLINE_EXCEEDED_CODE, TOO_LATE)
             else:

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from pyetcd._native import Meta
+from pyetcd._native import FAILURES, Meta
 from pyetcd.api import lock_queue
 from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox
 from pyetcd.api.leadership import Leadership
@@ -153,7 +153,7 @@ class Observer(OneRequest[LeaderRequest]):
         except EtcdError:  # etcd ends the stream with OK in this case
             self._leadership.forget(self._call)
             self._outbox.finish(self._call, errors.OK, "")
-        except Exception as error:
+        except FAILURES as error:
             self.end(error)
 
     async def _tell_of_one(self, prefix: bytes) -> None:

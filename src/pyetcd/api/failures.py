@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.metrics import Registry
 
 _log = logs.get("api")
@@ -33,5 +34,5 @@ class Failures:
         """Run work whose failure must not cost other calls their answers."""
         try:
             work()
-        except Exception as error:
+        except FAILURES as error:
             self.note(error)

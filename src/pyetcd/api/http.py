@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.api import http_log_level
 from pyetcd.api.failures import Failures
 from pyetcd.api.gateway.handshake import header
@@ -224,7 +225,7 @@ class HttpRoutes:
     async def _finish(self, call: int, answer: Coroutine[None, None, Reply], headers: Headers) -> None:
         try:
             reply = await answer
-        except Exception as error:
+        except FAILURES as error:
             self._failures.note(error)
             reply = Reply.error(500, "Internal Server Error")
         self._send(call, reply, headers)

@@ -11,6 +11,7 @@ import zlib
 from collections.abc import Iterable
 from typing import Final
 
+from pyetcd._native import FAILURES
 from pyetcd.api.http_reply import Reply
 from pyetcd.metrics import CONTENT_TYPE, Registry, Row
 
@@ -46,7 +47,7 @@ class Scrapes:
             for part in self._registry.parts():
                 parts.append(part if compressor is None else compressor.compress(part))
                 await asyncio.sleep(0)
-        except Exception:
+        except FAILURES:
             self._answered["500"] += 1
             raise
         finally:

@@ -12,7 +12,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from pyetcd._native import Meta
+from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.range_stream import RangeStream
 from pyetcd.auth.caller import NOBODY, Caller
@@ -80,7 +80,7 @@ class Read:
                 work = store.range(request)
             else:
                 work = store.txn_read(request) if isinstance(request, TxnRequest) else store.range(request)
-        except Exception as error:
+        except FAILURES as error:
             self._fail(error)
             return
         if isinstance(work, Answer):

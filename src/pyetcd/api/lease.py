@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping
 from typing import Final, TypeAlias
 
-from pyetcd._native import Meta, delimited
+from pyetcd._native import FAILURES, Meta, delimited
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.keep_alive import Answers, KeepAlive
 from pyetcd.api.leadership import Leadership
@@ -105,7 +105,7 @@ class Leases:
                 if caller is not None and request.keys:  # more keys may have been attached since
                     self._member.checks.read_lease(caller, request.ID)
                 self._answer(call, self._time_to_live(request))
-            except Exception as error:
+            except FAILURES as error:
                 fail(error)
 
         def local() -> None:

@@ -10,7 +10,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
-from pyetcd._native import Meta
+from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body
 from pyetcd.api.local_calls import LocalCalls
 from pyetcd.auth.caller import NOBODY
@@ -134,7 +134,7 @@ class LocalClient:
             self._check_read(request.key, request.range_end)
             work = member.store.range(request)
             answer = work if isinstance(work, Answer) else await member.jobs.run(work)
-        except Exception as error:
+        except FAILURES as error:
             times.read(request, asked, begun, None, error)
             raise
         times.read(request, asked, begun, answer, None)

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from pyetcd import logs
-from pyetcd._native import HTTP, PANICKED, REJECTED, HttpRequest, Limits, Meta, Server, Wake
+from pyetcd._native import FAILURES, HTTP, PANICKED, REJECTED, HttpRequest, Limits, Meta, Server, Wake
 from pyetcd.api.failures import Failures
 from pyetcd.api.http import HttpRoutes
 from pyetcd.api.http_health import HealthChecks, HealthSource
@@ -42,7 +42,7 @@ def handle_events(server: Server, http: Callable[[int, HttpRequest, Meta], None]
             assert meta is not None
             try:
                 http(call, payload, meta)
-            except Exception as error:
+            except FAILURES as error:
                 failures.note(error)
                 server.http_reply(call, *Reply.error(500, "Internal Server Error"))
         elif kind == REJECTED:
@@ -62,14 +62,14 @@ class MetricsPort:
         member: HealthSource,
         checks: HealthChecks,
         scrapes: Scrapes,
-        failures: Failures,
         loop: asyncio.AbstractEventLoop,
+        failures: Failures | None = None,
     ) -> None:
         self._loop = loop
-        self._failures = failures
+        self._failures = failures or Failures()
         self._wake = Wake()
         self._server = metrics_server(self._wake)
-        self._http = HttpRoutes(self._server, member, checks, scrapes, failures=failures)
+        self._http = HttpRoutes(self._server, member, checks, scrapes, failures=self._failures)
 
     def listen(self, entrances: Sequence[Entrance]) -> None:
         """Start serving."""

@@ -221,7 +221,7 @@ class ClientServer:
         if config.listen_metrics_urls:
             from pyetcd.api.metrics_port import MetricsPort
 
-            self._metrics_port = MetricsPort(member, checks, scrapes, outbox.failures, loop)
+            self._metrics_port = MetricsPort(member, checks, scrapes, loop, outbox.failures)
         access = Access(frozenset(config.cors), frozenset(config.host_whitelist))
         gateway = None
         if config.enable_grpc_gateway:

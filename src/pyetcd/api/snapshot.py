@@ -13,6 +13,7 @@ import hashlib
 from typing import Final
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.one_request import OneRequest
 from pyetcd.logs.gotext import decimal_size
@@ -59,7 +60,7 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
                 await self._send(database)
             finally:
                 database.close()
-        except Exception as error:
+        except FAILURES as error:
             self._outbox.fail(self._call, error)
         else:
             self._outbox.finish(self._call, errors.OK, "")

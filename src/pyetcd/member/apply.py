@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.message import DecodeError
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.logs import duration
 from pyetcd.member import old_entries
 from pyetcd.member.apply_times import Groups
@@ -108,14 +109,14 @@ class Applier:
         except (DecodeError, EtcdError, NoRequest) as error:
             old_entries.tell(entry.index, entry.data, error)
             return self._apply_without_request(entry)
-        except Exception as error:
+        except FAILURES as error:
             return self._end(None, error)
         return self._run(entry, command, None)
 
     def _apply_without_request(self, entry: Entry) -> bool:
         try:
             self._react(self._state.apply(entry, None), True)
-        except Exception as error:
+        except FAILURES as error:
             return self._end(None, error)
         return True
 
@@ -144,7 +145,7 @@ class Applier:
         except REFUSED as error:
             self._failed(self._alone(command, waiter), error)
             return True
-        except Exception as error:
+        except FAILURES as error:
             return self._end(waiter, error)
         if not isinstance(result, Answer):
             return self._later(self._alone(command, waiter), result)

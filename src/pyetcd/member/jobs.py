@@ -17,6 +17,8 @@ from collections.abc import Callable, Generator
 from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
+from pyetcd._native import FAILURES
+
 Result = TypeVar("Result")
 Job = Generator[None, None, Result]
 
@@ -135,7 +137,7 @@ class Jobs:
             next(running.job)
         except StopIteration as stop:
             running.done(stop.value)
-        except Exception as error:
+        except FAILURES as error:
             running.failed(error)
         else:
             page = self.awaited()

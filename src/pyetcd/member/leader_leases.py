@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import NamedTuple, TypeVar
 
+from pyetcd._native import FAILURES
 from pyetcd.cluster.urls import Url
 from pyetcd.member.leader import Leader, WeLead
 from pyetcd.member.leases import Fail, Leases, Run
@@ -125,7 +126,7 @@ class LeaderLeases:
             for renewal in renewals:
                 self._leases.when_primary(renewal.again, renewal.fail)
             return
-        except Exception as error:  # callers are waiting, so every error must reach them
+        except FAILURES as error:  # callers are waiting, so every error must reach them
             for renewal in renewals:
                 renewal.fail(error)
             return
@@ -150,7 +151,7 @@ class LeaderLeases:
             answer = await self._leader.ask(question)
         except WeLead:
             self._leases.when_primary(again, fail)
-        except Exception as error:  # a caller is waiting, so every error must reach it
+        except FAILURES as error:  # a caller is waiting, so every error must reach it
             fail(error)
         else:
             answered(answer)

@@ -41,6 +41,7 @@ from concurrent.futures import Executor
 from typing import Protocol, TypeVar
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.logs.gotext import duration
@@ -249,7 +250,7 @@ class Retention:
             await self._in_executor(lambda: self._snapshots.release_databases(index))
         except BackendFailed:
             pass  # the backend has already reported its failure
-        except Exception as error:
+        except FAILURES as error:
             _log.error("failed to save snapshot", {"snapshot-index": index, "error": str(error)})
             self._on_failure(error)
         finally:

@@ -16,6 +16,7 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.cluster.datadir import DataDir, place_received
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import check_not_newer
@@ -159,7 +160,7 @@ class Installer:
         loop = asyncio.get_running_loop()
         try:
             await loop.run_in_executor(self._executor, lambda: self._snapshots.save(file))
-        except Exception as error:  # fatal, because the log would stay blocked
+        except FAILURES as error:  # fatal, because the log would stay blocked
             self._on_failure(error)
             return
         saved()
@@ -192,7 +193,7 @@ class Installer:
                 self._adopt(Database(fresh, restored, leases), snapshot)
                 # The last reference frees the file and its map: a third of a second for a gigabyte.
                 await in_thread(self._executor, replaced.clear)
-        except Exception as error:  # it may be half installed; the next start recovers from the log
+        except FAILURES as error:  # it may be half installed; the next start recovers from the log
             self._backend.pause_commits()  # nothing more may reach either database
             self._on_failure(error)
             return

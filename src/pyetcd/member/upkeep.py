@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from pyetcd._native import FAILURES
 from pyetcd.member.auto_defrag import AutoDefrag
 from pyetcd.member.background import Background
 from pyetcd.member.config import ServerConfig
@@ -91,7 +92,7 @@ class Upkeep:
                 if not done.done():
                     done.set_exception(errors.STOPPED())
                 raise
-            except Exception as error:
+            except FAILURES as error:
                 if not done.done():
                     done.set_exception(error)
             else:

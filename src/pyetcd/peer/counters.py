@@ -27,14 +27,14 @@ class Counters:
     active: int = 0  # 1 while the peer is active
     activations: int = 0
     disconnected: int = 0
-    snapshot_sends_begun: int = 0
     snapshot_send_inflights: int = 0
     snapshot_send_success: int = 0
     snapshot_send_failures: int = 0
     snapshot_send_seconds: list[float] = field(default_factory=list)
-    snapshot_receives_begun: int = 0
     snapshot_receive_inflights: int = 0
     snapshot_receive_success: int = 0
     snapshot_receive_failures: int = 0
     snapshot_receive_seconds: list[float] = field(default_factory=list)
     round_trip_seconds: list[float] = field(default_factory=list)
+    snapshot_sends_begun: int = 0
+    snapshot_receives_begun: int = 0

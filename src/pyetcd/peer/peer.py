@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.cluster.urls import Url
 from pyetcd.peer import kinds, pipeline
 from pyetcd.peer.context import Link
@@ -93,7 +94,7 @@ class Peer:
             link.raft.process(message)
         except (Refused, InvalidMessage, ProposalDropped) as error:
             _log.warn("failed to process Raft message", {"error": error})
-        except Exception as error:  # our own bug, which must not break the peer's stream
+        except FAILURES as error:  # our own bug, which must not break the peer's stream
             _log.error("failed to process Raft message", exc=error)
 
     def stop(self) -> list[asyncio.Task[None]]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from pyetcd import logs
-from pyetcd._native import CANCEL
+from pyetcd._native import CANCEL, FAILURES
 from pyetcd.listen import Entrance
 from pyetcd.peer import replies
 from pyetcd.peer.seams import Refused
@@ -96,7 +96,7 @@ class PeerPort:
             status, headers, body = await handler(request, meta)
         except Refused as error:
             replies.refused(server, call, error)
-        except Exception as error:
+        except FAILURES as error:
             _log.warn(
                 "peer request handler failed", {"path": request.target, "error": repr(error)}, exc=error
             )

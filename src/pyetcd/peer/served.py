@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyetcd import logs
+from pyetcd._native import FAILURES
 from pyetcd.peer import kinds, replies
 from pyetcd.peer.counters import Counters
 from pyetcd.peer.headers import Headers, Identity, header, hex_id, parse_id
@@ -126,7 +127,7 @@ class Served:
             self._raft.process(message)
         except Refused as error:
             replies.refused(self._server, call, error, self._cluster)
-        except Exception as error:
+        except FAILURES as error:
             foreseen = isinstance(error, InvalidMessage | ProposalDropped)
             _log.warn(
                 "failed to process Raft message", {**local, "error": error}, exc=None if foreseen else error

@@ -18,7 +18,7 @@ from collections import deque
 from typing import Final
 
 from pyetcd import logs
-from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE
+from pyetcd._native import CANCEL, FAILURES, HALF_CLOSE, MESSAGE
 from pyetcd.logs import duration
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.peer import replies
@@ -123,7 +123,7 @@ class _Reception:
         except asyncio.CancelledError:
             self._receiver.wire.hang_up(self._call)
             raise
-        except Exception as error:  # an unexpected error fails only this request
+        except FAILURES as error:  # an unexpected error fails only this request
             _log.warn("failed to receive snapshot", {**self._fields, "error": repr(error)}, exc=error)
             self._fail(500, f"failed to process raft message ({error!r})")
         finally:
@@ -196,7 +196,7 @@ class _Reception:
         except Refused as error:
             self._refuse(error)
             return False
-        except Exception as error:
+        except FAILURES as error:
             foreseen = isinstance(error, _Torn | OSError)
             _log.warn(
                 "failed to save incoming database snapshot",
@@ -273,7 +273,7 @@ class _Reception:
         except Refused as error:
             self._reply(error)
             return
-        except Exception as error:
+        except FAILURES as error:
             _log.warn("failed to process Raft message", {**self._fields, "error": error})
             self._fail(500, f"failed to process raft message ({error})")
             return

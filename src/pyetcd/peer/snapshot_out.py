@@ -17,7 +17,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
-from pyetcd._native import CANCEL, FAILED, RESPONSE, WRITABLE
+from pyetcd._native import CANCEL, FAILED, FAILURES, RESPONSE, WRITABLE
 from pyetcd.cluster.urls import Url
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.peer.context import Link
@@ -94,7 +94,7 @@ class SnapshotSender:
         except asyncio.CancelledError:
             _log.warn("failed to send database snapshot", {**fields, "error": "stopped"})
             raise
-        except Exception as error:
+        except FAILURES as error:
             self._failed(url, error, fields)
         else:
             link.status.activate()

@@ -21,6 +21,7 @@ from pyetcd import logs
 from pyetcd._native import (
     CANCEL,
     FAILED,
+    FAILURES,
     HALF_CLOSE,
     HTTP,
     PANICKED,
@@ -236,7 +237,7 @@ class PeerWire:
                     _log.error("the wire panicked", {"error": payload.decode(errors="replace")})
                 else:
                     self._hand_over(kind, call, payload)
-            except Exception as error:
+            except FAILURES as error:
                 _log.error("failed to handle peer traffic", {"error": repr(error)}, exc=error)
                 if kind == HTTP:  # if the handler has already responded, this response is dropped
                     self.server.http_reply(call, 500, (), b"")

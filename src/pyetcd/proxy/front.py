@@ -15,6 +15,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd._native import (
     CANCEL,
+    FAILURES,
     HALF_CLOSE,
     HTTP,
     MESSAGE,
@@ -95,7 +96,7 @@ class Front:
                     self._other(kind, call, method, payload, meta)
             except DecodeError as error:
                 self._undecodable(kind, call, method, error)
-            except Exception as error:
+            except FAILURES as error:
                 self._drop_stream(call)
                 self._outbox.fail(call, error)
         return len(events) == EVENTS_PER_TURN

@@ -15,7 +15,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from pyetcd import logs
-from pyetcd._native import ClientTls, HttpRequest, HttpResponse, Meta, Server
+from pyetcd._native import FAILURES, ClientTls, HttpRequest, HttpResponse, Meta, Server
 from pyetcd.api.failures import Failures
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_profiles import PREFIX, Profiles
@@ -119,7 +119,7 @@ class Routes:
         *,
         profiles: bool,
         fetch_securely: bool,
-        failures: Failures,
+        failures: Failures | None = None,
     ) -> None:
         self._server = server
         self._loop = loop
@@ -130,7 +130,7 @@ class Routes:
         self._tls = tls
         self._profiles = Profiles() if profiles else None
         self._fetch_securely = fetch_securely
-        self._failures = failures
+        self._failures = failures or Failures()
         self._fetches: dict[int, asyncio.Future[HttpResponse | None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -205,7 +205,7 @@ class Routes:
     async def _finish(self, server: Server, call: int, answer: Coroutine[None, None, Reply]) -> None:
         try:
             reply = await answer
-        except Exception as error:
+        except FAILURES as error:
             self._failures.note(error)
             reply = Reply.error(500, "Internal Server Error")
         self._send(server, call, reply)

@@ -14,7 +14,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
 from typing import Final, NamedTuple, TypeVar
 
-from pyetcd._native import CANCEL, Meta, Server
+from pyetcd._native import CANCEL, FAILURES, Meta, Server
 from pyetcd.api.dispatch import Dispatcher, Outbox
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.fields import Table
@@ -144,14 +144,14 @@ class Exchange(ABC):
             self._running = None
             try:
                 done(result)
-            except Exception as error:
+            except FAILURES as error:
                 self._failed(error)
 
         try:
             next(job)
         except StopIteration as stop:
             finished(stop.value)
-        except Exception as error:
+        except FAILURES as error:
             self._failed(error)
         else:
             self._running = self._parts.jobs.start(job, finished, self._failed)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd._native import HttpRequest, Meta
+from pyetcd._native import FAILURES, HttpRequest, Meta
 from pyetcd.api.gateway import handshake
 from pyetcd.api.gateway.exchanges import Parts, error_of, send_error, too_large
 from pyetcd.api.gateway.handshake import header
@@ -27,7 +27,7 @@ class Gateway:
         """Serve a request. `path` is already unescaped; `headers` go on every response of this port."""
         try:
             self._route(call, request, meta, path, headers)
-        except Exception as error:
+        except FAILURES as error:
             exchange = self._parts.outbox.streams.get(call)
             if exchange is not None:
                 exchange.on_cancel()

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Generator
 from typing import Final
 
-from pyetcd._native import HALF_CLOSE, MESSAGE, OPEN, WRITABLE, Meta
+from pyetcd._native import FAILURES, HALF_CLOSE, MESSAGE, OPEN, WRITABLE, Meta
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.exchanges import (
@@ -103,7 +103,7 @@ class Answers(Exchange):
             next(job)
         except StopIteration as stop:
             self._converted(stop.value)
-        except Exception as error:  # the sender serves other clients too, and must not be re-entered
+        except FAILURES as error:  # the sender serves other clients too, and must not be re-entered
             self._parts.loop.call_soon(self._failed, error)
         else:
             self._running = self._parts.jobs.start(job, self._converted_later, self._failed)
@@ -198,7 +198,7 @@ class StreamOfMany(Answers):
             next(job)
         except StopIteration:
             return
-        except Exception as error:
+        except FAILURES as error:
             self._failed(error)
         else:
             self._reading = self._parts.jobs.start(job, self._has_listened, self._failed)

@@ -20,7 +20,7 @@ from wsproto.events import BytesMessage, CloseConnection, Event, Ping, TextMessa
 from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
-from pyetcd._native import HALF_CLOSE, MESSAGE, OPEN, UNARY, HttpRequest, Meta
+from pyetcd._native import FAILURES, HALF_CLOSE, MESSAGE, OPEN, UNARY, HttpRequest, Meta
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.exchanges import Parts, check_size, joined
@@ -68,7 +68,7 @@ class WebSocket(Answers):
             next(job)
         except StopIteration:
             self._has_listened(None)
-        except Exception as error:
+        except FAILURES as error:
             self._failed(error)
         else:
             self._reading = self._parts.jobs.start(job, self._has_listened, self._failed)
