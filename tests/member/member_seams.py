@@ -14,6 +14,7 @@ from concurrent.futures import Executor, Future
 from contextlib import suppress
 from functools import partial
 from math import inf
+from types import SimpleNamespace
 from typing import Any, TypeVar
 from unittest import mock
 
@@ -24,10 +25,14 @@ from simulator.wire import GrpcCall, Server, Wake
 from pyetcd._native import CANCEL, UNARY, Meta
 from pyetcd.api import server as server_module
 from pyetcd.api.server import ClientServer
+from pyetcd.cluster.urls import Url
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
+from pyetcd.member.peer_service import PeerService
 from pyetcd.metrics import Registry
 from pyetcd.peer import wire as wire_module
+from pyetcd.peer.calls import CallFailed
+from pyetcd.peer.endpoints import Endpoints
 from pyetcd.peer.seams import Database, Refused
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
@@ -286,6 +291,26 @@ class Line:
 
     def send_snapshot(self, message: Message, database: Database) -> None:
         self._network.carry(message, database)
+
+
+class PeerRequests:
+    """Hands one member's peer requests to the endpoints of the others."""
+
+    def __init__(self, network: Network, sender: int) -> None:
+        self._network = network
+        self._sender = sender
+
+    async def request(
+        self, url: Url, method: str, path: str, headers: Any = (), body: bytes = b"", **_: float
+    ) -> SimpleNamespace:
+        await asyncio.sleep(0)
+        members = self._network.members.values()
+        [member] = (each for each in members if url in each.config.initial_advertise_peer_urls)
+        if {self._sender, member.id} & self._network.isolated:
+            raise CallFailed("no route to host")
+        request = mock.Mock(method=method, target=path, headers=headers, body=body)
+        status, headers, body = await Endpoints(PeerService(member)).handle(request, mock.Mock())
+        return SimpleNamespace(status=status, headers=headers, body=body)
 
 
 def silent_wire() -> PeerWire:

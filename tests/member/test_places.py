@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from google.protobuf.message import Message
@@ -13,8 +14,11 @@ from whole_members import Served, Three, delete, put, three_members, until
 
 from pyetcd.api.local_client import LocalClient
 from pyetcd.api.lock_queue import created_at, only_if
+from pyetcd.member.abandoned_places import release_here
+from pyetcd.peer.calls import Calls
+from pyetcd.peer.place_release import Release, decode_release, encode_release
 from pyetcd.proto.election_pb2 import CampaignRequest, CampaignResponse
-from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.errors import TIMEOUT, EtcdError
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse, UnlockRequest, UnlockResponse
 from pyetcd.proto.plain_put import PlainPut, PlainUpdate
 from pyetcd.proto.rpc_pb2 import (
@@ -134,15 +138,14 @@ def test_a_place_stays_if_it_becomes_first_while_its_release_is_on_the_way(
             await leader.clients.ask(path, request_of(8), response)
             call = begin(leader, path, request_of(7))
             await line(three)
-            name = "txn" if path == LOCK else "txn_next_for"
-            release = getattr(LocalClient, name)
+            release = LocalClient.release
 
             async def overtaken(*arguments: object) -> object:
                 await delete(leader.member, b"l/8")
                 await retry_as_etcd_does(leader)
                 return await release(*arguments)
 
-            monkeypatch.setattr(LocalClient, name, overtaken)
+            monkeypatch.setattr(LocalClient, "release", overtaken)
             give_up(leader, call)
             assert await line(three) == [b"l/7"]
 
@@ -177,14 +180,17 @@ def test_a_retry_that_waits_without_writing_keeps_its_key(
     run(work())
 
 
-def test_a_candidate_that_comes_late_leaves_the_place_to_the_one_that_waits_there(tmp_path: Path) -> None:
+@SERVICES
+def test_a_call_that_comes_late_leaves_the_place_to_the_one_that_waits_there(
+    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message]
+) -> None:
     async def work() -> None:
         async with three_members(tmp_path) as three:
             await grant(three)
             leader = await three.leader()
-            await leader.clients.ask(CAMPAIGN, CampaignRequest(name=b"l", lease=8), CampaignResponse)
+            await leader.clients.ask(path, request_of(8), response)
             await retry_as_etcd_does(leader, finds=False)
-            call = begin(leader, CAMPAIGN, CampaignRequest(name=b"l", lease=7, value=b"v"))
+            call = begin(leader, path, request_of(7))
             await line(three)
             give_up(leader, call)
             assert await line(three) == [b"l/7", b"l/8"]
@@ -225,7 +231,7 @@ def test_a_retry_at_the_same_member_takes_the_place_over(
         async with three_members(tmp_path) as three:
             await grant(three)
             leader = await three.leader()
-            asked = others(three, leader)[0] if path == LOCK else leader  # whoever may release the place
+            asked = others(three, leader)[0]
             await leader.clients.ask(path, request_of(8), response)
             call = begin(asked, path, request_of(7))
             await line(three)
@@ -244,19 +250,20 @@ def test_a_retry_at_the_same_member_takes_the_place_over(
     run(work())
 
 
-@pytest.mark.parametrize("turns", range(12))
+@SERVICES
+@pytest.mark.parametrize("turns", range(0, 24, 2))
 @pytest.mark.parametrize("at_leader", [True, False])
-def test_a_candidate_keeps_a_key_that_its_retry_has_found_at_any_moment_of_the_release(
-    tmp_path: Path, at_leader: bool, turns: int
+def test_a_retry_keeps_a_key_that_it_has_found_at_any_moment_of_the_release(
+    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message], at_leader: bool, turns: int
 ) -> None:
     async def work() -> None:
         async with three_members(tmp_path) as three:
             await grant(three)
             leader = await three.leader()
             first, second = others(three, leader)
-            await leader.clients.ask(CAMPAIGN, CampaignRequest(name=b"l", lease=8), CampaignResponse)
+            await leader.clients.ask(path, request_of(8), response)
             waits = leader if at_leader else first
-            call = begin(waits, CAMPAIGN, CampaignRequest(name=b"l", lease=7, value=b"v"))
+            call = begin(waits, path, request_of(7))
             await line(three)
             give_up(waits, call)
             for _ in range(turns):
@@ -270,22 +277,48 @@ def test_a_candidate_keeps_a_key_that_its_retry_has_found_at_any_moment_of_the_r
     run(work())
 
 
-@pytest.mark.parametrize(("at_leader", "left"), [(True, [b"l/8"]), (False, [b"l/7", b"l/8"])])
-def test_only_the_leader_releases_the_place_of_a_candidate(
-    tmp_path: Path, at_leader: bool, left: list
+@SERVICES
+@pytest.mark.parametrize("asked", ["leader", "follower", "follower of Go etcd"])
+def test_a_place_is_released_unless_the_leader_is_go_etcd(
+    tmp_path: Path, path: str, request_of: RequestOf, response: type[Message], asked: str
 ) -> None:
     async def work() -> None:
         async with three_members(tmp_path) as three:
             await grant(three)
             leader = await three.leader()
-            await leader.clients.ask(CAMPAIGN, CampaignRequest(name=b"l", lease=8), CampaignResponse)
-            waits = leader if at_leader else others(three, leader)[0]
-            call = begin(waits, CAMPAIGN, CampaignRequest(name=b"l", lease=7, value=b"v"))
+            await leader.clients.ask(path, request_of(8), response)
+            waits = leader if asked == "leader" else others(three, leader)[0]
+            if stays := asked.endswith("Go etcd"):
+                waits.member.calls = Calls(Mock(request=AsyncMock(return_value=Mock(status=404))))
+            call = begin(waits, path, request_of(7))
             await line(three)
             give_up(waits, call)
-            assert await line(three) == left
+            assert await line(three) == [b"l/7"] * stays + [b"l/8"]
+            assert not waits.member.inquiries.counts
 
     run(work())
+
+
+@pytest.mark.parametrize("seen", [0, 1 << 40], ids=["trimmed", "beyond the log"])
+def test_a_leader_releases_nothing_if_it_lacks_the_entries_to_check(tmp_path: Path, seen: int) -> None:
+    async def work() -> None:
+        async with three_members(tmp_path, snapshot_count=20, snapshot_catchup_entries=5) as three:
+            leader = await three.leader()
+            await put(leader.member, b"l/1", b"")
+            written = await put(leader.member, b"l/2", b"")
+            for _ in range(60):
+                await put(leader.member, b"l/1", b"")
+            with pytest.raises(TIMEOUT):
+                await release_here(leader.member, Release(b"l/2", written, written, seen))
+            await release_here(leader.member, Release(b"l/2", written, written, leader.member.applied_index))
+            assert await line(three) == [b"l/1"]
+
+    run(work())
+
+
+@pytest.mark.parametrize("body", [b"", bytes(24), bytes(24) + b"l/1", encode_release(Release(b"l", 1, 1, 1))])
+def test_a_malformed_release_is_not_understood(body: bytes) -> None:
+    assert decode_release(body) is None
 
 
 def test_a_retry_that_compares_the_mod_revision_keeps_its_key(tmp_path: Path) -> None:

@@ -27,6 +27,7 @@ from member_seams import (
     Line,
     Network,
     NowAppender,
+    PeerRequests,
     SlowDisk,
     UnsyncedFiles,
     silent_wire,
@@ -41,6 +42,7 @@ from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened, open_member
 from pyetcd.mvcc.answer import Answer, finish
+from pyetcd.peer.calls import Calls
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -311,6 +313,8 @@ class Three:
         self._voters = voters
         self.network = voters.network
         self.members = [Served(member, Clients(member)) for member in voters]
+        for member in voters:
+            member.calls = Calls(PeerRequests(voters.network, member.id))
 
     async def leader(self, *, but: Served | None = None) -> Served:
         """Wait for a leader that manages the leases and that all members except `but` follow."""

@@ -217,16 +217,13 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a member releases a place that a retry has won",
-        ("api/lock_places.py", "failure=[delete])", "success=[delete], failure=[delete])"),
+        ("member/abandoned_places.py", "failure=[delete])", "success=[delete], failure=[delete])"),
+        ("member/abandoned_places.py", "if _may_mention(node, place.key, place.seen):", "if False:"),
         ("api/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
     ),
     _defect(
-        "a candidate's place is released where a retry may be about to find it",
-        (
-            "api/lock_places.py",
-            "                    if wish.value is None:\n",
-            "                    if True:\n",
-        ),
+        "a place is released where a retry may be about to find it",
+        ("member/abandoned_places.py", "if _may_mention(node, place.key, place.seen):", "if False:"),
     ),
     _defect(
         "a lost revocation keeps its room in the window",

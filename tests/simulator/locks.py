@@ -160,10 +160,7 @@ class Contender:
         with suppress(CallFailed, TimeoutError):
             async with asyncio.timeout(patience):
                 await self._until_first(created)
-            if self._is_election:  # Go's Campaign does not look at its key again
-                return created
-            now = await self._ask(KV + "Range", RangeRequest(key=self._key), RangeResponse)
-            return created if now.kvs and now.kvs[0].create_revision == created else 0
+            return created  # Go's Campaign, and its Mutex up to 3.4, do not look at the key again
         await self._release(created)
         return 0
 

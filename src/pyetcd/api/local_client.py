@@ -14,13 +14,14 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body
 from pyetcd.api.local_calls import LocalCalls
 from pyetcd.auth.caller import NOBODY
-from pyetcd.member.background import wait_for
+from pyetcd.member import abandoned_places
 from pyetcd.member.member import Member
 from pyetcd.member.quota import txn_cost
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.watch_group import Shape
 from pyetcd.mvcc.watch_hub import AUTO_ID, WatchHub
+from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -83,28 +84,10 @@ class LocalClient:
         payload = request.SerializeToString()
         return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
 
-    @property
-    def leads(self) -> bool:
-        return self._member.consensus.node.is_leader
-
-    async def txn_next_for(self, key: bytes, request: TxnRequest) -> None:
-        """Run a transaction, with no entry that names `key` between it and those applied by now.
-
-        Only a leader can know that. Raises TIMEOUT if this member cannot tell now, and may later.
-        """
+    async def release(self, key: bytes, created: int, written: int) -> None:
+        """Release a place for which no applied entry shows a retry. See `member/abandoned_places.py`."""
         member = self._member
-        if member.consensus.may_mention(key):
-            raise errors.TIMEOUT
-
-        def propose(run: Callable[[], None], fail: Callable[[Exception], None]) -> None:
-            def done(token: None, answer: Answer | None, error: Exception | None) -> None:
-                run() if error is None else fail(error)
-
-            term = member.consensus.node.term
-            member.writes.propose_as_leader(term, TXN, request.SerializeToString(), request, done, None)
-            member.turn.run()  # before any other proposal can get into the log
-
-        await wait_for(propose)
+        await abandoned_places.release(member, Release(key, created, written, member.applied_index))
 
     async def delete(self, key: bytes) -> int:
         """Delete a key if it exists, and return the resulting revision."""

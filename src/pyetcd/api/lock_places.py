@@ -9,14 +9,12 @@ ends. So these rules hold:
 
 * A place that is first in its queue is never released. The releasing transaction checks that itself, because
   it may be applied long after it was proposed. A place that is not first has never been.
-* A member releases a place when its last call there has left, unless the key has been written since this
-  member wrote it, or the log shows that somebody else has asked for it (`member/inquiries.py`).
+* A member releases a place that it has created when its last call there has left, unless the key has been
+  written since this member wrote it, or the log shows that somebody else has asked for it. etcd's Campaign,
+  and the Mutex of older clients, do not look at their key again after waiting. `member/inquiries.py` covers
+  the applied entries, and `member/abandoned_places.py` the rest.
 * A call that must wait at a key that another may release rewrites it, which voids that release.
 * A call succeeds only if its key has survived the wait.
-* etcd's Campaign does not look at its key again after waiting, so it must never wait at a key that is then
-  deleted. No comparison can detect that it has found the key, because it writes nothing. So a candidate's
-  place is released only by the member that created it, and only while that member leads. It then knows all
-  entries that come before the release.
 """
 
 from __future__ import annotations
@@ -30,8 +28,6 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import (
-    Compare,
-    DeleteRangeRequest,
     PutRequest,
     RangeRequest,
     RequestOp,
@@ -95,7 +91,7 @@ class Places:
         place.calls -= 1
         if place.calls:
             return
-        if place.written and (wish.value is None or place.is_own):
+        if place.written and place.is_own:
             place.release = asyncio.get_running_loop().create_task(self._release(wish, place))
         else:
             self._forget(wish)
@@ -108,11 +104,7 @@ class Places:
                 await wish.client.get(RangeRequest(key=wish.key))  # to apply the retries that are in the log
                 if wish.client.inquiries[wish.key] == place.inquiries:
                     place.is_doomed = True
-                    release = wish.release(place.created, place.written)
-                    if wish.value is None:
-                        await wish.client.txn(release)
-                    elif wish.client.leads:
-                        await wish.client.txn_next_for(wish.key, release)
+                    await wish.client.release(wish.key, place.created, place.written)
                 break
             except errors.AUTH_OLD_REVISION:
                 judged += 1  # bounded, because a JWT keeps its revision and never becomes valid again
@@ -167,20 +159,6 @@ class _Wish:
     def write_again(self, created: int) -> TxnRequest:
         compare = [lock_queue.created_at(self.key, created)]
         return TxnRequest(compare=compare, success=[self._put_again, self._first])
-
-    def release(self, created: int, written: int) -> TxnRequest:
-        """Delete the key, unless it is first or has been written since revision `written`."""
-        unchanged = Compare(key=self.key, target=Compare.MOD, result=Compare.EQUAL, mod_revision=written)
-        is_first = Compare(
-            key=self.prefix,
-            range_end=lock_queue.end_of(self.prefix),
-            target=Compare.CREATE,
-            result=Compare.GREATER,
-            create_revision=created - 1,
-        )
-        delete = RequestOp(request_delete_range=DeleteRangeRequest(key=self.key))
-        unless_first = TxnRequest(compare=[is_first], failure=[delete])
-        return lock_queue.only_if(unchanged, RequestOp(request_txn=unless_first))
 
     def is_first_in(self, response: TxnResponse) -> bool:
         return _key_in(response.responses[1]).key == self.key

@@ -140,6 +140,7 @@ PATHS: Final = (
     Path("/leases/internal", Port.PEER, Need.PEER),
     Path("/pyetcd/defrag", Port.PEER, Need.PEER),
     Path("/pyetcd/leases", Port.PEER, Need.PEER),
+    Path("/pyetcd/release", Port.PEER, Need.PEER),
     Path("/downgrade/enabled", Port.PEER, Need.PEER),
     Path("/version", Port.PEER, Need.PEER),
 )

@@ -137,16 +137,6 @@ class Consensus:
         """The size of the queued proposals."""
         return self._proposals.waiting_bytes
 
-    def may_mention(self, text: bytes) -> bool:
-        """Whether an entry of the log that is still to be applied may contain `text`."""
-        last = self.node.last_index
-        if last != self._storage.last_index():
-            return True
-        unapplied = (
-            self._storage.entries(self.applied_index + 1, last + 1) if last > self.applied_index else []
-        )
-        return any(text in entry.data for entry in unapplied)
-
     # Inputs
 
     def propose(self, data: bytes) -> None:

@@ -6,12 +6,14 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from pyetcd.cluster.members import Member as ClusterMember
+from pyetcd.member.abandoned_places import release_here
 from pyetcd.member.background import wait_for
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import PeerHash, Versions
 from pyetcd.peer.defrag import DefragState
 from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_ALONE
+from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
 from pyetcd.version import SERVER_VERSION
 
@@ -75,6 +77,9 @@ class PeerService:
             await self._member.jobs.run(self._member.store.settle())
         remaining = int(lessor.remaining_seconds(lease))
         return LeaseLife(remaining, lease.ttl_seconds, list(lease.keys) if keys else ())
+
+    async def release_place(self, place: Release) -> None:
+        await release_here(self._member, place)
 
     async def hash_kv(self, revision: int) -> PeerHash:
         member = self._member

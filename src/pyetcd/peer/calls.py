@@ -26,6 +26,7 @@ from pyetcd.cluster.members import BadMember, Member, from_fields
 from pyetcd.cluster.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
+from pyetcd.peer.place_release import PLACE_RELEASE, Release, encode_release
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors, strict
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -287,6 +288,13 @@ class Calls:
         if response.status != 200:
             raise CallFailed(f"lease: unknown error({_shown(response.body)})")
         return response.body
+
+    async def release_place(self, url: Url, place: Release, timeout_seconds: float) -> None:
+        """Ask the leader to release a place. Go etcd does nothing. Raises CallFailed or TIMEOUT."""
+        body = encode_release(place)
+        response = await self._ask(url, "POST", PLACE_RELEASE, (), body, timeout_seconds=timeout_seconds)
+        if response.status == 503:
+            raise errors.TIMEOUT
 
     # Hashes
 

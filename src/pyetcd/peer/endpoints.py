@@ -41,6 +41,7 @@ from pyetcd.peer.calls import (
 )
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
+from pyetcd.peer.place_release import PLACE_RELEASE, Release, decode_release
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest, LeaseInternalResponse
@@ -119,6 +120,9 @@ class Serving(Protocol):
     async def time_to_live(self, lease_id: int, keys: bool) -> LeaseLife:
         """Look up a lease. Raises LEASE_NOT_FOUND or NotPrimary."""
 
+    async def release_place(self, place: Release) -> None:
+        """As leader, release an abandoned place in a lock queue. Raises EtcdError."""
+
     async def hash_kv(self, revision: int) -> PeerHash:
         """Hash the keys at `revision`, where 0 means the latest. Raises COMPACTED or FUTURE_REVISION."""
 
@@ -141,6 +145,7 @@ class Endpoints:
             LEASES: self.renew,
             LEASE_BATCH: self.renew_many,
             LEASES_INTERNAL: self.time_to_live,
+            PLACE_RELEASE: self.release_place,
             DOWNGRADE_ENABLED: self.downgrade_enabled,
             DEFRAG_STATE: self.defrag_state,
         }
@@ -252,6 +257,18 @@ class Endpoints:
         if question.keys:
             answer.keys.extend(life.keys)
         return 200, (_PROTOBUF,), response.SerializeToString()
+
+    async def release_place(self, request: HttpRequest, meta: Meta) -> Response:
+        if request.method != "POST":
+            return _not_allowed("POST")
+        place = decode_release(request.body)
+        if place is None:
+            return _error(400, "error unmarshalling request")
+        try:
+            await self._serving.release_place(place)
+        except EtcdError as error:
+            return _error(503, error.message)
+        return 200, (), b""
 
     async def _asked_of_lessor(self, request: HttpRequest, kind: type[M]) -> M | Response:
         """Parse a lease request and wait for the log to be applied. Return it, or an error response."""

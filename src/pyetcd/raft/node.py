@@ -312,6 +312,10 @@ class Node:
     def last_index(self) -> int:
         return self._raft.log.last_index()
 
+    def entries_after(self, index: int) -> list[Entry]:
+        """The rest of the log, durable or not. `index` must not lie beyond its end. Raises Compacted."""
+        return self._raft.log.slice(index + 1, self.last_index + 1)
+
     @property
     def committed_index(self) -> int:
         return self._raft.log.committed
