@@ -158,7 +158,8 @@ class Disaster:
         for machine in machines:
             file = machine.disk.root / "snapshot.db"
             file.write_bytes(snapshot)
-            wanted = Wanted(str(file), machine.data_dir, f"{machine.data_dir}/member/wal", False, 0, bump)
+            wal_dir = machine.wal_dir or f"{machine.data_dir}/member/wal"
+            wanted = Wanted(str(file), machine.data_dir, wal_dir, False, 0, bump)
             Restoration(
                 OsFiles(), wanted, new_member(machine.name, machine.peer_url, initial, "restored")
             ).run()

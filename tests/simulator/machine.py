@@ -93,6 +93,12 @@ class Machine:
         return str(self.disk.root / "etcd")
 
     @property
+    def wal_dir(self) -> str:
+        """The value of `--wal-dir`."""
+        name = self.own_settings.get("wal_dir")
+        return f"{self.disk.root}/{name}" if name else ""
+
+    @property
     def is_up(self) -> bool:
         return self.around is not None
 
@@ -165,7 +171,8 @@ class Machine:
             listen_peer_urls=peer,
             initial_advertise_peer_urls=peer,
         )
-        return replace(config, **self.shared_settings | self.own_settings | self.settings)  # type: ignore[arg-type]
+        settings = self.shared_settings | self.own_settings | self.settings | {"wal_dir": self.wal_dir}
+        return replace(config, **settings)  # type: ignore[arg-type]
 
     def _run(self, around: Surroundings, config: ServerConfig) -> None:
         task = around.loop.create_task(run(config, _Host(self, around)))

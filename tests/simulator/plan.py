@@ -133,6 +133,8 @@ def _settings(choice: random.Random, *, may_archive: bool) -> dict[str, Any]:
         "auth_token": _usually(choice, "simple", "jwt,sign-method=HS256,priv-key={secret}"),
         "auth_token_ttl_seconds": _usually(choice, 300, 5),
         "password_cache_ttl_seconds": _usually(choice, 0.0, 10.0),
+        "max_requests_per_user": choice.choice((0,) * 9 + (100,)),
+        "max_requests_per_connection": choice.choice((0,) * 9 + (100,)),
         "unsafe_no_fsync": choice.random() < 0.04,
         "features": FeatureGates(gates),
         "bcrypt_cost": 4,
@@ -150,6 +152,8 @@ def _own_settings(choice: random.Random, has_quota: bool) -> dict[str, Any]:
         "quota_backend_bytes": choice.randrange(*QUOTAS_BYTES) if has_quota else _usually(choice, 0, -1),
         "auto_disarm": _usually(choice, False, True),
         "auto_defrag": _usually(choice, False, True),
+        "auto_defrag_free_percent": _usually(choice, 50, 10, 90),
+        "wal_dir": _usually(choice, "", "log"),  # below the root of its disk
         "initial_election_tick_advance": _usually(choice, True, False),
         "raft_read_timeout_seconds": _usually(choice, 5.0, 8.0),
         "max_snapshots": _usually(choice, 5, 0, 1),

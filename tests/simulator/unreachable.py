@@ -56,7 +56,6 @@ TRANSCRIPTS = "text for etcd-raft's transcripts and for tests"
 OLD = "only etcd before 3.6 writes such data or has such a version; all simulated members are pyetcd"
 GO = "only a Go member does that"
 DISCOVERY = "discovery uses the system's resolver or the native gRPC client, which are not simulated"
-TLS = "the simulated wire has no TLS"
 CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
 EMBEDDED = "only tests and embedding programs pass such arguments; `cli/etcd/run.py` does not"
@@ -134,9 +133,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("raft/reads.py", CHECKED, "if len(context) != 8:"),
     *_never_true("raft/validate.py", CHECKED, "if snapshot is None or not snapshot.index:"),
     *_never_true("raft/confchange.py", CHECKED, "if change.node_id == 0:"),
-    *_never_true("raft/leader.py", CHECKED, "if progress.is_learner:"),
     *_never_true("raft/node.py", CHECKED, "if not payloads:"),
-    *_never_true("lease/lessor.py", CHECKED, "if lease_id == NO_LEASE:"),
     Unreachable("lease/lessor.py", CHECKED, "Lessor.attach", "if found is None:", "true"),
     Unreachable("lease/lessor.py", OLD, "Lessor.read", "if found is not None:", "false"),
     *_never_true(
@@ -170,7 +167,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("member/old_members.py", OLD, "if is_old(cluster.version):"),
     Unreachable("member/old_members.py", OLD, text="if found := differences(cluster, true):"),
     *_never_true("member/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
-    *_functions("member/state.py", GO, "ReplicatedState._range"),
     *_never_true("member/opening.py", GO, "if position.index > replay.last_index:"),
     *_never_true("member/leader_leases.py", GO, "if ttls is None:"),
     *_never_false("member/opening.py", OLD, "if not lists_only_former(cluster, history):"),
@@ -182,8 +178,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         "if unheard is not None:",
         "if unheard is not None and not future.cancelled() and future.exception() is None:",
     ),
-    *_never_false("member/identity.py", TLS, "if not self._trusts_certificates:"),
-    Unreachable("member/identity.py", TLS, text="name = meta.common_name"),
 )
 
 # The modules of `member` that only configure, log or count. All others decide something.
