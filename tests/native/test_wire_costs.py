@@ -196,6 +196,53 @@ def test_when_all_together_hold_too_much_the_heaviest_go(
     assert harness.server.connections() > 1, "only as many go as must"
 
 
+def establish(raw: Raw, streams: range, token_bytes: int = 600) -> None:
+    """Open streams that share no metadata, and wait for an answer on each."""
+    for stream in streams:
+        raw.request(stream, "/test.Echo/Chat", payload=None, token="t" * token_bytes, trace=str(stream))
+        assert echoes(raw, stream)
+
+
+def echoes(raw: Raw, stream: int) -> bool:
+    raw.send(frame(DATA, 0, stream, message(b"echo")))
+    return raw.until(DATA, stream).payload == message(b"echo")
+
+
+def upload_a_little(harness: Harness, raw: Raw) -> None:
+    raw.send(b"POST / HTTP/1.1\r\nhost: h\r\ncontent-length: %d\r\n\r\n" % SHARE + bytes(SHARE // 8))
+
+
+def establish_with_huge_headers(harness: Harness, raw: Raw) -> None:
+    head = raw.head("/test.Echo/Chat") + raw.encoder.encode([LARGE] * 16)
+    raw.send(frame(HEADERS, END_HEADERS, 1, head) + frame(DATA, 0, 1, message(b"")))
+    with suppress(AssertionError):  # it may be the one that is closed
+        raw.until(DATA, 1)
+
+
+@pytest.mark.parametrize("hold", [upload_a_little, establish_with_huge_headers])
+def test_a_crowd_of_lighter_connections_does_not_displace_established_streams(
+    harness: Harness, hold: Callable[[Harness, Raw], None]
+) -> None:
+    honest = Raw(harness.port)
+    establish(honest, range(1, 501, 2))
+    crowd = [Raw(harness.port, hello=hold is not upload_a_little) for _ in range(50)]
+    for raw in crowd:
+        with suppress(ConnectionError):
+            hold(harness, raw)
+    eventually(lambda: refusals(harness).get(HEAVIEST, 0) >= 3)
+    assert echoes(honest, 1)
+
+
+def test_established_streams_that_take_all_memory_do_not_displace_a_request(harness: Harness) -> None:
+    honest = Raw(harness.port)
+    honest.request(1, payload=None, token="t" * 5000)
+    heavy = [Raw(harness.port) for _ in range(6)]
+    for raw in heavy:
+        establish(raw, range(1, 201, 2), token_bytes=3000)
+    eventually(lambda: HEAVIEST in refusals(harness))
+    assert echoes(honest, 1)
+
+
 def test_the_connection_that_is_idle_for_longest_makes_way_for_a_new_one() -> None:
     with serving(Limits(connections=3)) as harness:
         busy = Raw(harness.port)

@@ -33,6 +33,7 @@ use super::ids::{served_id, slot_of};
 use super::inflow::{Ahead, Inflow, Source};
 use super::lanes::Lane;
 use super::limits::Limits;
+use super::meta::{Description, Slot};
 use super::methods::Methods;
 use super::outflow::{self, Answer};
 use super::queues::{Event, Payload, Queues, CANCEL, HALF_CLOSE, MESSAGE};
@@ -78,6 +79,7 @@ struct Call {
     read_to_end: bool,
     /// For what Python may keep of the request until it answers.
     charge: Option<Charge>,
+    description: Option<Arc<Description>>,
 }
 
 impl Drop for Call {
@@ -90,6 +92,14 @@ impl Drop for Call {
 }
 
 impl Call {
+    /// The answer has begun, and goes on as a stream.
+    fn establish(&mut self, sink: Sink) {
+        self.sink = Some(sink);
+        if let Some(description) = self.description.take() {
+            description.establish();
+        }
+    }
+
     fn took(&self) -> Duration {
         turn::now().saturating_duration_since(self.began)
     }
@@ -107,12 +117,26 @@ pub struct NewCall {
     pub stream_id: u32,
     pub backlog: Option<Arc<Backlog>>,
     pub sink: Sink,
+    /// The metadata, if the answer may be a stream.
+    pub description: Option<Arc<Description>>,
 }
 
 impl NewCall {
-    pub fn plain(connection: Rc<Connection>, stream_id: u32, backlog: Arc<Backlog>, sink: Sink) -> Self {
+    pub fn plain(connection: Rc<Connection>, stream_id: u32, backlog: Arc<Backlog>, sink: Sink, meta: &Slot) -> Self {
         let (kind, backlog, began) = (Kind::Http, Some(backlog), turn::now());
-        Self { kind, method: 0, is_unary: true, began, timeout: None, connection, stream_id, backlog, sink }
+        let description = Some(meta.description.clone());
+        Self {
+            kind,
+            method: 0,
+            is_unary: true,
+            began,
+            timeout: None,
+            connection,
+            stream_id,
+            backlog,
+            sink,
+            description,
+        }
     }
 }
 
@@ -246,7 +270,8 @@ impl Wire {
         let mut calls = self.calls.borrow_mut();
         let entry = calls.vacant_entry();
         let id = served_id(generation, entry.key(), self.lane);
-        let NewCall { kind, method, is_unary, began, timeout, connection, stream_id, backlog, sink } = call;
+        let NewCall { kind, method, is_unary, began, timeout, connection, stream_id, backlog, sink, description } =
+            call;
         if let Some(timeout) = timeout {
             self.deadlines.note(began, timeout);
         }
@@ -266,6 +291,7 @@ impl Wire {
             is_unary,
             read_to_end: is_unary,
             charge: None,
+            description,
         });
         id
     }
@@ -498,7 +524,8 @@ impl Wire {
                     drop(call);
                     return self.finish(id, grpc::INTERNAL, "internal error: this call is not a stream".into());
                 };
-                (call.sink, call.charge) = (Some(Sink::H2Open), None);
+                call.charge = None;
+                call.establish(Sink::H2Open);
                 drop(call);
                 connection.answer(|session| {
                     session.open(stream_id, id, backlog);
@@ -535,7 +562,7 @@ impl Wire {
                 // The cancel finds nothing if Python has ended the response itself.
                 let wire = self.clone();
                 streamed.on_drop = Some(Box::new(move || wire.cancel(id)));
-                call.sink = Some(Sink::H1Open(out.clone()));
+                call.establish(Sink::H1Open(out.clone()));
                 drop(call);
                 outflow::push(&out, body);
                 // If the client is gone, dropping the body cancels the call.
@@ -549,7 +576,7 @@ impl Wire {
             }
             Sink::H2 => {
                 let (connection, stream_id) = (call.connection.clone(), call.stream_id);
-                call.sink = Some(Sink::H2Open);
+                call.establish(Sink::H2Open);
                 drop(call);
                 connection.answer(|session| {
                     session.open_plain(stream_id, status, &headers, id, backlog);

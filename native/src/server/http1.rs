@@ -48,7 +48,7 @@ pub fn announce(
     let target = head.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str).to_owned();
     let headers = listed(&head.headers);
     let backlog = Arc::new(Backlog::default());
-    let call = wire.open(NewCall::plain(connection.clone(), stream, backlog.clone(), sink));
+    let call = wire.open(NewCall::plain(connection.clone(), stream, backlog.clone(), sink, &meta));
     wire.charge(call, target.len() + memory_of(&head.headers) + body.bytes().len());
     let request = Request { method: head.method.as_str().to_owned(), target, headers, body };
     let payload = Payload::Http(Box::new(request));

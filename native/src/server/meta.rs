@@ -19,6 +19,8 @@ use crate::grpc::is_grpc;
 
 /// The memory that a header takes besides its name and value.
 const HEADER_BYTES: usize = 96;
+/// A larger charge for headers stays pending, or a few streams could pass for a client with many watches.
+const ESTABLISHED_BYTES_MAX: usize = 32 << 10;
 
 /// Whether a header only concerns the transport of one call. Handlers do not need those.
 fn is_per_call(name: &HeaderName) -> bool {
@@ -38,16 +40,23 @@ pub struct Description {
     peer: Arc<Peer>,
     authority: String,
     headers: Vec<(HeaderName, HeaderValue)>,
-    _charge: Option<Charge>,
+    charge: Option<Charge>,
 }
 
 impl Description {
     pub fn new(connection: &Connection, authority: &str, headers: &HeaderMap) -> Self {
         // The slot or the request has a second copy.
-        let _charge = Some(Charge::new(&connection.seat, 2 * (authority.len() + memory_of(headers))));
+        let charge = Some(Charge::new(&connection.seat, 2 * (authority.len() + memory_of(headers))));
         let kept = headers.iter().filter(|(name, _)| !is_per_call(name));
         let headers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-        Self { peer: connection.peer.clone(), authority: authority.to_owned(), headers, _charge }
+        Self { peer: connection.peer.clone(), authority: authority.to_owned(), headers, charge }
+    }
+
+    /// A stream with this metadata has had its first answer.
+    pub fn establish(&self) {
+        if let Some(charge) = self.charge.as_ref().filter(|charge| charge.bytes() <= ESTABLISHED_BYTES_MAX) {
+            charge.establish();
+        }
     }
 
     fn find(&self, wanted: &str) -> Option<String> {
@@ -181,7 +190,7 @@ impl Meta {
             kept.push((HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad("name"))?, value));
         }
         kept.retain(|(name, _)| !is_per_call(name));
-        let description = Description { peer, authority: authority.to_owned(), headers: kept, _charge: None };
+        let description = Description { peer, authority: authority.to_owned(), headers: kept, charge: None };
         Ok(Self { description: Arc::new(description), timeout_seconds })
     }
 

@@ -202,6 +202,7 @@ impl Opening {
             stream_id: place.stream,
             backlog: backlog.clone(),
             sink: Sink::H2,
+            description: (kind != UNARY).then(|| self.slot.description.clone()),
         });
         place.charge(call, payload.len());
         wire.queues.push(Event {

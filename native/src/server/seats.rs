@@ -4,9 +4,10 @@
 //! * When all seats are taken, the connection that has been without a call for longest makes way for a new one.
 //!   With `calls_make_way`, being busy only puts a connection last in that order.
 //! * Memory that a client makes us keep is charged to its seat. One seat may hold a quarter of the total. When the total
-//!   is exceeded, the connection that holds most is closed.
+//!   is exceeded, the connection with most pending memory is closed. Established streams count in that choice only if
+//!   they take nearly all of the total.
 
-use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -25,14 +26,41 @@ const IDLE_MIN: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// `Seat::idle_since` while a call is open.
 const BUSY: u64 = u64::MAX;
-/// `Seat::held` once its charges no longer count. It stays negative whatever is added or removed later.
+/// A seat's sums once its charges no longer count. It stays negative whatever is added or removed later.
 const VACATED: isize = isize::MIN / 2;
+
+/// Charged bytes.
+#[derive(Default)]
+struct Held {
+    /// Unfinished or unanswered requests, and unread responses.
+    pending: AtomicIsize,
+    /// Streams that have had an answer and stay open, such as watches.
+    established: AtomicIsize,
+}
+
+impl Held {
+    fn part(&self, is_established: bool) -> &AtomicIsize {
+        if is_established {
+            &self.established
+        } else {
+            &self.pending
+        }
+    }
+
+    fn pending(&self) -> isize {
+        self.pending.load(Ordering::Relaxed)
+    }
+
+    fn total(&self) -> isize {
+        self.pending().saturating_add(self.established.load(Ordering::Relaxed))
+    }
+}
 
 /// The connections of one server, on all its lanes.
 pub struct Seats {
     permits: Arc<Semaphore>,
     taken: Mutex<Slab<Arc<Seat>>>,
-    held: AtomicIsize,
+    held: Held,
     held_max: isize,
     calls_make_way: bool,
     opened: Instant,
@@ -47,7 +75,7 @@ impl Seats {
         Arc::new(Self {
             permits: Arc::new(Semaphore::new(permits)),
             taken: Mutex::default(),
-            held: AtomicIsize::new(0),
+            held: Held::default(),
             held_max: limits.held_bytes.try_into().unwrap_or(isize::MAX),
             calls_make_way: limits.calls_make_way,
             opened: Instant::now(),
@@ -76,7 +104,7 @@ impl Seats {
         let now = self.now();
         let seat = Arc::new(Seat {
             all: self.clone(),
-            held: AtomicIsize::new(0),
+            held: Held::default(),
             admitted: now,
             idle_since: AtomicU64::new(now),
             evicted_for: OnceLock::new(),
@@ -99,8 +127,10 @@ impl Seats {
     fn evict_heaviest(&self) {
         let taken = self.taken();
         // Another lane may have made room while we waited for the lock.
-        if self.held.load(Ordering::Relaxed) > self.held_max {
-            if let Some((_, seat)) = taken.iter().max_by_key(|(_, seat)| seat.held.load(Ordering::Relaxed)) {
+        if self.held.total() > self.held_max {
+            // Nearly every connection has a little pending, and must not pay for another one's streams.
+            let weight = if self.held.pending() > self.held_max / 8 { Held::pending } else { Held::total };
+            if let Some((_, seat)) = taken.iter().max_by_key(|(_, seat)| weight(&seat.held)) {
                 seat.evict("the connection that held most memory");
             }
         }
@@ -110,7 +140,7 @@ impl Seats {
 /// One connection's share.
 pub struct Seat {
     all: Arc<Seats>,
-    held: AtomicIsize,
+    held: Held,
     admitted: u64,
     idle_since: AtomicU64,
     evicted_for: OnceLock<&'static str>,
@@ -128,7 +158,7 @@ impl Seat {
 
     /// Whether the connection must not make us hold more.
     pub fn is_full(&self) -> bool {
-        !(0..=self.all.held_max / 4).contains(&self.held.load(Ordering::Relaxed))
+        !(0..=self.all.held_max / 4).contains(&self.held.total())
     }
 
     /// Ready with the reason once the connection must close.
@@ -137,10 +167,10 @@ impl Seat {
         self.evicted_for.get().map_or(Poll::Pending, |reason| Poll::Ready(*reason))
     }
 
-    fn add(&self, bytes: isize) {
-        if self.held.fetch_add(bytes, Ordering::Relaxed) >= 0 {
-            let total = self.all.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
-            if bytes > 0 && total > self.all.held_max {
+    fn add(&self, bytes: isize, is_established: bool) {
+        if self.held.part(is_established).fetch_add(bytes, Ordering::Relaxed) >= 0 {
+            self.all.held.part(is_established).fetch_add(bytes, Ordering::Relaxed);
+            if bytes > 0 && self.all.held.total() > self.all.held_max {
                 self.all.evict_heaviest();
             }
         }
@@ -154,7 +184,10 @@ impl Seat {
 
     /// Take the seat's charges out of the total. Python may drop the last of them much later.
     fn vacate(&self) {
-        self.all.held.fetch_sub(self.held.swap(VACATED, Ordering::Relaxed).max(0), Ordering::Relaxed);
+        for is_established in [false, true] {
+            let bytes = self.held.part(is_established).swap(VACATED, Ordering::Relaxed).max(0);
+            self.all.held.part(is_established).fetch_sub(bytes, Ordering::Relaxed);
+        }
     }
 }
 
@@ -178,13 +211,26 @@ impl Drop for Ticket {
 pub struct Charge {
     seat: Arc<Seat>,
     bytes: usize,
+    is_established: AtomicBool,
 }
 
 impl Charge {
     pub fn new(seat: &Arc<Seat>, bytes: usize) -> Self {
-        let mut charge = Self { seat: seat.clone(), bytes: 0 };
+        let mut charge = Self { seat: seat.clone(), bytes: 0, is_established: AtomicBool::new(false) };
         charge.set(bytes);
         charge
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// From now on, this is the memory of established streams.
+    pub fn establish(&self) {
+        if !self.is_established.swap(true, Ordering::Relaxed) {
+            self.seat.add(-(self.bytes as isize), false);
+            self.seat.add(self.bytes as isize, true);
+        }
     }
 
     pub fn add(&mut self, bytes: usize) {
@@ -193,7 +239,7 @@ impl Charge {
 
     pub fn set(&mut self, bytes: usize) {
         if bytes != self.bytes {
-            self.seat.add(bytes as isize - self.bytes as isize);
+            self.seat.add(bytes as isize - self.bytes as isize, *self.is_established.get_mut());
             self.bytes = bytes;
         }
     }

@@ -150,6 +150,7 @@ impl Session {
 
     fn begin_flow(&mut self, id: u32, call: u64, backlog: Option<Arc<Backlog>>) {
         if let Some(stream) = self.streams.get_mut(&id) {
+            self.established += usize::from(backlog.is_some());
             stream.flow = Some(Box::new(Flow { call, backlog, ..Flow::default() }));
         }
     }

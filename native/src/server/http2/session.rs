@@ -154,6 +154,9 @@ pub struct Session {
     held_bytes: usize,
     pub seat: Arc<Seat>,
     charge: Charge,
+    /// The number of streams whose answer has begun and is streamed, and their charge.
+    pub established: usize,
+    established_charge: Charge,
     /// We have sent headers or data since the client's last ping.
     pub spoke: bool,
     pub pings: Pings,
@@ -189,6 +192,8 @@ impl Session {
             held_bytes: 0,
             seat: seat.clone(),
             charge: Charge::new(seat, 0),
+            established: 0,
+            established_charge: Charge::new(seat, 0),
             spoke: false,
             pings: Pings::default(),
             decoder: Decoder::new(),
@@ -203,6 +208,7 @@ impl Session {
             hasty_resets: Budget::new(hasty.0, hasty.1, now),
             is_leaving: false,
         };
+        session.established_charge.establish();
         session.greet(limits);
         session
     }
@@ -338,6 +344,7 @@ impl Session {
         let stream = self.streams.remove(&id)?;
         self.held_bytes -= stream.held_bytes;
         self.unsent_bytes -= stream.flow.as_ref().map_or(0, |flow| flow.unsent_bytes);
+        self.established -= usize::from(stream.flow.as_ref().is_some_and(|flow| flow.backlog.is_some()));
         Some(stream)
     }
 
@@ -365,8 +372,10 @@ impl Session {
     /// Charge the seat with what the session holds now.
     pub fn account(&mut self) {
         let block = self.block.as_ref().map_or(0, |block| block.bytes.len());
-        let bytes = self.held_bytes + self.streams.len() * STREAM_BYTES + block;
-        self.charge.set(bytes - bytes % CHARGE_STEP_BYTES);
+        let established = self.established * STREAM_BYTES;
+        let pending = self.held_bytes + self.streams.len() * STREAM_BYTES - established + block;
+        self.charge.set(pending - pending % CHARGE_STEP_BYTES);
+        self.established_charge.set(established - established % CHARGE_STEP_BYTES);
     }
 
     pub fn is_full(&mut self) -> bool {
