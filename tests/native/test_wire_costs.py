@@ -243,6 +243,38 @@ def test_established_streams_that_take_all_memory_do_not_displace_a_request(harn
     assert echoes(honest, 1)
 
 
+def test_established_streams_may_take_more_than_the_quarter_of_a_connection(harness: Harness) -> None:
+    establish(Raw(harness.port), range(1, 1401, 2))
+    assert not refusals(harness)
+
+
+def test_established_streams_survive_any_number_of_refused_ones(harness: Harness) -> None:
+    raw = Raw(harness.port)
+    establish(raw, range(1, 3, 2))
+    stream = 1
+    while not refusals(harness):
+        stream += 2
+        raw.request(stream, "/test.Echo/Chat", payload=None, token="t" * 3000, trace=str(stream))
+        raw.send(frame(DATA, 0, stream, message(b"")))
+        while (found := raw.frame()) and not (found.stream == stream and found.kind in {DATA, RST_STREAM}):
+            if found.kind == HEADERS:
+                raw.decoder.decode(found.payload)
+    raw.request(stream + 2, payload=None)
+    head = raw.head()  # it only refers to HPACK's table by now
+    for first in range(stream + 4, stream + 40_000, 1000):
+        raw.send(
+            b"".join(
+                frame(HEADERS, END_HEADERS, refused, head)
+                + frame(DATA, 0, refused, message(b""))
+                + frame(RST_STREAM, 0, refused, bytes(4))
+                for refused in range(first, first + 1000, 2)
+            )
+        )
+        assert raw.until(RST_STREAM, first).error == REFUSED_STREAM
+        assert echoes(raw, 1)
+    assert list(refusals(harness)) == ["requests that hold too much memory"]
+
+
 def test_the_connection_that_is_idle_for_longest_makes_way_for_a_new_one() -> None:
     with serving(Limits(connections=3)) as harness:
         busy = Raw(harness.port)

@@ -3,9 +3,9 @@
 //! The wire cannot know who is authenticated, so the bounds apply to everybody. At a bound, the one who causes it pays:
 //! * When all seats are taken, the connection that has been without a call for longest makes way for a new one.
 //!   With `calls_make_way`, being busy only puts a connection last in that order.
-//! * Memory that a client makes us keep is charged to its seat. One seat may hold a quarter of the total. When the total
-//!   is exceeded, the connection with most pending memory is closed. Established streams count in that choice only if
-//!   they take nearly all of the total.
+//! * Memory that a client makes us keep is charged to its seat. One seat may hold a quarter of the total as pending
+//!   memory, and three quarters with its established streams. When the total is exceeded, the connection with most
+//!   pending memory is closed. Established streams count in that choice only if they take nearly all of the total.
 
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -158,7 +158,12 @@ impl Seat {
 
     /// Whether the connection must not make us hold more.
     pub fn is_full(&self) -> bool {
-        !(0..=self.all.held_max / 4).contains(&self.held.total())
+        !(0..=self.all.held_max / 4).contains(&self.held.pending())
+    }
+
+    /// Whether the connection must not begin more requests. Those that it has go on.
+    pub fn is_crowded(&self) -> bool {
+        self.held.total() > self.all.held_max / 4 * 3
     }
 
     /// Ready with the reason once the connection must close.

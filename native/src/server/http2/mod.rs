@@ -183,7 +183,7 @@ impl Driver {
             match news {
                 News::Nothing => {}
                 News::Request { stream, ended } => {
-                    self.work.set(self.work.get() + head.size.min(self.wire.limits.header_bytes as usize));
+                    self.note_decoded(head);
                     self.serve(stream, |place| requests::begin(place, self.serves, self.follows_grpc_go, head, ended));
                 }
                 News::Body { stream, reader: Some(reader), data, ended } => {
@@ -198,10 +198,18 @@ impl Driver {
                         self.wire.cancel(call);
                     }
                 }
+                News::TurnedAway(why) => {
+                    self.note_decoded(head);
+                    self.wire.refusals.note(why, &self.connection.peer.address);
+                }
                 News::Ping => self.note_ping()?,
             }
         }
         Ok(at)
+    }
+
+    fn note_decoded(&self, head: &Head) {
+        self.work.set(self.work.get() + head.size.min(self.wire.limits.header_bytes as usize));
     }
 
     /// Work on one request. A panic ends only that.

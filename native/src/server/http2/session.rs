@@ -51,6 +51,10 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 const BLOCK_FRAMES_MAX: u32 = 256;
 /// Burst and rate per second of unproductive frames: empty DATA, SETTINGS, PING, PRIORITY and frames on closed streams.
 const IDLE_FRAMES: (u32, u32) = (10_000, 1000);
+/// The frames that may follow a request that we had no room for: a message, the end of the body and a reset.
+const LATE_FRAMES: u32 = 3;
+/// DATA of this size on a closed stream is the rest of an upload. It costs its sender more than us.
+const UPLOAD_BYTES_MIN: usize = 4 << 10;
 /// Enlarging all windows visits every stream, and is charged as one unproductive frame for this many of them. gRPC
 /// clients do it several times as they measure the bandwidth, so it must stay affordable with `STREAMS_MAX` streams.
 const STREAMS_PER_IDLE_FRAME: usize = 256;
@@ -94,6 +98,8 @@ pub enum News<'a> {
         stream: u32,
         refused: Option<&'static str>,
     },
+    /// A new request was refused for this reason.
+    TurnedAway(&'static str),
     Ping,
 }
 
@@ -171,6 +177,8 @@ pub struct Session {
     unreturned: u32,
     pub idle_frames: Budget,
     hasty_resets: Budget,
+    /// The frames on closed streams that are not charged to `idle_frames`.
+    excused_frames: u32,
     /// The final GOAWAY is sent, and new requests are ignored.
     is_leaving: bool,
 }
@@ -206,6 +214,7 @@ impl Session {
             unreturned: 0,
             idle_frames: Budget::new(idle.0, idle.1, now),
             hasty_resets: Budget::new(hasty.0, hasty.1, now),
+            excused_frames: 0,
             is_leaving: false,
         };
         session.established_charge.establish();
@@ -315,6 +324,20 @@ impl Session {
         }
     }
 
+    /// Ignore a frame on a closed stream.
+    fn late<'a>(&mut self) -> Result<News<'a>, Fault> {
+        let Some(left) = self.excused_frames.checked_sub(1) else { return self.idle() };
+        self.excused_frames = left;
+        Ok(News::Nothing)
+    }
+
+    /// Refuse a request for lack of room. The client cannot foresee that, so it must not cost it the connection.
+    fn turn_away<'a>(&mut self, stream: u32, why: &'static str) -> News<'a> {
+        self.put(frames::RST_STREAM, 0, stream, &(Reason::RefusedStream as u32).to_be_bytes());
+        self.excused_frames = self.excused_frames.saturating_add(LATE_FRAMES);
+        News::TurnedAway(why)
+    }
+
     /// Reset a stream for a stream error.
     fn refuse<'a>(&mut self, stream: u32, Fault(reason, text): Fault) -> Result<News<'a>, Fault> {
         self.put(frames::RST_STREAM, 0, stream, &(reason as u32).to_be_bytes());
@@ -410,7 +433,7 @@ impl Session {
             if frame.stream <= self.last_taken {
                 self.put(frames::RST_STREAM, 0, frame.stream, &(Reason::StreamClosed as u32).to_be_bytes());
             }
-            return self.idle();
+            return if data.len() < UPLOAD_BYTES_MIN { self.late() } else { Ok(News::Nothing) };
         };
         if !stream.is_read {
             return self.refuse(frame.stream, Fault(Reason::StreamClosed, "data behind the end of a request"));
@@ -515,13 +538,13 @@ impl Session {
         }
         self.last_taken = id;
         if self.streams.len() >= self.streams_max {
-            return self.refuse(id, Fault(Reason::RefusedStream, "too many requests at once"));
+            return Ok(self.turn_away(id, "too many requests at once"));
         }
         if self.unsent_bytes > UNSENT_BYTES_MAX {
-            return self.refuse(id, Fault(Reason::RefusedStream, "too many answers that were not taken"));
+            return Ok(self.turn_away(id, "too many answers that were not taken"));
         }
-        if self.is_full() {
-            return self.refuse(id, Fault(Reason::RefusedStream, "requests that hold too much memory"));
+        if self.is_full() || self.seat.is_crowded() {
+            return Ok(self.turn_away(id, "requests that hold too much memory"));
         }
         if !head.is_too_large() && !head.is_request() {
             return self.refuse(id, Fault(Reason::Protocol, "a malformed request"));
@@ -548,7 +571,7 @@ impl Session {
         frame.number()?;
         self.is_known(frame.stream)?;
         let now = self.core.last_read;
-        let Some(stream) = self.forget(frame.stream) else { return self.idle() };
+        let Some(stream) = self.forget(frame.stream) else { return self.late() };
         let is_hasty = !stream.is_answered && now.saturating_duration_since(stream.began) < HASTE;
         if is_hasty && !self.hasty_resets.spend(now) {
             return Err(Fault(Reason::EnhanceYourCalm, "too many requests taken back at once"));
