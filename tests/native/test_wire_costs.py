@@ -19,6 +19,7 @@ from wire_harness import (
     REFUSED_STREAM,
     RST_STREAM,
     SETTINGS,
+    WINDOW_UPDATE,
     Harness,
     Raw,
     eventually,
@@ -295,6 +296,68 @@ def test_the_connection_that_is_idle_for_longest_makes_way_for_a_new_one() -> No
         busy.send(frame(DATA, 0, 1, message(b"still here")))
         assert busy.until(DATA, 1).payload == message(b"still here")
         assert refusals(harness) == {"a connection made way for a new one": 2}
+
+
+LONG = 32 << 20  # more than the sockets buffer
+
+
+def upload_by_http1(harness: Harness) -> Iterator[None]:
+    raw = Raw(harness.port, hello=False)
+    raw.send(b"POST / HTTP/1.1\r\nhost: h\r\nexpect: 100-continue\r\ncontent-length: 1\r\n\r\n")
+    assert b" 100 " in raw.socket.recv(1000)
+    yield
+    raw.send(b"x")
+    assert b" 200 " in raw.socket.recv(1000)
+
+
+def upload_by_http2(harness: Harness) -> Iterator[None]:
+    raw = Raw(harness.port)
+    raw.request(1, payload=None)
+    raw.send(frame(PING, 0, 0, bytes(8)))
+    raw.until(PING, flags=ACK)
+    yield
+    assert echoes(raw, 1)
+
+
+def download_by_http1(harness: Harness) -> Iterator[None]:
+    raw = Raw(harness.port, hello=False)
+    raw.send(b"GET /hold HTTP/1.1\r\nhost: h\r\n\r\n")
+    harness.server.http_reply(harness.wait("HTTP")[0].call, 200, [], bytes(LONG))
+    with raw.socket.makefile("rb") as response:
+        assert b" 200 " in response.readline()
+        yield
+        assert len(response.read(LONG)) == LONG
+
+
+def download_by_http2(harness: Harness) -> Iterator[None]:
+    raw = Raw(harness.port)
+    raw.request(1, "/test.Echo/Parts", payload=b"1 100000")
+    raw.until(DATA, 1)
+    yield
+    raw.send(b"".join(frame(WINDOW_UPDATE, 0, stream, struct.pack(">I", 100_000)) for stream in (0, 1)))
+    assert raw.status(1)[0] == "0"
+
+
+@pytest.mark.parametrize("transfer", [upload_by_http1, upload_by_http2, download_by_http1, download_by_http2])
+def test_a_silent_connection_makes_way_before_an_older_transfer(
+    transfer: Callable[[Harness], Iterator[None]],
+) -> None:
+    with serving(Limits(connections=2)) as harness:
+        steps = transfer(harness)
+        next(steps)
+        silent, new = Raw(harness.port, hello=False), Raw(harness.port)
+        establish(new, range(1, 2))
+        next(steps, None)
+        assert silent.ends()
+
+
+def test_a_transfer_that_has_stalled_makes_way() -> None:
+    with serving(Limits(connections=1)) as harness:
+        steps = upload_by_http2(harness)
+        next(steps)
+        new = Raw(harness.port)
+        new.socket.settimeout(30)
+        establish(new, range(1, 2))
 
 
 def test_on_a_port_for_probes_even_a_busy_connection_makes_way() -> None:

@@ -9,6 +9,7 @@ use rustc_hash::FxHashMap;
 
 use super::http2::frames::Reason;
 use super::http2::session::Session;
+use super::io::Core;
 use super::meta::{Peer, Slot};
 use super::outflow::OutBody;
 use super::seats::Seat;
@@ -20,6 +21,8 @@ pub struct Connection {
     pub slot: RefCell<Option<Arc<Slot>>>,
     /// Calls Python knows of, by HTTP/2 stream.
     open: RefCell<FxHashMap<u32, u64>>,
+    /// During a transfer: the bytes that the connection had read and written when we last looked.
+    moved_bytes: Cell<Option<u64>>,
     pub stopping: Cell<bool>,
     /// The connection must close at once.
     pub hung_up: Cell<bool>,
@@ -41,6 +44,7 @@ impl Connection {
             seat,
             slot: RefCell::default(),
             open: RefCell::default(),
+            moved_bytes: Cell::new(None),
             stopping: Cell::new(false),
             hung_up: Cell::new(false),
             unread: Cell::new(false),
@@ -61,6 +65,17 @@ impl Connection {
         open.remove(&stream);
         if open.is_empty() {
             self.seat.note_idle();
+        }
+    }
+
+    /// Tell the seat about a transfer: a body that arrives before its call begins, or a response that outlasts it.
+    pub fn note_transfer(&self, core: &Core, has_request: bool) {
+        let moved_bytes = (has_request || core.has_unwritten()).then_some(core.read_bytes + core.written_bytes);
+        if self.moved_bytes.replace(moved_bytes) != moved_bytes && self.open_calls() == 0 {
+            match moved_bytes {
+                Some(_) => self.seat.note_progress(),
+                None => self.seat.note_idle(),
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! The wire cannot know who is authenticated, so the bounds apply to everybody. At a bound, the one who causes it pays:
 //! * When all seats are taken, the connection that has been without a call for longest makes way for a new one.
+//!   A transfer that makes progress counts as a call.
 //!   With `calls_make_way`, being busy only puts a connection last in that order.
 //! * Memory that a client makes us keep is charged to its seat. One seat may hold a quarter of the total as pending
 //!   memory, and three quarters with its established streams. When the total is exceeded, the connection with most
@@ -22,6 +23,8 @@ use super::turn;
 
 /// A connection keeps its seat for this long without a call, so that a burst of new ones does not displace itself.
 const IDLE_MIN: Duration = Duration::from_millis(500);
+/// A transfer counts as a call for this long after its last progress.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// How often a connection that waits for a seat looks for an idle one.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// `Seat::idle_since` while a call is open.
@@ -154,6 +157,11 @@ impl Seat {
 
     pub fn note_idle(&self) {
         self.idle_since.store(self.all.now(), Ordering::Relaxed);
+    }
+
+    /// A transfer has made progress. The seat will be idle unless it makes more.
+    pub fn note_progress(&self) {
+        self.idle_since.store(self.all.now() + STALLED_AFTER.as_nanos() as u64, Ordering::Relaxed);
     }
 
     /// Whether the connection must not make us hold more.

@@ -132,7 +132,10 @@ impl Driver {
             self.session().give_up(fault);
         }
         over = over.map(|over| over | (self.connection.hung_up.get() || self.write(cx)));
-        self.session().account();
+        let mut session = self.session();
+        session.account();
+        self.connection.note_transfer(&session.core, !session.streams.is_empty());
+        drop(session);
         if over != Ok(false) || self.poll_timer(cx) {
             // `poll_goodbye` flushes the remaining output.
             return Poll::Ready(());
