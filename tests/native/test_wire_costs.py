@@ -6,6 +6,7 @@ import gzip
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import takewhile
 
 import pytest
 from wire_harness import (
@@ -369,6 +370,26 @@ def test_on_a_port_for_probes_even_a_busy_connection_makes_way() -> None:
         probe.request(1)
         assert probe.until(DATA, 1)
         assert busy.ends()
+
+
+def test_an_http2_body_that_is_too_large_is_dropped_and_answered_at_its_end() -> None:
+    with serving(Limits(http_body_bytes=PIECE, held_bytes=SHARE)) as harness:
+        raw = Raw(harness.port)
+        raw.send(frame(HEADERS, END_HEADERS, 1, plain_head(raw, "/")) + frame(DATA, 0, 1, bytes(PIECE)) * 60)
+        raw.send(frame(DATA, END_STREAM, 1))
+        raw.request(3)
+        found = list(takewhile(lambda each: each.stream != 3, iter(raw.frame, None)))
+        assert [dict(raw.decoder.decode(f.payload))[":status"] for f in found if f.kind == HEADERS] == ["413"]
+        assert RST_STREAM not in {each.kind for each in found}
+
+
+def test_an_http2_body_without_end_is_cut_off() -> None:
+    with serving(Limits(http_body_bytes=PIECE)) as harness:
+        raw = Raw(harness.port)
+        raw.send(frame(HEADERS, END_HEADERS, 1, plain_head(raw, "/")))
+        raw.send(frame(DATA, 0, 1, bytes(PIECE)) * ((33 << 20) // PIECE))
+        assert dict(raw.decoder.decode(raw.until(HEADERS, 1).payload))[":status"] == "413"
+        assert raw.until(RST_STREAM, 1).error == 0
 
 
 def test_a_long_caller_header_is_not_kept() -> None:

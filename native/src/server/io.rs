@@ -31,7 +31,7 @@ const WRITE_BYTES_MAX: usize = 256 << 10;
 const WRITE_BYTES_KEPT: usize = 32 << 10;
 /// How long we wait for a client to close after we have, and how many of its bytes we discard meanwhile.
 const LINGER: Duration = Duration::from_secs(1);
-const FORGOTTEN_BYTES_MAX: u64 = 32 << 20;
+pub const FORGOTTEN_BYTES_MAX: u64 = 32 << 20;
 
 /// A socket together with the bytes that were read to detect its protocol.
 pub struct Sniffed {

@@ -23,6 +23,7 @@ use super::http2::frames::Reason;
 use super::http2::head::Head;
 use super::http2::reader::{Opening, Plain, Reader, SharedBody};
 use super::inflow::Source;
+use super::io::FORGOTTEN_BYTES_MAX;
 use super::meta::{memory_of, Content, Received, Slot};
 use super::outflow;
 use super::queues::{Event, Payload, MESSAGE, OPEN, UNARY};
@@ -161,7 +162,7 @@ fn begin_plain(place: &Place<'_>, head: &Head) -> Option<Reader> {
         return None;
     };
     let head_bytes = head.path.len() + authority.len() + memory_of(&parts.headers);
-    let plain = Plain { parts, authority, head_bytes, whole: BytesMut::new() };
+    let plain = Plain { parts, authority, head_bytes, whole: BytesMut::new(), length: 0 };
     if !place.wire.streams_body(&plain.parts) {
         return Some(Reader::Plain(Box::new(plain)));
     }
@@ -301,10 +302,16 @@ fn read_stream(place: &Place<'_>, call: u64, method: u32, messages: &mut Message
     }
 }
 
-/// Returns false if the body is too large.
+/// Returns false once a body is refused as too large.
 fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) -> bool {
-    let (limits, length) = (&place.wire.limits, plain.whole.len() + data.len());
+    plain.length += data.len();
+    let (limits, length) = (&place.wire.limits, plain.length);
     if length > limits.http_body_bytes {
+        plain.whole = BytesMut::new();
+        // curl and Java lose a response that comes with a reset while they still send, so we wait for the end.
+        if !ended && (length - limits.http_body_bytes) as u64 <= FORGOTTEN_BYTES_MAX {
+            return true;
+        }
         if limits.cuts_body(plain.parts.uri.path()) {
             plain.announce(place, Received::Cut(length));
             return false;

@@ -60,6 +60,8 @@ pub struct Plain {
     /// The memory that both take.
     pub head_bytes: usize,
     pub whole: BytesMut,
+    /// The bytes of the body so far. `whole` is empty if they are too many.
+    pub length: usize,
 }
 
 /// Received bytes of a streamed body that `inflow` has not taken yet.
