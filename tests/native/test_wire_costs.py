@@ -277,6 +277,20 @@ def test_established_streams_survive_any_number_of_refused_ones(harness: Harness
     assert list(refusals(harness)) == ["requests that hold too much memory"]
 
 
+def test_a_client_may_cancel_many_streams_that_the_server_has_just_ended() -> None:
+    """Both ends do that when the streams share a deadline."""
+    with serving() as harness:
+        raw = Raw(harness.port)
+        establish(raw, range(1, 2))
+        raw.request(3, "/test.Echo/Missing", payload=None)
+        head, streams = raw.head("/test.Echo/Missing"), range(5, 30_005, 2)
+        for at in range(0, len(streams), 500):
+            raw.send(b"".join(frame(HEADERS, END_HEADERS, stream, head) for stream in streams[at : at + 500]))
+            raw.until(RST_STREAM, streams[at + 499])
+        raw.send(b"".join(frame(RST_STREAM, 0, stream, bytes(4)) for stream in streams))
+        assert echoes(raw, 1)
+
+
 def test_the_connection_that_is_idle_for_longest_makes_way_for_a_new_one() -> None:
     with serving(Limits(connections=3)) as harness:
         busy = Raw(harness.port)

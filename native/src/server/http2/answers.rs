@@ -215,7 +215,7 @@ impl Session {
     /// Close a stream whose response is complete. If the client is still sending, RST_STREAM tells it to stop.
     fn finish(&mut self, id: u32) {
         if self.forget(id).is_some_and(|stream| stream.is_read) {
-            self.put(frames::RST_STREAM, 0, id, &(Reason::NoError as u32).to_be_bytes());
+            self.cut_short(id, Reason::NoError);
         }
     }
 

@@ -51,7 +51,7 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 const BLOCK_FRAMES_MAX: u32 = 256;
 /// Burst and rate per second of unproductive frames: empty DATA, SETTINGS, PING, PRIORITY and frames on closed streams.
 const IDLE_FRAMES: (u32, u32) = (10_000, 1000);
-/// The frames that may follow a request that we had no room for: a message, the end of the body and a reset.
+/// The frames that may follow a request that we have ended early: a message, the end of the body and a reset.
 const LATE_FRAMES: u32 = 3;
 /// DATA of this size on a closed stream is the rest of an upload. It costs its sender more than us.
 const UPLOAD_BYTES_MIN: usize = 4 << 10;
@@ -333,9 +333,14 @@ impl Session {
 
     /// Refuse a request for lack of room. The client cannot foresee that, so it must not cost it the connection.
     fn turn_away<'a>(&mut self, stream: u32, why: &'static str) -> News<'a> {
-        self.put(frames::RST_STREAM, 0, stream, &(Reason::RefusedStream as u32).to_be_bytes());
-        self.excused_frames = self.excused_frames.saturating_add(LATE_FRAMES);
+        self.cut_short(stream, Reason::RefusedStream);
         News::TurnedAway(why)
+    }
+
+    /// Tell a client that has done no wrong to stop sending on a stream.
+    pub fn cut_short(&mut self, stream: u32, reason: Reason) {
+        self.put(frames::RST_STREAM, 0, stream, &(reason as u32).to_be_bytes());
+        self.excused_frames = self.excused_frames.saturating_add(LATE_FRAMES);
     }
 
     /// Reset a stream for a stream error.
