@@ -53,7 +53,7 @@ pub struct Certificate {
 
 impl Certificate {
     pub fn parse(der: &[u8]) -> Result<Self, String> {
-        let signed: Signed<'_> = parse_single(der).map_err(invalid("encoding"))?;
+        let signed: Signed<'_> = parse_single(der).map_err(|_| "x509: malformed certificate")?;
         let tbs: TbsCertificate<'_> = signed.content.parse().map_err(invalid("encoding"))?;
         let version = tbs.version.unwrap_or(0);
         require(version < 3).map_err(invalid("version"))?;
