@@ -36,6 +36,7 @@ TOGETHER = (  # kinds whose subtlest effects need each other, and a subset would
 )
 LULL_SECONDS = 18.0
 CALMING_SECONDS = 6.0  # the longest that a lull waits for earlier faults to end
+SLOW_TURN_SECONDS = 1e-3
 LEADER = -1  # among a fault's machines
 
 
@@ -184,7 +185,9 @@ class Faults:
             return
         pause, burst = 0.3 + fault.amount / 8, 0.02 + fault.seconds % 0.1
         end = cluster.world.now + 10 + 3 * fault.seconds
-        machine.stutters, machine.is_starved = True, 2 * pause > cluster.election_seconds
+        # With tiny slices, a slow machine's bursts are too short for the load, or for a snapshot.
+        is_overloaded = 2 * pause > cluster.election_seconds or machine.turn_seconds >= SLOW_TURN_SECONDS
+        machine.stutters, machine.is_starved = True, is_overloaded
 
         def hold() -> None:
             if cluster.world.now > end:

@@ -155,9 +155,10 @@ class Operator:
             if "has been compacted" not in error.message:
                 raise
 
-    async def _defragment(self, member: Machine) -> None:
+    async def _defragment(self, member: Machine, seconds: float = 5.0) -> None:
         path = "/etcdserverpb.Maintenance/Defragment"
-        await unary(self._around, member.client_address, path, DefragmentRequest(), DefragmentResponse, 5.0)
+        request = DefragmentRequest()
+        await unary(self._around, member.client_address, path, request, DefragmentResponse, seconds)
 
     async def _move(self, member: Machine) -> None:
         ids = [each.member.id for each in self._members if each.member is not None]
@@ -222,7 +223,9 @@ class Operator:
         await self._compact(member, 0)
         await asyncio.sleep(1.0)
         for each in self._members:
-            await self._defragment(each)
+            await self._defragment(each, 20.0)
+        if any(each.member and not each.member.quota.has_room(10_000) for each in self._members):
+            raise CallFailed(UNKNOWN, "a member had not finished its compaction")
         await self._disarm(member)
         if not is_seen:
             raise CallFailed(UNKNOWN, "a watcher was behind, so the deleted keys are not compacted yet")

@@ -28,6 +28,7 @@ WATCH = "/etcdserverpb.Watch/Watch"
 TIMEOUT_SECONDS = 2.0
 TEXT_CHARACTERS_MAX = 700
 OF_TOKENS = (errors.INVALID_AUTH_TOKEN, errors.USER_EMPTY, errors.AUTH_OLD_REVISION)
+OF_RATES = "etcdserver: too many requests of this "
 OF_MEMBERS = (errors.NOT_SUPPORTED_FOR_LEARNER, errors.NOT_CAPABLE, errors.CORRUPT)
 
 
@@ -135,7 +136,8 @@ async def together(*calls: Awaitable[object]) -> None:
 
 def is_circumstantial(error: CallFailed) -> bool:
     """Whether a call has failed for the state of the cluster or of its token, not for what it asked."""
-    return may_have_happened(error) or any(error.message == each.message for each in OF_TOKENS + OF_MEMBERS)
+    is_known = any(error.message == each.message for each in OF_TOKENS + OF_MEMBERS)
+    return is_known or may_have_happened(error) or error.message.startswith(OF_RATES)
 
 
 def text(message: Message | Iterable[Message]) -> str:
