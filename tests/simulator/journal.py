@@ -27,6 +27,7 @@ OF_JOINING = (  # the peers are out of reach, lag behind, or are being downgrade
     b"error validating peerURLs",
     b"incompatible with current running cluster",
 )
+OF_ODD_ENTRIES = b"an entry is applied as nothing", b"failed to read wal: entry"  # which delays a downgrade
 OF_DAMAGE = b"compaction hash mismatch", b"found data inconsistency"
 NOISE = (
     "closed TCP ",
@@ -76,7 +77,7 @@ class Journal:
             return self._world.now < machine.disk_fails_until + LATE_ERROR_SECONDS
         if self.is_damaged and any(text in line for text in OF_DAMAGE):
             return True
-        if self.has_odd_entries and b"an entry is applied as nothing" in line:
+        if self.has_odd_entries and any(text in line for text in OF_ODD_ENTRIES):
             return True
         if machine.has_lost_data and any(text in line for text in (*OF_LOST_DATA, HAS_SERVED)):
             return True
