@@ -13,7 +13,8 @@ from simulator.world import World
 LATE_ERROR_SECONDS = 5.0  # a disk that is sound again may still report an earlier failure for this long
 REMOVED = b"data-dir used by this member must be removed"
 REFUSED_CHANGE = "Validation on configuration change failed"
-NOT_READY = "rejecting promote learner: learner is not ready"
+OUR_FAULT = b"request handler failed"  # only a warning
+REFUSALS = "rejecting promote learner: learner is not ready", "Health check error"  # errors, as in etcd
 OF_DISKS = b"o space left on device", b"nput/output error"  # Go begins them in lower case
 OF_LOST_DATA = (
     b"has lost what it had acknowledged",
@@ -61,7 +62,7 @@ class Journal:
         self.lines.append((self._world.now, machine.name, level, line))
         if REMOVED in line:
             machine.is_removed = True
-        if level < logs.ERROR:
+        if level < logs.ERROR and OUR_FAULT not in line:
             return
         fields, told = (
             json.loads(line),
@@ -69,7 +70,7 @@ class Journal:
         )
         if fields["msg"] == REFUSED_CHANGE:
             self._refused.setdefault(fields["index"], told)
-        elif fields["msg"] != NOT_READY and not self._is_explained(machine, line):
+        elif fields["msg"] not in REFUSALS and not self._is_explained(machine, line):
             self._unexplained.append(told)
 
     def _is_explained(self, machine: Machine, line: bytes) -> bool:

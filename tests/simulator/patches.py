@@ -24,7 +24,7 @@ from typing import Any
 import bcrypt
 
 from pyetcd import logs
-from pyetcd.api import metrics_port, server
+from pyetcd.api import dispatch, metrics_port, server
 from pyetcd.cli.etcd import run
 from pyetcd.cluster.urls import Url
 from pyetcd.listen import Sockets
@@ -37,7 +37,7 @@ from pyetcd.storage import threads
 from simulator import limits
 from simulator.surroundings import RUNNING, current
 from simulator.threads import Appender, Threads
-from simulator.wire import Server, Wake
+from simulator.wire import Request, Server, Wake
 
 CORES = 2  # on every machine, because it decides how many passwords are hashed at once
 LAG_SECONDS = 2.0  # interval of the loop lag timer, which also gathers metrics
@@ -103,6 +103,7 @@ def install(level: str = "warn") -> None:
     for module in (run, peer_wire, server, metrics_port):
         module.Wake = lambda: Wake(current())  # type: ignore[attr-defined]
         module.Server = lambda *args, **settings: Server(current(), *args, **settings)  # type: ignore[attr-defined]
+    dispatch.HttpRequest = Request  # type: ignore[attr-defined, assignment, misc]
     threads.time = SimpleNamespace(sleep=lambda seconds: None)  # type: ignore[attr-defined, assignment]
     bcrypt.gensalt = _salt
     bcrypt.hashpw = lru_cache(maxsize=64)(bcrypt.hashpw)  # type: ignore[assignment]
