@@ -177,6 +177,19 @@ def test_what_only_members_may_send_is_refused_others_with_what_ends_only_remove
     run(work())
 
 
+def test_who_relays_a_proposal_of_a_removed_member_gets_no_403(net: Net) -> None:
+    async def work() -> None:
+        one = Member(1)
+        one.knows(Member(2))
+        one.raft.removed_ids.add(3)
+        proposal = Message(MessageType.MsgProp, to=1, from_=3, entries=[Entry(0, 0, 0, b"x")])
+        got = await asked(one, "POST", "/raft", encode_message(proposal))
+        assert (got[0], got[2], one.raft.got) == (503, b"cannot process message from removed member\n", [])
+        await one.close()
+
+    run(work())
+
+
 @pytest.mark.parametrize(
     ("error", "status", "text"),
     [

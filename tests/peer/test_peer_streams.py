@@ -12,6 +12,7 @@ from peer_fakes import FakeRequest, Member, Net, pair
 from virtual_time import run
 
 from pyetcd._native import CANCEL
+from pyetcd.cluster.urls import parse_url
 from pyetcd.peer import stream_out
 from pyetcd.peer.frames import LINK_HEARTBEAT, MessageEncoder, encode_framed
 from pyetcd.peer.seams import Refused
@@ -439,6 +440,19 @@ def test_only_a_removal_is_taken_for_one(net: Net, text: str, removed: int) -> N
         await asyncio.sleep(0.05)
         assert one.raft.told_removed == removed
         assert one.raft.unreachable == [2]
+
+    scene(work())
+
+
+def test_who_relays_a_proposal_of_a_removed_member_is_not_removed(net: Net) -> None:
+    async def work() -> None:
+        one, two = Member(1), Member(2)
+        two.raft.raises = Refused(403, "cannot process message from removed member")
+        one.knows(two)
+        two.transport.add_peer(1, [parse_url("http://nowhere:1")])
+        one.transport.send([Message(MessageType.MsgProp, to=2, from_=7, entries=[Entry(0, 0, 0, b"put")])])
+        await asyncio.sleep(0.05)
+        assert (one.raft.told_removed, one.raft.unreachable) == (0, [2])
 
     scene(work())
 

@@ -93,7 +93,8 @@ class Pipeline:
             link.raft.report_unreachable(to)
             if is_snapshot:
                 link.raft.report_snapshot(to, False)
-            if error.removed:
+            # The refusal of a relayed message is about the member that it came from.
+            if error.removed and post.message.from_ == link.identity.local_id:
                 link.raft.member_removed()
         if self._waiting and not self._stopped:
             self._post(self._waiting.popleft())

@@ -123,6 +123,10 @@ class Served:
             counters.received_failures += 1
             self._refuse_unknown(call, sender)
             return
+        if message.from_ != sender and self._raft.is_removed(message.from_):
+            # A 403 would make the member that has only relayed it exit.
+            replies.error(self._server, call, 503, REMOVED_SENDER, self._cluster)
+            return
         try:
             self._raft.process(message)
         except Refused as error:
