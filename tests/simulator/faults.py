@@ -393,10 +393,11 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
 
 def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[Fault]:
     """Return a random schedule for a run of `seconds`, with some of the kinds of faults."""
-    kinds = [kind for kind in KINDS if has_fsync or not kind.startswith("power")]
+    kinds = list(KINDS)
     rnd.shuffle(kinds)
     kinds = kinds[: rnd.choice((2, 3, 5, 8, 12, len(kinds)))]
     kinds += rnd.choice(TOGETHER) if rnd.random() < 0.5 else ()
+    kinds = [kind for kind in kinds if has_fsync or not kind.startswith("power")] or ["kill -9"]
     weights = [KINDS[kind][0] for kind in kinds]
     at_leaders, at_moments, in_bursts = (rnd.choice((0.0, 0.2, 0.6)) for _ in range(3))
     schedule: list[Fault] = []
