@@ -410,17 +410,17 @@ class Member:
         except errors.EtcdError as error:
             self.times.read(_HEALTH, asked, 0.0, None, error)
             raise
-        self._read_once(asked)
+        await self._read_once(asked)
 
     async def serializable_read(self) -> None:
-        self._read_once(self._loop.time())
+        await self._read_once(self._loop.time())
 
-    def _read_once(self, asked: float) -> None:
+    async def _read_once(self, asked: float) -> None:
         """Make the read that etcd's health checks make: a keys-only read of an empty range."""
         begun = self._loop.time()
         work = self.store.range(_HEALTH)
-        assert isinstance(work, Answer), "a single key is read at once"
-        self.times.read(_HEALTH, asked, begun, work, None)
+        answer = work if isinstance(work, Answer) else await self.jobs.run(work)
+        self.times.read(_HEALTH, asked, begun, answer, None)
 
     # Members
 
