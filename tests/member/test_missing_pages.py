@@ -386,3 +386,17 @@ def test_pages_that_a_commit_has_not_written_yet_are_not_missing(filled: Path, t
         backend.discard()
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("check", ["linearizable_read", "serializable_read"])
+def test_a_health_check_waits_for_a_missing_page(tmp_path: Path, check: str) -> None:
+    """It reads the empty key, which exists after a restore with `--bump-revision`."""
+
+    async def scenario() -> None:
+        async with serving(configured(tmp_path), ColdFiles()) as member:
+            await put(member, b"", value(0))
+        async with cold(tmp_path) as (member, disk, _):
+            assert member.store.waits_for(RangeRequest())
+            await given(disk, asyncio.ensure_future(getattr(member, check)()))
+
+    asyncio.run(scenario())
