@@ -203,7 +203,8 @@ def test_after_a_pause_only_the_leader_asks_a_quorum_before_it_handles_a_renewal
         async with voting(tmp_path) as voters:
             virtual_time.stand_still(1.0)
             for member in voters:
-                requester = Mock(may_renew=Mock(return_value=True))
+                outcomes = {name: Mock(return_value=None) for name in ("renewed", "not_primary", "failed")}
+                requester = Mock(may_renew=Mock(return_value=True), **outcomes)
                 member.renewals.renew(7, requester)
                 assert requester.not_primary.called == (member.leader != member.id)
                 assert requester.may_renew.called == (member.leader != member.id)
