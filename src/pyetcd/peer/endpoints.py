@@ -155,7 +155,10 @@ class Endpoints:
         path = path_of(request)
         handler = self._paths.get(path)
         if handler is not None:
-            return await handler(request, meta)
+            try:
+                return await handler(request, meta)
+            except errors.STOPPED as error:
+                return _error(503, error.message)
         if path.startswith(PROMOTE):
             return await self.promote(request, meta)
         return _error(404, "404 page not found")
