@@ -75,7 +75,7 @@ from pyetcd.raft import (
     Snapshot,
     SnapshotMetadata,
 )
-from pyetcd.raft.codec import conf_change_of, encode_conf_state
+from pyetcd.raft.codec import conf_change_of, decode_conf_state, encode_conf_state
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.defrag import defragment_now
 from pyetcd.storage.files import Files
@@ -87,7 +87,7 @@ from pyetcd.storage.schema import (
     uint64,
 )
 from pyetcd.storage.snap import Snapshots
-from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Replay, Wal, read_only
+from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Marker, Replay, Wal, read_only
 
 MAX_MESSAGE_BYTES = 512 << 10
 MAX_INFLIGHT_MESSAGES = 512
@@ -371,12 +371,12 @@ class _Opening:
 
     def _check_owner(self, cluster: Membership, replay: Replay[Entry], applied: int) -> None:
         """Raise CannotOpen if the database does not belong to this log: it lists members, but not this one,
-        and no later entry adds this one."""
+        though the log had this one by then. A member that joins applies older entries before its addition."""
         id = cluster.local_id
         if not cluster.members or id in cluster.members or id in cluster.removed:
             return
-        changes = (entry for entry in replay.entries if entry.type and entry.index > applied)
-        if not any(_adds(entry, id) for entry in changes):
+        added = [entry.index for entry in replay.entries if entry.type and _adds(entry, id)]
+        if max(added) <= applied if added else _may_count(replay.marker, id):
             members = ", ".join(member.hex_id for member in cluster.list())
             raise CannotOpen(
                 f"{self.place.database} does not belong to the log {self.place.wal}: that is the log of "
@@ -498,6 +498,15 @@ def check_contents(backend: Backend) -> None:
             check_storage_version(Version(*stored))
     except UnknownStorage as error:
         raise CannotOpen(f"{backend.path}: {error}") from None
+
+
+def _may_count(marker: Marker, id: int) -> bool:
+    """Whether `id` may have been a member at the marker. Those of etcd 3.4 have no configuration."""
+    try:
+        state = decode_conf_state(marker.conf_state)
+    except InvalidMessage:
+        return True
+    return bool(marker.index) and (not state.voters or id in (*state.voters, *state.learners))
 
 
 def _adds(entry: Entry, id: int) -> bool:
