@@ -14,6 +14,7 @@ from virtual_time import run
 from whole_members import LEARNER_URL, SEGMENT_BYTES, ask, configured, put, serving, until, voting
 
 from pyetcd.cluster import changes
+from pyetcd.cluster.members import Member
 from pyetcd.member.compactor import REVISION_INTERVAL_SECONDS
 from pyetcd.member.opening import CannotOpen
 from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
@@ -87,10 +88,16 @@ def test_only_revisions_beyond_the_retention_are_compacted_and_none_by_default(t
     assert run(compacted(auto_compaction_mode="revision", auto_compaction_retention="2")) == 4
 
 
-def test_a_database_without_this_member_is_its_own_only_if_the_log_adds_it_later(tmp_path: Path) -> None:
-    for added in (OWN, THIRD):
-        log = [changes.add(1, added)]
-        write(tmp_path / added.hex_id, "3.6", bucket=[OTHER], v2=[OTHER], stored=[OTHER], log=log, applied=0)
-    bare(configured(tmp_path / OWN.hex_id)).stop()
-    with pytest.raises(CannotOpen, match="does not belong to the log"):
-        bare(configured(tmp_path / THIRD.hex_id))
+@pytest.mark.parametrize("added", [OWN, THIRD], ids=["its addition is logged", "it is still to come"])
+def test_a_joiner_restarts_on_a_database_that_does_not_list_it_yet(tmp_path: Path, added: Member) -> None:
+    write(tmp_path, "3.6", bucket=[OTHER], v2=[OTHER], stored=[OTHER], log=[changes.add(1, added)], applied=0)
+    bare(configured(tmp_path)).stop()
+
+
+def test_a_database_without_a_member_that_the_log_had_by_then_is_refused(tmp_path: Path) -> None:
+    log = [changes.add(1, OWN)]
+    write(tmp_path / "entry", "3.6", bucket=[OTHER], v2=[OTHER], stored=[OTHER], log=log, applied=1)
+    write(tmp_path / "marker", "3.6", bucket=[OTHER], v2=[OWN, OTHER], stored=[OTHER], log=[], applied=0)
+    for shown_by in ("entry", "marker"):
+        with pytest.raises(CannotOpen, match="does not belong to the log"):
+            bare(configured(tmp_path / shown_by))

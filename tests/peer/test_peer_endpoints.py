@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 from fake_peers import FakeMember, Meta, Request, unknown_error
@@ -82,6 +83,12 @@ def test_a_member_that_is_behind_says_so() -> None:
     member.behind = True
     text = b"waiting for node to catch up its applied index has timed out\n"
     assert ask(member, Request("POST", "/leases", body=b"\x08\x01")) == (408, TEXT, text)
+
+
+def test_a_member_that_stops_says_so() -> None:
+    member = FakeMember()
+    member.catch_up = AsyncMock(side_effect=errors.STOPPED())
+    assert ask(member, Request("POST", "/leases", body=b"\x08\x01"))[0] == 503
 
 
 def test_a_question_without_a_question_is_refused() -> None:
