@@ -129,7 +129,9 @@ class Users:
         request = RangeRequest(key=SHARED, serializable=True)
         for _ in range(5):
             user, seconds = await self.log_in("somebody"), self._random.choice((0.01, 3.0))
-            addresses = [member.client_address for member in self._members]
+            addresses = [  # one that has yet to apply AuthEnable serves anybody, as in etcd
+                each.client_address for each in self._members if each.member and each.member.auth.enabled
+            ]
             reads = [
                 unary(self._around, each, KV + "Range", request, RangeResponse, seconds, user)
                 for each in addresses
