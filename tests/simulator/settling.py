@@ -36,6 +36,7 @@ JOINING_SECONDS = 30.0  # if the quorum needs a new member, its question about a
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
+ROOM_SECONDS = 120.0  # with tiny slices, a slow machine compacts and defragments for half a minute
 
 T = TypeVar("T")
 
@@ -54,19 +55,21 @@ class Settling:
         self._run.raise_failures()
         return has_come
 
-    def _ask(self, work: Callable[[], Coroutine[Any, Any, T]], what: str) -> T:
-        """Retry `work`, and raise Violation if it still fails after `SETTLE_SECONDS`. A single attempt may
+    def _ask(
+        self, work: Callable[[], Coroutine[Any, Any, T]], what: str, seconds: float = SETTLE_SECONDS
+    ) -> T:
+        """Retry `work`, and raise Violation if it still fails after `seconds`. A single attempt may
         fail, because a request forwarded to a leader that has just been deposed is lost."""
-        end, trouble = self.world.now + SETTLE_SECONDS, ""
+        end, trouble = self.world.now + seconds, ""
         while self.world.now < end:
             tasks = self._run.begin(work)
-            if not self.cluster.until(partial(_is_done, tasks), SETTLE_SECONDS):
+            if not self.cluster.until(partial(_is_done, tasks), seconds):
                 break
             try:
                 return tasks[0].result()
             except CallFailed as error:
                 trouble = str(error)
-        raise Violation(f"{what} fails for {SETTLE_SECONDS} s though all is sound: {trouble}")
+        raise Violation(f"{what} fails for {seconds} s though all is sound: {trouble}")
 
     def check(self) -> None:
         run, cluster = self._run, self.cluster
@@ -85,7 +88,7 @@ class Settling:
             raise Violation(f"{SERVING_SECONDS} s after all is sound these do not serve: {down}")
         if run.modelled is not None:
             self._ask(run.modelled.finish, "a last look at the model's keys")
-        self._ask(run.operator.make_room, "making room")
+        self._ask(run.operator.make_room, "making room", ROOM_SECONDS)
         self._check_leases_end()
         last = max(self._revision(machine) for machine in cluster.machines)
         for watcher in run.watchers:
