@@ -77,11 +77,12 @@ class Cluster:
 
     # Starting and clearing machines
 
-    def found(self) -> None:
+    def found(self, start: Callable[[Machine], object] | None = None) -> None:
+        """Give the founders their flags, and start each at once or by `start`."""
         initial = ",".join(f"{machine.name}={machine.peer_url}" for machine in self.machines)
         for machine in self.machines:
             machine.settings = {"initial_cluster": initial}
-            self.start(machine)
+            (start or self.start)(machine)
 
     def start(self, machine: Machine) -> None:
         """Start a member unless one runs or the machine is out. If one is stopping, start after it."""
