@@ -5,7 +5,7 @@ up or killed between any two callbacks while the others go on. Rules that hold h
 
 * A turn takes `turn_seconds`, more on a slow machine, so that polling cannot freeze time.
 * On a machine that is starved of CPU, time also passes within a turn: `step_seconds` between two looks at
-  the clock. So work that is sliced by the clock falls behind.
+  the clock. So work that is sliced by the clock falls behind, and what the turn sends leaves late.
 * Each loop's clock has its own rate and origin, like that of a real machine.
 * A dead loop accepts callbacks and drops them, because a dead process's objects may still be finalized.
 """
@@ -114,7 +114,6 @@ class Loop:
         self.turn_seconds = turn_seconds
         self.step_seconds = 0.0
         self._is_turning = False
-        self._spent = 0.0  # by the steps of this turn
         self._process = process or Process()
         self._ready: list[Handle] = []
         self._turn = _Turn(self)
@@ -129,9 +128,12 @@ class Loop:
     # Time
 
     def time(self) -> float:
+        world = self._world
+        now = world.now
         if self._is_turning:
-            self._spent += self.step_seconds
-        return self._began + (self._world.now + self._spent - self._since) * self._rate
+            world.spent += self.step_seconds
+            now += world.spent
+        return self._began + (now - self._since) * self._rate
 
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Context | None = None
@@ -193,7 +195,7 @@ class Loop:
         self._free_at = self._world.now + self.turn_seconds
         self._process.enter()
         self._world.set_running_loop(self)
-        self._is_turning, self._spent = True, 0.0
+        self._is_turning = True
         try:
             for handle in ready:
                 callback = handle.callback
@@ -211,8 +213,8 @@ class Loop:
                     return
         finally:
             ready.clear()
-            self._free_at += self._spent
-            self._is_turning, self._spent = False, 0.0
+            self._free_at += self._world.spent
+            self._is_turning, self._world.spent = False, 0.0
             self._process.leave()
         if self._ready:
             self._ask_turn()

@@ -95,7 +95,7 @@ class Network:
 
     def arrival(self, link: Link) -> float:
         """Return the arrival time of data sent now. Data sent together on one link arrives together."""
-        now = self.world.now
+        now = self.world.now + self.world.spent
         if link.sent_at != now:
             link.sent_at = now
             link.arrival = now + link.seconds * (0.5 + self.world.random.random())

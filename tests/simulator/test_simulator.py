@@ -19,6 +19,8 @@ sys.path.extend(str(Path(__file__).parents[1] / folder) for folder in ("", "clus
 from simulator import limits
 from simulator.defects import DEFECTS, Defect
 from simulator.disk import SECTOR, Disk, SimulatedFiles
+from simulator.loop import Loop
+from simulator.network import Network
 from simulator.story import LINES_MAX, story
 from simulator.surroundings import idle_process
 from simulator.wire import Server, Wake
@@ -125,3 +127,14 @@ def test_events_happen_by_time_and_then_in_the_order_they_were_scheduled() -> No
     assert happened[-1][0] == world.now == 2.0
     world.advance(10.0)
     assert happened == sorted((when, number) for number, when in enumerate(times))
+
+
+def test_nothing_arrives_before_the_starved_loop_that_sends_it_has_got_that_far() -> None:
+    world = World(1)
+    network, loop = Network(world), Loop(world)
+    loop.step_seconds = 0.25
+    times: list[float] = []
+    loop.call_soon(lambda: times.extend((loop.time(), network.arrival(network.link("a", "b")))))
+    world.advance(1.0)
+    sent, arrives = times
+    assert 0.25 == sent < arrives

@@ -117,6 +117,7 @@ class World:
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
         self.now = 0.0
+        self.spent = 0.0  # since `now`, by the turn of a loop that is running
         self.turns = 0
         self._due: list[Event] = []
         self._done = 0  # how many of `_due` have begun
