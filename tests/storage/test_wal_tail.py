@@ -206,3 +206,14 @@ def test_garbage_behind_the_end_is_refused() -> None:
 def test_a_varint_that_is_cut_short_may_be_torn_and_one_that_is_too_long_may_not(before: bytes) -> None:
     assert all(_lengths_agree(before + b"\x80" * count, 100) for count in range(10))
     assert not _lengths_agree(before + b"\x80" * 10, 100)
+
+
+@pytest.mark.parametrize("kind", [1, 3, 5])
+def test_a_last_entry_whose_kind_changed_is_refused_despite_a_sector_of_zeros_in_its_value(kind: int) -> None:
+    made = make([b"first", bytes(2 * SECTOR) + b"end"], states=False)
+    image = bytearray(made.image)
+    image[made.starts[1] + 9] = kind
+    files = made.disk(bytes(image))
+    with pytest.raises(WalCorrupt, match=f"at offset {made.starts[1]}"):
+        open_log(files)
+    assert files.read(PATH) == image

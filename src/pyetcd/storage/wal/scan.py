@@ -30,6 +30,7 @@ from pyetcd.storage.wal.frames import (
     STATE,
     WORD_BYTES,
     Marker,
+    Record,
     blob,
     decode_record,
     fields,
@@ -59,10 +60,14 @@ EntryFactory = Callable[[int, int, int, bytes, int], E]
 
 @cold_dataclass()
 class Stop:
-    """Where and why reading a segment ended. `damage` is empty at a clean end (zeros or end of file)."""
+    """Where and why reading a segment ended. `damage` is empty at a clean end (zeros or end of file).
+
+    `is_whole` says that the record there has the right checksum, and yet cannot be used.
+    """
 
     offset: int
     damage: str = ""
+    is_whole: bool = False
 
 
 class Contents(Generic[E]):
@@ -128,9 +133,9 @@ class _Reader(Generic[E]):
         self._add_entry = contents.entries.append
         self._add_offset = contents.offsets.append
 
-    def stop(self, offset: int, damage: str = "") -> tuple[int, int]:
+    def stop(self, offset: int, damage: str = "", is_whole: bool = False) -> tuple[int, int]:
         self._contents.last_crc = self._crc
-        self._contents.stop = Stop(offset, damage)
+        self._contents.stop = Stop(offset, damage, is_whole)
         return 0, 0
 
     def take(self, buffer: bytes, base: int, size: int) -> tuple[int, int]:
@@ -158,9 +163,14 @@ class _Reader(Generic[E]):
                     return at, behind - at
                 text = f"a record of {sized[0]} bytes would end beyond the end of the file ({size} bytes)"
                 return self.stop(base + at, text)
-            damage = self._record(buffer, at + WORD_BYTES, end, base + at)
-            if damage:
+            record = decode_record(buffer, at + WORD_BYTES, end)
+            if record is None:
+                return self.stop(base + at, "a record cannot be read")
+            data = buffer[record.start : record.end]
+            if damage := self._verify(record, data, base + at):
                 return self.stop(base + at, damage)
+            if damage := self._take(record.kind, data, base + at):
+                return self.stop(base + at, damage, is_whole=True)
             at = behind
         if base + limit < size:
             return at, WORD_BYTES
@@ -215,12 +225,8 @@ class _Reader(Generic[E]):
             self._next_index = index
         return at
 
-    def _record(self, buffer: bytes, start: int, end: int, offset: int) -> str:
-        """Read any record and advance the checksum. Return its fault, or an empty string."""
-        record = decode_record(buffer, start, end)
-        if record is None:
-            return "a record cannot be read"
-        data = buffer[record.start : record.end]
+    def _verify(self, record: Record, data: bytes, offset: int) -> str:
+        """Compare and advance the checksum. Return the record's fault, or an empty string."""
         contents = self._contents
         if record.kind == CRC:
             if data:
@@ -239,7 +245,7 @@ class _Reader(Generic[E]):
         if crc != record.crc:
             return f"crc mismatch: expected: {record.crc:x} computed: {crc:x}"
         self._crc = crc
-        return self._take(record.kind, data, offset)
+        return ""
 
     def _take(self, kind: int, data: bytes, offset: int) -> str:
         """Store a record whose checksum is correct. Return its fault, or an empty string."""
@@ -257,7 +263,7 @@ class _Reader(Generic[E]):
                 contents.metadata = data
             elif kind == SNAPSHOT:
                 contents.markers.append((read_marker(data), offset))
-            else:
+            elif kind != CRC:
                 return f"unexpected block type {kind}"
         except ValueError as error:
             return f"a record's data cannot be read: {error}"

@@ -10,6 +10,7 @@ These cases are damage, because no unwritten sector explains them:
 * A frame's word is neither zero nor valid. Words are aligned, so they are never half written.
 * A word is zero, but the rest of its sector is not.
 * A record is complete and has no zero sector, but its checksum is wrong.
+* A record has the right checksum, but makes no sense. The checksum does not cover a record's kind.
 * A **mark** follows the unreadable part.
 
 Marks show how far the log was synced. A write starts with a mark if all earlier writes are known to be on
@@ -68,6 +69,8 @@ def judge(files: Files, fd: int, stop: Stop, secret: bytes) -> Verdict:
     if stop.offset == 0:
         what = "holds nothing but zeros" if written_end <= 0 else stop.damage or "begins with zeros"
         return Verdict(damage=f"the segment {what}")
+    if stop.is_whole:
+        return Verdict(damage=stop.damage)
     if not stop.damage and written_end <= stop.offset:
         return Verdict()
     size = files.size(fd)
