@@ -104,6 +104,7 @@ class Inspection:
             raise NotADatabase(path, str(self.metas[0]))
         self.meta = max(valid, key=lambda each: each.txid)
         self.page_size = self.meta.page_size
+        self.page_count = min(self.meta.high_water, self.file_size // self.page_size)  # that the file has
         self.sums: array[int] | None = SumFile(files, path + ".sum").load(self.meta)
 
     @classmethod
@@ -130,7 +131,7 @@ class Inspection:
         """Read a page with its overflow. Raise BadPage if it is missing or its header is invalid."""
         if not 0 <= page_id < self.meta.high_water:
             raise BadPage(page_id, f"lies outside of the {self.meta.high_water} pages of the database")
-        data = self.raw(page_id)
+        data = self.raw(page_id) if page_id < self.page_count else b""
         if len(data) < self.page_size:
             raise BadPage(page_id, f"the file ends at byte {self.file_size}")
         found, kind, count, overflow = page.header.unpack_from(data)
@@ -140,7 +141,7 @@ class Inspection:
             if page_id + overflow >= self.meta.high_water:
                 raise BadPage(page_id, f"its {overflow} overflow pages reach beyond the end of the database")
             length = (overflow + 1) * self.page_size
-            data = self._files.pread(self._fd, length, page_id * self.page_size)
+            data = self._files.pread(self._fd, min(length, self.file_size), page_id * self.page_size)
             if len(data) < length:
                 raise BadPage(page_id, f"the file ends at byte {self.file_size}, amid its overflow pages")
         return PageView(page_id, kind, count, overflow, data)
@@ -182,7 +183,7 @@ class _Walk:
         self._from = inspected
         self._on_problem = on_problem
         self._on_page = on_page
-        self._kinds = bytearray(inspected.meta.high_water)
+        self._kinds = bytearray(inspected.page_count)
         self._kinds[0:2] = bytes((page.META, page.META))
         self._roots: dict[tuple[bytes, ...], int] = {}
 
@@ -252,11 +253,10 @@ class _Walk:
         if page_id < 2:
             raise BadPage(page_id, "a meta page is referred to as if it held keys")
         view = self._from.page(page_id)
-        if any(self._kinds[page_id : page_id + view.overflow + 1]):
+        count = len(view.data) // self._from.page_size  # a page of another kind may claim any overflow
+        if any(self._kinds[page_id : page_id + count]):
             raise BadPage(page_id, "is referred to twice")
-        self._kinds[page_id : page_id + view.overflow + 1] = bytes((view.kind & 0xFF or 0xFF,)) * (
-            view.overflow + 1
-        )
+        self._kinds[page_id : page_id + count] = bytes((view.kind & 0xFF or 0xFF,)) * count
         self._prove(view)
         if view.kind not in (page.BRANCH, page.LEAF):
             raise BadPage(page_id, f"a branch or leaf should be here, not a page of type {view.kind:#x}")
@@ -266,7 +266,7 @@ class _Walk:
         sums, size = self._from.sums, self._from.page_size
         if sums is None:
             return
-        for at in range(view.overflow + 1):
+        for at in range(len(view.data) // size):
             if crc32c(view.data[at * size : (at + 1) * size]) != sums[view.id + at]:
                 raise BadPage(view.id + at, CHANGED)
 
