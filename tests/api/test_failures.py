@@ -141,8 +141,8 @@ class Port:
 
     def counted(self) -> int:
         registry = Registry()
-        self.outbox.failures.export(registry)
-        return int(registry.expose().split(b"\npyetcd_internal_errors_total ")[1].split()[0])
+        self.outbox.failures.export(registry, with_peers=lambda: 100)
+        return int(registry.expose().split(b"\npyetcd_internal_errors_total ")[1].split()[0]) - 100
 
 
 @pytest.fixture

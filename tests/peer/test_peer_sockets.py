@@ -308,6 +308,7 @@ def test_a_turn_in_which_a_handler_raises_is_a_turn_like_others(tmp_path: Path) 
         two.wire.on_request = broken
         assert (await one.wire.request(two.url, "GET", "/early", timeout_seconds=5)).status == 500
         assert (await one.wire.request(two.url, "GET", "/late", timeout_seconds=5)).body == b"answered"
+        assert two.transport.internal_errors == 2
         one.transport.send([append(10, 1, 10)])
         await until(lambda: two.raft.got)
 

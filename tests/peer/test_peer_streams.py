@@ -248,6 +248,7 @@ def test_what_the_member_raises_costs_one_message(net: Net, error: Exception) ->
         await asyncio.sleep(0.1)
         assert two.raft.got == [heartbeat(2)]
         assert two.transport.active_since(1) is not None
+        assert two.transport.internal_errors == isinstance(error, RuntimeError)
 
     scene(work())
 

@@ -17,9 +17,9 @@ class Failures:
     def __init__(self) -> None:
         self.count = 0
 
-    def export(self, registry: Registry) -> None:
-        text = "Unexpected exceptions and panics while serving clients."
-        registry.counter("pyetcd_internal_errors_total", text).read = lambda: self.count
+    def export(self, registry: Registry, with_peers: Callable[[], int] = lambda: 0) -> None:
+        text = "Unexpected exceptions and panics while serving clients and peers."
+        registry.counter("pyetcd_internal_errors_total", text).read = lambda: self.count + with_peers()
 
     def note(self, error: BaseException) -> None:
         self.count += 1

@@ -128,7 +128,7 @@ class ClientServer:
         self._metrics_port: MetricsPort | None = None
         self._http: HttpRoutes = self._plain_http(registry, metrics)
         self._count_calls(registry, metrics)
-        outbox.failures.export(registry)
+        outbox.failures.export(registry, lambda: member.transport.internal_errors)
         self._refusals = Refusals(registry, self._server.refusals, loop)
         self._entrances: Sequence[Entrance] = ()
         self._serving = False

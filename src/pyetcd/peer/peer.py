@@ -95,6 +95,7 @@ class Peer:
         except (Refused, InvalidMessage, ProposalDropped) as error:
             _log.warn("failed to process Raft message", {"error": error})
         except FAILURES as error:  # our own bug, which must not break the peer's stream
+            link.wire.internal_errors += 1
             _log.error("failed to process Raft message", exc=error)
 
     def stop(self) -> list[asyncio.Task[None]]:

@@ -97,6 +97,7 @@ class PeerPort:
         except Refused as error:
             replies.refused(server, call, error)
         except FAILURES as error:
+            self._wire.internal_errors += 1
             _log.warn(
                 "peer request handler failed", {"path": request.target, "error": repr(error)}, exc=error
             )

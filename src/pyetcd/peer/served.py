@@ -133,6 +133,7 @@ class Served:
             replies.refused(self._server, call, error, self._cluster)
         except FAILURES as error:
             foreseen = isinstance(error, InvalidMessage | ProposalDropped)
+            self._wire.internal_errors += not foreseen
             _log.warn(
                 "failed to process Raft message", {**local, "error": error}, exc=None if foreseen else error
             )

@@ -27,7 +27,7 @@ from pyetcd.peer.frames import LENGTH_BYTES, LIMIT_EXCEEDED, BadStream, read_mes
 from pyetcd.peer.headers import Headers, hex_id
 from pyetcd.peer.seams import Raft, Refused, SnapshotSink
 from pyetcd.peer.wire import PeerWire
-from pyetcd.raft import Message, MessageType
+from pyetcd.raft import InvalidMessage, Message, MessageType
 
 MESSAGE_BYTES_MAX: Final = 64 << 20
 SILENCE_SECONDS: Final = 60.0
@@ -124,6 +124,7 @@ class _Reception:
             self._receiver.wire.hang_up(self._call)
             raise
         except FAILURES as error:  # an unexpected error fails only this request
+            self._receiver.wire.internal_errors += 1
             _log.warn("failed to receive snapshot", {**self._fields, "error": repr(error)}, exc=error)
             self._fail(500, f"failed to process raft message ({error!r})")
         finally:
@@ -198,6 +199,7 @@ class _Reception:
             return False
         except FAILURES as error:
             foreseen = isinstance(error, _Torn | OSError)
+            self._receiver.wire.internal_errors += not foreseen
             _log.warn(
                 "failed to save incoming database snapshot",
                 {**self._fields, "error": error},
@@ -274,6 +276,7 @@ class _Reception:
             self._reply(error)
             return
         except FAILURES as error:
+            self._receiver.wire.internal_errors += not isinstance(error, InvalidMessage)
             _log.warn("failed to process Raft message", {**self._fields, "error": error})
             self._fail(500, f"failed to process raft message ({error})")
             return

@@ -147,6 +147,10 @@ class Transport:
                     {"type": message.type.name, "unknown-target-peer-id": hex_id(to)},
                 )
 
+    @property
+    def internal_errors(self) -> int:
+        return self._wire.internal_errors
+
     def begin_turn(self) -> None:
         """Announce that `flush` will follow, so that the outbox need not schedule its own."""
         self.outbox.begin_turn()

@@ -109,6 +109,7 @@ class PeerWire:
         self._cut_off: Collection[str] = ()
         self._failures = 0
         self._closed = False
+        self.internal_errors = 0  # unexpected exceptions and panics while serving peers
         self.on_request: OnRequest = self._not_ready
         self.run_turn: Callable[[Callable[[], None]], None] = lambda handle_events: handle_events()
 
@@ -234,10 +235,12 @@ class PeerWire:
                     log_rejected(_log, "peer", payload)
                 elif kind == PANICKED:
                     assert isinstance(payload, bytes)
+                    self.internal_errors += 1
                     _log.error("the wire panicked", {"error": payload.decode(errors="replace")})
                 else:
                     self._hand_over(kind, call, payload)
             except FAILURES as error:
+                self.internal_errors += 1
                 _log.error("failed to handle peer traffic", {"error": repr(error)}, exc=error)
                 if kind == HTTP:  # if the handler has already responded, this response is dropped
                     self.server.http_reply(call, 500, (), b"")
