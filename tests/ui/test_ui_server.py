@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 import signal
 import subprocess
+import urllib.error
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from cluster import until
@@ -16,7 +20,7 @@ from ui_harness import CONFIG_MAP, ETCDCTL, PATIENCE, SECONDS, Ui
 
 from pyetcd import Client
 from pyetcd.ui.actions import READS, WRITES
-from pyetcd.ui.server import PAGE
+from pyetcd.ui.server import BUG, PAGE, PageServer
 
 SAVE = {"key": "k", "text": "v", "form": "text", "mod_revision": 0}
 
@@ -177,3 +181,19 @@ def test_a_start_that_cannot_work_names_the_cause(flags: list[str], ui: Ui) -> N
         ended = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
         assert ended.returncode != 0
         assert cause in ended.stderr
+
+
+def test_a_bug_fails_only_its_request(capsys: pytest.CaptureFixture[str]) -> None:
+    async def ask() -> None:
+        server = PageServer(0, mock.Mock())
+        server.start()
+        page = server.address.partition("#")[0]
+        fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+        broken = mock.patch.object(server, "_route", side_effect=KeyError("planted"))
+        with broken, pytest.raises(urllib.error.HTTPError) as failure:
+            await asyncio.to_thread(fetch, page, timeout=SECONDS)
+        assert (failure.value.code, failure.value.read()) == (500, BUG.encode())
+        assert (await asyncio.to_thread(fetch, page, timeout=SECONDS)).status == 200
+
+    asyncio.run(ask())
+    assert "KeyError: 'planted'" in capsys.readouterr().err

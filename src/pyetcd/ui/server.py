@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import traceback
 from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
-from pyetcd._native import CANCEL, HTTP, WRITABLE, HttpRequest, Limits, Server, Wake
+from pyetcd._native import CANCEL, FAILURES, HTTP, WRITABLE, HttpRequest, Limits, Server, Wake
 from pyetcd.ui.guard import FILE_METHODS, LOOPBACK, RESPONSE_HEADERS, Guard, Refused
 
 Lines = Generator[bytes, None, None]
@@ -30,6 +31,7 @@ CONTENT_TYPES: Final = {
     ".js": "text/javascript; charset=utf-8",
     ".svg": "image/svg+xml",
 }
+BUG: Final = "The request met a bug in etcdctl. Its terminal shows the details."
 CONNECTIONS_MAX: Final = 64
 BODY_BYTES_MAX: Final = 32 << 20
 BACKLOG_BYTES: Final = 1 << 20
@@ -76,6 +78,9 @@ class PageServer:
                         self._route(call, payload)
                     except Refused as refusal:
                         self._reply(call, TEXT, str(refusal).encode(), refusal.status)
+                    except FAILURES as error:  # the other requests of the batch are still answered
+                        traceback.print_exception(error)
+                        self._reply(call, TEXT, BUG.encode(), HTTPStatus.INTERNAL_SERVER_ERROR)
                 elif kind == WRITABLE and call in self._writable:
                     self._writable[call].set()
                 elif kind == CANCEL and call in self._writable:
