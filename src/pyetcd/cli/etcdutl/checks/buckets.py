@@ -33,8 +33,8 @@ class Contents:
     removed: frozenset[int]
     consistent_index: int
     term: int
-    cluster: Membership  # already read, and no longer connected to the database
-    conf_state: ConfState | None
+    cluster: Membership | None = None  # already read, and no longer connected to the database
+    conf_state: ConfState | None = None
 
 
 def check_buckets(report: Report, pin: Pin) -> Contents:

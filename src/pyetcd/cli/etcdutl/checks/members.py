@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -27,11 +28,14 @@ REMOVED: Final = (
 def check_members(report: Report, files: Files, place: DataDir, contents: Contents, log: LogState) -> None:
     cluster, owner = contents.cluster, log.member_id
     history = old_members.History(log.marker, log.entries, contents.consistent_index)
-    is_old = old_members.is_old(cluster.version)
-    known = contents.members | contents.removed | _added(log)
-    if contents.members and owner not in known and not old_members.lists_only_former(cluster, history):
+    is_foreign = bool(contents.members) and owner not in contents.members | contents.removed | _added(log)
+    if is_foreign and (cluster is None or not old_members.lists_only_former(cluster, history)):
         report.damage(WHERE, f"the log is that of member {owner:x}, whom the database does not know", FOREIGN)
         return
+    if cluster is None:
+        _check_removed(report, owner, contents.removed)
+        return
+    is_old = old_members.is_old(cluster.version)
     true = Roster(cluster.list(), cluster.removed)
     if log.marker.index <= contents.consistent_index:  # otherwise a start does not use this database
         try:
@@ -46,7 +50,11 @@ def check_members(report: Report, files: Files, place: DataDir, contents: Conten
     if true.members and contents.conf_state not in (None, true.conf_state):
         problem = "confState does not match the members, which is normal after a restore"
         report.note(META, problem, "No member goes by it. A start of pyetcd replaces it.")
-    if owner in true.removed:
+    _check_removed(report, owner, true.removed)
+
+
+def _check_removed(report: Report, owner: int, removed: Collection[int]) -> None:
+    if owner in removed:
         report.warn(WHERE, f"member {owner:x} was removed from the cluster", REMOVED)
 
 
