@@ -54,8 +54,10 @@ test-native: $(STAMP)  ## the unit tests of the native crate
 test-pythons: $(STAMP)  ## the tests of the edges on each Python from 3.12 to 3.14 that is on PATH, or in ARGS
 	scripts/test-pythons $(ARGS)
 
-fuzz: setup  ## feed changed bytes to all that faces the network, SECONDS long
-	$(PY) tests/fuzz $(SECONDS) $(ARGS)
+fuzz: SECONDS = 60
+fuzz: $(STAMP)  ## fuzz each parser, in Python and in the crate, for SECONDS
+	$(PY) tests/fuzz $(SECONDS)
+	scripts/fuzz-native $(SECONDS)
 
 simulate: SECONDS = 60
 simulate: simulator  ## simulate clusters with faults in virtual time, SECONDS long

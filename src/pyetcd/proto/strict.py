@@ -2,7 +2,8 @@
 
 Our parser (upb) and Go's differ in two ways. Go rejects a ten-byte varint whose last byte exceeds 1, whereas
 upb drops the excess bits. Go also accepts overlong tags, whereas upb allows at most five bytes, and we must
-apply whatever a Go member has logged.
+apply whatever a Go member has logged. One harmless difference remains: upb skips an unknown group even if a
+field in it has the number 0.
 
 etcd 3.6 has a third parser, and its members apply our entries too. To them, an empty `range_end` that is
 spelled out means "all keys from here on". They replace a repeated member of a oneof, which the others merge.

@@ -1,29 +1,26 @@
-"""Fuzzes the native wire over real connections: HTTP/1.1, HTTP/2 and handshakes with random certificates.
+"""The ports of the crate, over real connections. After each bad client a good one must be answered.
 
-After each bad client a good one must be answered; a panic in the crate is seen by the driver, on stderr.
+The fuzzer sees no coverage of the crate, so it changes the seeds blindly. The crate has guided targets.
 """
 
 from __future__ import annotations
 
-import random
 import socket
 import ssl
 import struct
-from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from tempfile import mkdtemp
+from tempfile import TemporaryDirectory
 
-from changes import changed
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtensionOID, NameOID
+from fuzz.target import Target
 from wire_harness import Harness, listen_tcp
 
 from pyetcd._native import Limits, Tls
 
-Target = Callable[[random.Random], None]
 SECONDS = 5.0
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS = struct.pack(">I", 0)[1:] + b"\x04\x00" + bytes(4)
@@ -75,10 +72,9 @@ def connections() -> Target:
     harness = Harness(Limits(header_timeout=1.0, http_body_bytes=1 << 16, keepalive_min_time=0))
     harness.listen()
 
-    def run(chance: random.Random) -> None:
-        data = changed(chance.choice(SEEDS), chance, SEEDS)
+    def run(data: bytes) -> None:
         with socket.create_connection(("127.0.0.1", harness.port), SECONDS) as client:
-            cut = chance.randrange(len(data) + 1)
+            cut = sum(data) % (len(data) + 1)
             try:
                 client.sendall(data[:cut])
                 client.sendall(data[cut:])
@@ -87,33 +83,34 @@ def connections() -> Target:
                     pass
             except OSError:
                 pass  # the server has closed the connection
-        _is_answered(harness.port)
-        harness.seen.clear()
+        _is_answered(harness, harness.port)
 
-    return run
+    return Target(run, SEEDS)
 
 
-def _is_answered(port: int, context: ssl.SSLContext | None = None) -> None:
+def _is_answered(harness: Harness, port: int) -> None:
     with socket.create_connection(("127.0.0.1", port), SECONDS) as client:
-        if context is not None:
-            client = context.wrap_socket(client, server_hostname="localhost")
         client.sendall(b"GET /alive HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         answer = b""
         while more := client.recv(4096):
             answer += more
     assert answer.startswith(b"HTTP/1.1 200"), answer
+    assert not [event for event in harness.seen if event.kind == "PANICKED"]
+    harness.seen.clear()
 
 
 def handshakes() -> Target:
-    """Connect with correctly signed certificates that have malformed names and extensions."""
+    """Connect with correctly signed certificates that have a malformed extension.
+
+    An input is one byte for the extension's kind, and then its value.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
-    directory = Path(mkdtemp(prefix="fuzz-"))
+    directory = TemporaryDirectory(prefix="fuzz-")
     secret = key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,
         serialization.NoEncryption(),
     )
-    (directory / "key").write_bytes(secret)
     authority = _certificate(key, "authority", [(x509.BasicConstraints(ca=True, path_length=None), True)])
     good = _certificate(key, "localhost", [(x509.SubjectAlternativeName([x509.DNSName("localhost")]), False)])
     harness = Harness(Limits(handshake_timeout=2.0, keepalive_min_time=0))
@@ -133,16 +130,15 @@ def handshakes() -> Target:
         ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
     )
 
-    def run(chance: random.Random) -> None:
-        extension = x509.UnrecognizedExtension(
-            chance.choice(kinds), changed(chance.choice(seeds), chance, seeds)
-        )
-        name = "".join(chance.choice("a\u00e9*.\u4e2d,=") for _ in range(chance.randrange(1, 20)))
-        (directory / "cert").write_bytes(_certificate(key, name, [(extension, chance.random() < 0.2)]))
+    def run(data: bytes) -> None:
+        is_critical, kind = divmod(sum(data[:1]) % (2 * len(kinds)), len(kinds))
+        extension = x509.UnrecognizedExtension(kinds[kind], data[1:])
+        chain = Path(directory.name, "chain")
+        chain.write_bytes(secret + _certificate(key, "a\u00e9*.,=", [(extension, bool(is_critical))]))
         context = ssl.create_default_context()
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         try:
-            context.load_cert_chain(directory / "cert", directory / "key")
+            context.load_cert_chain(chain)
         except ssl.SSLError:
             return  # not even OpenSSL sends it
         with socket.create_connection(("127.0.0.1", port), SECONDS) as client:
@@ -152,10 +148,9 @@ def handshakes() -> Target:
                     secured.recv(100)
             except OSError:
                 pass  # refused, as it should be
-        _is_answered(plain)
-        harness.seen.clear()
+        _is_answered(harness, plain)
 
-    return run
+    return Target(run, [b"\0" + seed for seed in seeds])
 
 
 def _certificate(

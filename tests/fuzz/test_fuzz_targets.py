@@ -1,0 +1,48 @@
+"""Every fuzz target passes its seeds and the inputs that once failed, and the bounds can fail."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+sys.path.extend(str(Path(__file__).parents[1] / folder) for folder in ("", "native", "storage"))
+
+from fuzz import target as bounds
+from fuzz.target import FOUND, Target, failed_once, stretched, within_bounds, within_memory
+from fuzz.targets import TARGETS
+
+
+@pytest.mark.parametrize("name", TARGETS)
+def test_a_target_passes_its_seeds_and_what_once_failed(name: str) -> None:
+    target = TARGETS[name]()
+    for data in (*target.seeds, *(path.read_bytes() for path in failed_once(name))):
+        target.run(data)  # a first call may import and cache
+        within_memory(target, data)
+        within_memory(target, stretched(data))
+
+
+def test_the_fuzzer_starts_and_sees_the_branches_of_the_product() -> None:
+    pytest.importorskip("atheris", reason="atheris has no wheel for this platform")
+    subprocess.run([sys.executable, str(FOUND.parent), "0", "peers"], check=True, timeout=170)
+    assert "Instrumenting pyetcd.peer.msgappv2" in (FOUND.parents[2] / "build/fuzz/peers.log").read_text()
+
+
+def test_no_kept_input_has_lost_its_target() -> None:
+    assert {folder.name for folder in FOUND.iterdir()} <= set(TARGETS)
+
+
+def test_memory_that_grows_by_the_square_fails_on_a_short_input() -> None:
+    copying = Target(lambda data: [data[at:] for at in range(len(data) // 8)], [])
+    with pytest.raises(AssertionError, match="of memory"):  # noqa: PT012
+        for number in range(10 * bounds.STRETCH_EVERY):
+            within_bounds(copying, b"%d" % number)
+
+
+def test_time_out_of_proportion_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bounds.time, "thread_time", count(step=2).__next__)
+    with pytest.raises(AssertionError, match=r"5 bytes took 2\.0 s"):
+        within_bounds(Target(lambda data: None, []), b"short")
