@@ -33,6 +33,7 @@ class Compared:
         self.others = dict(enumerate(others, 2))
         self.cluster = membership(*(member(id) for id in range(1, len(others) + 2)))
         self.own = [KeyValueHash(7, 3, REVISION)]  # one after another; the last stays
+        self.own_before: Mapping[int, KeyValueHash] = {}  # by revision
         self.failures: list[Exception] = []  # of its own hash, one after another
         self.compactions = [KeyValueHash(5, 1, 4), KeyValueHash(6, 4, 8)]
         self.of_compactions: Mapping[int, Sequence[Told]] = {}
@@ -58,6 +59,10 @@ class Compared:
         await asyncio.sleep(self.hash_seconds)
         if self.failures:
             raise self.failures.pop(0)
+        if 0 < revision < 3:
+            raise errors.COMPACTED
+        if revision in self.own_before:
+            return self.own_before[revision]
         return self.own.pop(0) if len(self.own) > 1 else self.own[0]
 
     async def hash_kv(self, url: Url, cluster_id: int, revision: int, timeout_seconds: float) -> PeerHash:
@@ -140,11 +145,26 @@ def test_a_difference_that_has_passed_a_moment_later_is_none() -> None:
     assert compared.compactions_now() == []
 
 
-@pytest.mark.parametrize(("later", "blamed"), [(told(7), []), (told(8), [2]), (errors.FUTURE_REVISION(), [])])
-def test_a_follower_that_is_behind_is_compared_a_moment_later(later: Told, blamed: list[int]) -> None:
-    compared = Compared(later)
-    compared.by_time = [(0.5, [errors.FUTURE_REVISION()])]
+@pytest.mark.parametrize(
+    ("latest", "blamed"),
+    [
+        (told(6, revision=9), []),
+        (told(7, revision=9), [2]),
+        (told(7, revision=9)._replace(hash_revision=0), []),
+        (CallFailed("gone"), []),
+    ],
+)
+def test_a_follower_that_is_behind_is_compared_at_its_own_revision(latest: Told, blamed: list[int]) -> None:
+    compared = Compared(latest)
+    compared.of_compactions = {REVISION: [errors.FUTURE_REVISION()]}
+    compared.own_before = {9: KeyValueHash(6, 3, 9)}
     assert compared.now() == blamed
+
+
+def test_a_follower_that_is_behind_the_last_compaction_is_not_compared() -> None:
+    compared = Compared(told(8, revision=2))
+    compared.of_compactions = {REVISION: [errors.FUTURE_REVISION()]}
+    assert compared.now() == []
 
 
 def test_a_hash_of_which_there_are_two_proves_nothing() -> None:

@@ -221,29 +221,37 @@ class Corruption:
     async def _blamed(self) -> list[int]:
         """Return the IDs of the members that look corrupt."""
         before = await self._hash_kv(0)
-        asks = (self._ask_patiently(member, before.revision) for member in self._others())
-        answers = await asyncio.gather(*asks)
+        pairs = await asyncio.gather(*(self._comparable(member, before) for member in self._others()))
         await self._current()
         now = await self._hash_kv(0)
         blamed = [self._cluster.local_id] if _changed(before, now) else []
-        answered = [(answer.member, answer.hash) for answer in answers if answer.hash is not None]
-        for member, theirs in answered:
-            if self._is_impossible(member, theirs, before, now):
+        answered = [pair for pair in pairs if pair is not None]
+        for member, theirs, own in answered:
+            if self._is_impossible(member, theirs, own, now):
                 blamed.append(member.id)
         _log.info("finished peer corruption check", {"number-of-peers-checked": len(answered)})
         return blamed
 
-    async def _ask_patiently(self, member: Member, revision: int) -> Answer:
-        """Ask a follower that is behind once more. Beside a leader with a revision too many, all are."""
-        answer = await self._ask(member, revision, self._timeout_seconds)
-        if not isinstance(answer.error, errors.FUTURE_REVISION):
-            return answer
-        await asyncio.sleep(AGAIN_SECONDS)
-        return await self._ask(member, revision, self._timeout_seconds)
+    async def _comparable(
+        self, member: Member, own: KeyValueHash
+    ) -> tuple[Member, PeerHash, KeyValueHash] | None:
+        """Return a follower with its hash and ours for one revision, or None if there is none.
 
-    def _is_impossible(
-        self, member: Member, theirs: PeerHash, before: KeyValueHash, now: KeyValueHash
-    ) -> bool:
+        A follower that lacks our revision is compared at its own. If it has lost a write, or we have one too
+        many, it stays behind for as long as nobody writes.
+        """
+        answer = await self._ask(member, own.revision, self._timeout_seconds)
+        if isinstance(answer.error, errors.FUTURE_REVISION):
+            answer = await self._ask(member, 0, self._timeout_seconds)
+            if answer.hash is None or not answer.hash.hash_revision:  # etcd 3.5 does not name it
+                return None
+            try:
+                own = await self._hash_kv(answer.hash.hash_revision)
+            except (errors.COMPACTED, errors.FUTURE_REVISION):
+                return None
+        return None if answer.hash is None else (member, answer.hash, own)
+
+    def _is_impossible(self, member: Member, theirs: PeerHash, own: KeyValueHash, now: KeyValueHash) -> bool:
         """Return whether a follower's response is impossible in a healthy cluster, and log why."""
         follower = {"follower-peer-id": member.hex_id}
         found = False
@@ -261,9 +269,9 @@ class Corruption:
             reason = "compact revision from follower must be less than or equal to leader's"
             _log.warn(reason, {**compacted, **follower})
             found = True
-        same_history = before.certain and theirs.compact_revision == before.compact_revision
-        if same_history and theirs.hash != before.hash:
-            both = {"leader-hash": before.hash, "follower-hash": theirs.hash}
+        same_history = own.certain and theirs.compact_revision == own.compact_revision
+        if same_history and theirs.hash != own.hash:
+            both = {"leader-hash": own.hash, "follower-hash": theirs.hash}
             _log.warn("same compact revision then hashes must match", {**compacted, **both, **follower})
             found = True
         return found
