@@ -17,7 +17,7 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parents[1]
 sys.path[:1] = [str(TESTS / folder) for folder in ("", "native", "storage")]
 
-from fuzz.target import FOUND, within_bounds  # noqa: E402
+from fuzz.target import FOUND, traced, within_bounds  # noqa: E402
 
 KEPT = TESTS.parent / "build" / "fuzz"
 HANGS_SECONDS = 20
@@ -87,7 +87,8 @@ def _fuzz_here(name: str, seconds: int) -> None:
     ]
     folders = map(str, (corpus, seeds, FOUND / name))
     atheris.Setup([sys.argv[0], *options, *folders], lambda data: within_bounds(target, data))
-    atheris.Fuzz()
+    with traced():
+        atheris.Fuzz()
 
 
 sys.exit(main())

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 import tracemalloc
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,13 +33,22 @@ def failed_once(name: str) -> list[Path]:
     return sorted((FOUND / name).glob("*"))
 
 
-def within_memory(target: Target, data: bytes) -> None:
+@contextmanager
+def traced() -> Iterator[None]:
+    """`within_memory` needs this. Use it once for all inputs, because each start of tracemalloc leaks."""
     tracemalloc.start()
     try:
-        target.run(data)
-        _, peak = tracemalloc.get_traced_memory()
+        yield
     finally:
         tracemalloc.stop()
+
+
+def within_memory(target: Target, data: bytes) -> None:
+    assert tracemalloc.is_tracing()
+    tracemalloc.reset_peak()
+    before, _ = tracemalloc.get_traced_memory()
+    target.run(data)
+    peak = tracemalloc.get_traced_memory()[1] - before
     assert peak <= MEMORY_BYTES + MEMORY_BYTES_PER_BYTE * len(data), (
         f"{len(data)} bytes took {peak} of memory"
     )

@@ -12,11 +12,12 @@ import pytest
 sys.path.extend(str(Path(__file__).parents[1] / folder) for folder in ("", "native", "storage"))
 
 from fuzz import target as bounds
-from fuzz.target import FOUND, Target, failed_once, stretched, within_bounds, within_memory
+from fuzz.target import FOUND, Target, failed_once, stretched, traced, within_bounds, within_memory
 from fuzz.targets import TARGETS
 
 
 @pytest.mark.parametrize("name", TARGETS)
+@traced()
 def test_a_target_passes_its_seeds_and_what_once_failed(name: str) -> None:
     target = TARGETS[name]()
     for data in (*target.seeds, *(path.read_bytes() for path in failed_once(name))):
@@ -35,6 +36,7 @@ def test_no_kept_input_has_lost_its_target() -> None:
     assert {folder.name for folder in FOUND.iterdir()} <= set(TARGETS)
 
 
+@traced()
 def test_memory_that_grows_by_the_square_fails_on_a_short_input() -> None:
     copying = Target(lambda data: [data[at:] for at in range(len(data) // 8)], [])
     with pytest.raises(AssertionError, match="of memory"):  # noqa: PT012
@@ -42,6 +44,7 @@ def test_memory_that_grows_by_the_square_fails_on_a_short_input() -> None:
             within_bounds(copying, b"%d" % number)
 
 
+@traced()
 def test_time_out_of_proportion_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bounds.time, "thread_time", count(step=2).__next__)
     with pytest.raises(AssertionError, match=r"5 bytes took 2\.0 s"):
