@@ -1,8 +1,9 @@
 """The interface of the native crate: the wire (gRPC and HTTP), the log thread, CRC-32C and page lookups.
 
-The crate moves bytes and knows nothing of etcd. It never calls back into Python: the loop watches
-`Wake.fileno()` and drains events. Unless noted otherwise, methods are called from the loop's thread and
-return at once. `Channel` is for command-line programs, and blocks with the GIL released.
+The crate knows etcd's log frames, bbolt's pages and revision keys, but nothing of Raft, transactions, leases
+or users. It never calls back into Python: the loop watches `Wake.fileno()` and drains events. Unless noted
+otherwise, methods are called from the loop's thread and return at once. `Channel` is for command-line
+programs, and blocks with the GIL released.
 """
 
 from array import array
