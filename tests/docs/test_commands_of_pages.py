@@ -1,7 +1,8 @@
 """Runs every command of the README and the site, and compares its output with the page.
 
 An operations page that opens with an emergency procedure has a file of the same name in `incidents/`. That
-file causes the emergency on the example cluster first, so the page itself needs no setup.
+file causes the emergency on the example cluster first, so the page itself needs no setup. Any other page gets
+the example cluster's variables at the place where it links to them.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ SHOWN = [page for page in PAGES if steps(page.read_text())]
 TOUR = {"README.md", "docs/tour.md"}
 OPERATIONS = ROOT / "docs" / "operations"
 INCIDENTS = {OPERATIONS / path.name: path for path in Path(__file__).with_name("incidents").glob("*.md")}
+EXAMPLE_CLUSTER = steps((OPERATIONS / "index.md").read_text())
+LINK_TO_EXAMPLE = "index.md#the-example-cluster"
 # A busy test machine must not cause elections in the middle of a procedure.
 STEADY_LEADER = Step(0, "export ETCD_ELECTION_TIMEOUT=3000")
 # Only `console` blocks are run, so commands in these languages would go untested.
@@ -31,11 +34,14 @@ def name_of(page: Path) -> str:
     return str(page.relative_to(ROOT))
 
 
-def incident_of(page: Path) -> list[Step]:
-    if page not in INCIDENTS:
-        return []
-    example_cluster = steps((OPERATIONS / "index.md").read_text())
-    return [STEADY_LEADER, *example_cluster, *steps(INCIDENTS[page].read_text())]
+def steps_of(page: Path) -> list[Step]:
+    text = page.read_text()
+    own = steps(text)
+    if page in INCIDENTS:
+        return [STEADY_LEADER, *EXAMPLE_CLUSTER, *steps(INCIDENTS[page].read_text()), *own]
+    before, link, _ = text.partition(LINK_TO_EXAMPLE)
+    at = len(steps(before))
+    return [*own[:at], *EXAMPLE_CLUSTER, *own[at:]] if link else own
 
 
 @pytest.mark.timeout(400)  # Go etcd may have to be built first
@@ -49,7 +55,7 @@ def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) 
         programs["go-etcd-3.6"] = go_program("etcd36")
     console = Console(tmp_path, programs)
     try:
-        for step in incident_of(page) + steps(text):
+        for step in steps_of(page):
             console.run(step)
     finally:
         console.close()
