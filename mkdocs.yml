@@ -89,6 +89,7 @@ nav:
       - Errors: reference/errors.md
       - Metrics: reference/metrics.md
       - Compatibility: compatibility.md
+      - Everything supported: reference/support.md
       - Limits: limits.md
   - Performance: performance.md
   - Threat model: security.md

@@ -5,7 +5,7 @@ Each build of the site generates them again. They are not committed, so they can
 
 from __future__ import annotations
 
-from reference import api_pages, command_pages, server_pages
+from reference import api_pages, command_pages, server_pages, support_page
 
 
 def pages() -> dict[str, str]:
@@ -19,4 +19,5 @@ def pages() -> dict[str, str]:
         "reference/messages.md": api_pages.messages(),
         "reference/errors.md": api_pages.errors(),
         "reference/metrics.md": server_pages.metrics(),
+        "reference/support.md": support_page.support(),
     }

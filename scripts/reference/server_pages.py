@@ -31,7 +31,7 @@ METRICS_HEAD = """# Metrics of a member
 *Generated from the table of metrics (`src/pyetcd/member/metrics.py`).*
 
 Names, types and labels are etcd's; names that begin with `pyetcd_` are ours.
-[Compatibility](../compatibility.md#metrics) also lists the metrics of gRPC calls, peers and the process.
+[The full list](support.md#metrics) also has the metrics of gRPC calls, peers and the process.
 [Monitoring](../operations/monitoring.md#alerts) suggests alerts.
 
 """

@@ -1,17 +1,18 @@
-"""Reads the tables of docs/compatibility.md by their headings."""
+"""Reads the tables of the page that is generated from etcd's names and docs/compatibility.md."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from pathlib import Path
 
-PAGE = Path(__file__).parents[2] / "docs" / "compatibility.md"
+from reference.markdown import read_table
+from reference.support_page import support
+
 STATES = ("works", "accepted", "absent", "beyond etcd")
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A table row. `name` is its first cell without backticks; `cells` maps column names to cells."""
+    """A table row. `name` is its first cell without backticks; `cells` has the others by their columns."""
 
     name: str
     cells: dict[str, str]
@@ -26,26 +27,7 @@ class Row:
 
 
 def table(heading: str) -> dict[str, Row]:
-    """Return the rows under a heading and its subheadings. Each must have a unique name and a state."""
-    rows: dict[str, Row] = {}
-    columns: list[str] = []
-    level = 0
-    for line in PAGE.read_text().splitlines():
-        if line.startswith("#"):
-            marks, _, text = line.partition(" ")
-            if text == heading:
-                level = len(marks)
-            elif len(marks) <= level:
-                break
-            columns = []
-        elif level and line.startswith("|"):
-            cells = [cell.strip() for cell in line.strip("|").split("|")]
-            if not columns:
-                columns = cells
-            elif not set(line) <= set("|- "):
-                row = Row(cells[0].strip("`"), dict(zip(columns, cells, strict=True)))
-                assert row.name not in rows, f"{row.name} is there twice"
-                assert row.state in STATES, row
-                rows[row.name] = row
-    assert rows, f"no table below {heading!r}"
+    """Return the rows under a heading. Each must have a unique name and a state."""
+    rows = {name: Row(name, cells) for name, cells in read_table(support(), heading).items()}
+    assert [row for row in rows.values() if row.state not in STATES] == []
     return rows

@@ -1,4 +1,4 @@
-"""Makes the helpers of tests/interop and tests/clusters importable."""
+"""Makes the helpers of tests/interop and tests/clusters, and the generator of the reference, importable."""
 
 from __future__ import annotations
 
@@ -7,3 +7,4 @@ from pathlib import Path
 
 for room in ("interop", "clusters"):
     sys.path.append(str(Path(__file__).parents[1] / room))
+sys.path.append(str(Path(__file__).parents[2] / "scripts"))

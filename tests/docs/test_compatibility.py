@@ -1,17 +1,22 @@
-"""Compares each row of docs/compatibility.md with the code, a running member, or the names in etcd 3.7.5."""
+"""Compares each row of the page of what is supported with the code, a running member, or etcd 3.7.5's names.
+
+A name that etcd lacks gets its row from docs/compatibility.md.
+"""
 
 from __future__ import annotations
 
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from pathlib import Path
 
 import grpc
 import pytest
 from compatibility import Row, table
+from reference.markdown import read_table
+from reference.support_page import DIFFERENCES, names_of_etcd, pairs_of_etcd
 from servers import Etcd
 
+from pyetcd.api import routes
 from pyetcd.api.gateway.paths import PATHS
 from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.cli.etcd import no_effect
@@ -19,9 +24,8 @@ from pyetcd.cli.etcd.flag_table import BY_NAME, FLAGS, Kind
 from pyetcd.member.features import FEATURES
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
-HERE = Path(__file__).parent
-REAL_FLAGS = set((HERE / "flags_of_etcd.txt").read_text().split())  # the flags that Go etcd accepts
-REAL_FAMILIES = dict(line.split() for line in (HERE / "families_of_etcd.txt").read_text().splitlines())
+REAL_FLAGS = set(names_of_etcd("flags"))  # the flags that Go etcd accepts
+REAL_FAMILIES = pairs_of_etcd("families")
 # A single member does not export these.
 OF_CLUSTERS = {name for name in REAL_FAMILIES if name.startswith("etcd_network_")}
 OF_REFUSALS = {"pyetcd_wire_refusals_total"}  # appears after the first refusal
@@ -94,6 +98,23 @@ def test_a_path_of_the_peer_port_is_served_just_where_it_is_not_listed_as_missin
     for path, row in table("HTTP paths of the peer ports").items():
         found = {status(member.peer_url + path, method, b"") for method in ("GET", "POST")}
         assert (found == {404}) == row.is_missing, (path, found)
+
+
+@pytest.mark.parametrize(("kind", "port"), [("client", routes.Port.CLIENT), ("peer", routes.Port.PEER)])
+def test_every_path_that_a_port_serves_is_listed(kind: str, port: routes.Port) -> None:
+    """A route that ends with a slash stands for the paths below it."""
+    listed = table(f"HTTP paths of the {kind} ports")
+    for path in (route.path.partition("?")[0] for route in routes.PATHS if port in route.ports):
+        below = [name for name in listed if path.endswith("/") and f"{name}/".startswith(path)]
+        assert path in listed or below, path
+
+
+def test_the_page_of_differences_has_no_row_that_says_only_works() -> None:
+    page = DIFFERENCES.read_text()
+    paths = ("HTTP paths of the client ports", "HTTP paths of the peer ports")
+    for heading in ("RPCs", *paths, "Flags", "Feature gates", "Metrics"):
+        for name, cells in read_table(page, heading).items():
+            assert cells["state"] != "works" or cells["remarks"], name
 
 
 def test_every_path_of_the_gateway_is_listed_with_its_rpc_and_is_as_that_is(member: Etcd) -> None:
