@@ -165,7 +165,7 @@ def test_a_version_that_does_not_follow_is_found(utl: Utl, member: Path) -> None
 
     rewritten(member, edit)
     (problem,) = found(utl)
-    assert problem.startswith('bucket key: revision 11: "after" is version 2 of what revision 11 created')
+    assert problem.startswith('bucket key: revision 11: "after" has version 2 and create revision 11')
 
 
 def test_a_record_under_another_revision_is_found(utl: Utl, member: Path) -> None:
@@ -175,7 +175,7 @@ def test_a_record_under_another_revision_is_found(utl: Utl, member: Path) -> Non
 
     rewritten(member, edit)
     (problem,) = found(utl)
-    assert problem == 'bucket key: revision 99: "after" says that it is of revision 11'
+    assert problem == 'bucket key: revision 99: "after" has the mod revision 11'
 
 
 @pytest.mark.parametrize(
@@ -191,13 +191,13 @@ def test_a_record_under_another_revision_is_found(utl: Utl, member: Path) -> Non
         ),
         (schema.LEASE, bytes(8), b"\xff", "bucket lease: lease 0000000000000000 cannot be read"),
         (schema.MEMBERS, b"77", b"{", "bucket members: couldn't read members from backend: b'77': "),
-        (schema.AUTH_USERS, b"root", b"\xff", 'bucket authUsers: "root" cannot be read, or is'),
-        (schema.ALARM, b"\xff", b"", 'bucket alarm: "\\xff" is no alarm'),
+        (schema.AUTH_USERS, b"root", b"\xff", 'bucket authUsers: "root" cannot be read, or holds'),
+        (schema.ALARM, b"\xff", b"", 'bucket alarm: "\\xff" is not an alarm'),
         (META, schema.CONSISTENT_INDEX, b"short", "bucket meta: consistent_index has 5 bytes, not 8"),
         (META, schema.CONF_STATE, b"{", "bucket meta: confState cannot be read"),
         (META, schema.CONSISTENT_INDEX, (9).to_bytes(8, "big"), "database and log: the database has "),
         (META, schema.TERM, (9).to_bytes(8, "big"), "database and log: the database is of term 9"),
-        (META, schema.CONSISTENT_INDEX, bytes(8), "database and log: the log begins behind index 1"),
+        (META, schema.CONSISTENT_INDEX, bytes(8), "database and log: the log begins after index 1"),
     ],
 )  # fmt: skip
 def test_what_a_bucket_cannot_hold_is_found(
@@ -254,10 +254,10 @@ def test_a_torn_end_is_no_damage(utl: Utl, member: Path) -> None:
 def test_a_missing_log_is_damage_and_a_missing_database_may_be_made_anew(utl: Utl, member: Path) -> None:
     log = (member / WAL).read_bytes()
     (member / WAL).unlink()
-    assert found(utl) == ["data/member/wal: there is no log, without which no member starts on the database"]
+    assert found(utl) == ["data/member/wal: there is no log, and a member cannot start without it"]
     (member / WAL).write_bytes(log)
     (member / "snap/db").unlink()
-    assert found(utl) == ["data: the log begins behind index 1, and the database is gone"]
+    assert found(utl) == ["data: the log begins after index 1, and the database is gone"]
 
 
 def test_what_crashes_leave_is_noted(utl: Utl, member: Path) -> None:

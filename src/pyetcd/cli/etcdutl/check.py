@@ -67,13 +67,13 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     else:
         problem = "there is no database, or an empty one"
         report.warn(
-            place.database, problem, "A start makes it anew where the log reaches back to the beginning."
+            place.database, problem, "A start rebuilds it if the log still begins at the first entry."
         )
     if has_log:
         log = check_log(report, files, place.wal)
     else:
         advice = "Put the log back (--wal-dir?), or restore a snapshot elsewhere."
-        report.damage(place.wal, "there is no log, without which no member starts on the database", advice)
+        report.damage(place.wal, "there is no log, and a member cannot start without it", advice)
     check_snap_files(report, files, place.snap)
     _leftovers(report, files, place)
     if (why := why_forgotten(files, place)) is not None:
@@ -83,7 +83,7 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     elif log is not None and not has_database:
         check_entries(report, place.wal, log, 0)
         if log.marker.index:
-            problem = f"the log begins behind index {log.marker.index}, and the database is gone"
+            problem = f"the log begins after index {log.marker.index}, and the database is gone"
             report.damage(place.path, problem, RESTORE)
     report.close()
     return report
@@ -127,9 +127,9 @@ def _leftovers(report: Report, files: Files, place: DataDir) -> None:
         for name in files.listdir(directory):
             path = f"{directory}/{name}"
             if name.endswith(".broken"):
-                report.note(path, "a repair has put it aside", "Remove it once nobody wants to look at it.")
+                report.note(path, "a copy kept by a repair", "Remove it when you no longer need it.")
             elif directory == place.snap and name.startswith(("db.tmp", "tmp")):
-                report.note(path, "work that was cut short has left it", "The next start removes it.")
+                report.note(path, "left by an interrupted operation", "The next start removes it.")
 
 
 def as_text(report: Report) -> str:

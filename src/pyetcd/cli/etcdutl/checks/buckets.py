@@ -43,7 +43,7 @@ def check_buckets(report: Report, pin: Pin) -> Contents:
         if name not in names:
             report.warn("database", f"the bucket {name.decode()} is missing", "A start makes it.")
     for name in sorted(names - set(schema.ALL_BUCKETS)):
-        report.note("database", f"the bucket {gotext.quote(name)} is none of etcd 3.7's")
+        report.note("database", f"the bucket {gotext.quote(name)} is unknown to etcd 3.7")
     cluster = _members(report, pin)
     _auth(report, pin)
     _alarms(report, pin)
@@ -70,7 +70,7 @@ def _leases(report: Report, pin: Pin) -> frozenset[int]:
             )
             continue
         if len(key) != NUMBER_BYTES or schema.parse_lease_key(key) != lease.ID:
-            report.damage("bucket lease", f"{shown} holds another lease", ADVICE, "leases under other names")
+            report.damage("bucket lease", f"{shown} holds another lease", ADVICE, "leases under the wrong ID")
         found.add(lease.ID)
     report.fact("history", "leases", len(found))
     return frozenset(found)
@@ -87,7 +87,7 @@ def _members(report: Report, pin: Pin) -> Membership:
         report.fact("members", "cluster version", str(membership.version))
     if not is_old(membership.version):  # otherwise the log decides: see `members.py`
         for member in sorted(membership.removed & membership.members.keys()):
-            report.damage("bucket members", f"member {member:x} is there and removed", ADVICE)
+            report.damage("bucket members", f"member {member:x} is both current and removed", ADVICE)
     return membership
 
 
@@ -99,14 +99,14 @@ def _auth(report: Report, pin: Pin) -> None:
         user = User.FromString(value)
         for role in user.roles:
             if role.encode("utf-8", "surrogateescape") not in roles:
-                problem = f"user {gotext.quote(name)} has the role {gotext.quote(role)}, which is not there"
+                problem = f"user {gotext.quote(name)} has the role {gotext.quote(role)}, which does not exist"
                 report.warn("bucket authUsers", problem, "Revoke it from the user, or add the role.")
         return user.name == name
 
     _read_all(report, pin, schema.AUTH_USERS, user_fits)
     enabled = pin.get(schema.AUTH, schema.AUTH_ENABLED)
     if enabled not in (None, b"\0", b"\1"):
-        report.damage("bucket auth", "whether authentication is on cannot be read", ADVICE)
+        report.damage("bucket auth", "the authentication switch has an invalid value", ADVICE)
 
 
 def _read_all(report: Report, pin: Pin, bucket: bytes, fits: Callable[[bytes, bytes], bool]) -> None:
@@ -118,7 +118,7 @@ def _read_all(report: Report, pin: Pin, bucket: bytes, fits: Callable[[bytes, by
             is_good = False
         if not is_good:
             report.damage(
-                where, f"{gotext.quote(name)} cannot be read, or is of another name", ADVICE, "entries"
+                where, f"{gotext.quote(name)} cannot be read, or holds another name", ADVICE, "entries"
             )
 
 
@@ -127,7 +127,7 @@ def _alarms(report: Report, pin: Pin) -> None:
         try:
             alarm = AlarmMember.FromString(key)
         except DecodeError:
-            report.damage("bucket alarm", f"{gotext.quote(key)} is no alarm", ADVICE, "alarms")
+            report.damage("bucket alarm", f"{gotext.quote(key)} is not an alarm", ADVICE, "alarms")
             continue
         name = AlarmType.Name(alarm.alarm) if alarm.alarm in AlarmType.values() else str(alarm.alarm)
         advice = "Once its cause is gone: etcdctl alarm disarm."

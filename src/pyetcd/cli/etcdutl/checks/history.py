@@ -19,8 +19,8 @@ from pyetcd.storage.bolt import Pin
 
 WHERE: Final = "bucket key"
 ADVICE: Final = (
-    "Members that hold the same data agree on this: compare etcdutl hashkv of each. Move the directory of "
-    "the one that differs aside and keep it. Then remove that member and add it again, or restore a snapshot."
+    "Compare the output of etcdutl hashkv on all members. Move the directory of the one that differs aside "
+    "and keep it. Then remove that member and add it again, or restore a snapshot."
 )
 _COMPACTIONS: Final = (schema.FINISHED_COMPACT, schema.SCHEDULED_COMPACT)
 
@@ -48,7 +48,7 @@ class History:
         try:
             main, _, is_tombstone = schema.parse_revision_key(stored)
         except ValueError as error:
-            self._bad(str(error), "keys that are no revision")
+            self._bad(str(error), "invalid revision keys")
             return
         self.revisions += 1
         self.revision = main
@@ -76,7 +76,7 @@ class History:
     def _take_put(self, main: int, kv: KeyValue, before: tuple[int, int, int] | None) -> None:
         why = self._why_not(main, kv, before)
         if why:
-            self._bad(f"revision {main}: {gotext.quote(kv.key)} {why}", "revisions that do not fit")
+            self._bad(f"revision {main}: {gotext.quote(kv.key)} {why}", "inconsistent revisions")
         self._note_superseded(before, main)
         self._last[kv.key] = (main, kv.create_revision, kv.version)
         if kv.lease:
@@ -87,17 +87,17 @@ class History:
     def _why_not(self, main: int, kv: KeyValue, before: tuple[int, int, int] | None) -> str:
         """Return why a put cannot follow the key's previous state, or an empty string if it can."""
         if kv.mod_revision != main:
-            return f"says that it is of revision {kv.mod_revision}"
+            return f"has the mod revision {kv.mod_revision}"
         created, version = kv.create_revision, kv.version
-        is_of = f"is version {version} of what revision {created} created"
+        is_of = f"has version {version} and create revision {created}"
         if not 1 <= created <= main or version < 1:
             return is_of
         if main <= self._settled:
             return ""  # a compaction may have removed the earlier revisions
         if before is None or not before[1]:
-            return "" if (created, version) == (main, 1) else f"{is_of}, and that is not there"
+            return "" if (created, version) == (main, 1) else f"{is_of}, but the key did not exist before"
         if (created, version) != (before[1], before[2] + 1):
-            return f"{is_of}, behind version {before[2]} of what {before[1]} created"
+            return f"{is_of}, but follows version {before[2]} with create revision {before[1]}"
         return ""
 
     def _note_superseded(self, before: tuple[int, int, int] | None, main: int) -> None:
@@ -118,7 +118,7 @@ class History:
         if self._superseded:
             self._report.warn(
                 WHERE,
-                f"{self._superseded} superseded revisions are behind the compaction to {self._compacted}",
+                f"{self._superseded} superseded revisions remain after the compaction to {self._compacted}",
                 "HashKV leaves them out, and the next compaction takes them away.",
             )
         self._last.clear()

@@ -26,7 +26,7 @@ PARSERS: Final[dict[int, Callable[[bytes], Message]]] = {
     1: ConfChange.FromString,
     2: ConfChangeV2.FromString,
 }
-OLD: Final = "A start does not read it; what follows it is enough."
+OLD: Final = "A start does not need this segment."
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ def check_log(report: Report, files: Files, directory: str) -> LogState | None:
     try:
         member_id, cluster_id = read_metadata(replay.metadata)
     except ValueError as error:
-        report.damage(directory, f"whose log it is cannot be read: {error}", RESTORE)
+        report.damage(directory, f"the log's member and cluster IDs cannot be read: {error}", RESTORE)
         return None
     report.fact("members", "this member", f"{member_id:x}")
     report.fact("members", "cluster", f"{cluster_id:x}")
@@ -140,7 +140,7 @@ def _last(report: Report, files: Files, fd: int, contents: Contents[None]) -> No
         report.warn(
             path,
             f"its end is torn at offset {offset}: {contents.stop.damage or 'zeros amid a record'}",
-            "A crash leaves this. Nothing behind it was acknowledged; a start cuts it and keeps a copy.",
+            "Normal after a crash. No acknowledged write is lost; a start cuts it off and keeps a copy.",
         )
 
 

@@ -17,10 +17,10 @@ from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeV2
 from pyetcd.storage.files import Files
 
 WHERE: Final = "database and log"
-FOREIGN: Final = "Put back the database and the log that belong to each other, both of one copy."
+FOREIGN: Final = "Put back a database and a log from the same copy of the data directory."
 CORRECTED: Final = "A start of pyetcd corrects it. Do not start Go etcd 3.7 on it before that."
 REMOVED: Final = (
-    "It does not start again. Move this directory aside and keep it, then add the member anew "
+    "It cannot start again. Move this directory aside and keep it, then add the member anew "
     "(etcdctl member add)."
 )
 
@@ -49,7 +49,7 @@ def check_members(report: Report, files: Files, place: DataDir, contents: Conten
         report.warn("bucket members", f"the former voter {id} is a learner", old_members.PROMOTE_AGAIN)
     if true.members and contents.conf_state not in (None, true.conf_state):
         problem = "confState does not match the members, which is normal after a restore"
-        report.note(META, problem, "No member goes by it. A start of pyetcd replaces it.")
+        report.note(META, problem, "It is harmless. A start of pyetcd replaces it.")
     _check_removed(report, owner, true.removed)
 
 

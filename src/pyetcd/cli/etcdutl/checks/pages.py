@@ -60,9 +60,9 @@ def _check_metas(report: Report, inspected: Inspection) -> None:
             continue
         report.warn(
             inspected.path,
-            f"meta page {number} is not valid ({each}); the other one counts",
-            "A write that a crash cut short leaves this; the next commit writes it anew. Without a crash, "
-            "look at the disk.",
+            f"meta page {number} is not valid ({each}); the other one is used",
+            "This is normal after a crash, and the next commit repairs it. If there was no crash, "
+            "check the disk.",
         )
 
 
@@ -73,11 +73,11 @@ def _check_freelist(report: Report, path: str, walked: Walked, has_problems: boo
     """
     for number in sorted(walked.free):
         if not 2 <= number < len(walked.kinds):
-            problem = f"page {number} is called free and lies outside"
-            report.damage(path, problem, RESTORE, "free pages outside")
+            problem = f"page {number} is on the freelist, but out of range"
+            report.damage(path, problem, RESTORE, "free pages out of range")
         elif walked.kinds[number]:
-            problem = f"page {number} is in use and called free"
-            report.damage(path, problem, RESTORE, "pages in use called free")
+            problem = f"page {number} is in use, but on the freelist"
+            report.damage(path, problem, RESTORE, "used pages on the freelist")
     if has_problems:
         return
     lost = [number for number, kind in enumerate(walked.kinds) if not kind and number not in walked.free]
@@ -96,7 +96,7 @@ def open_pages(report: Report, files: Files, path: str) -> Inspection:
     if inspected.sums is None and files.exists(sums):
         report.note(
             sums,
-            "is of another state of the database, as after etcd has written it",
-            "The next start of pyetcd gathers the checksums anew.",
+            "is out of date, as it is after Go etcd has written the database",
+            "The next start of pyetcd recomputes the checksums.",
         )
     return inspected

@@ -18,13 +18,13 @@ def check_together(report: Report, files: Files, place: DataDir, contents: Conte
         if files.exists(received):
             report.note(received, f"a database received at index {marker} is about to take the place of db")
         else:
-            problem = f"the log begins behind index {marker}, the database has applied only up to {applied}"
+            problem = f"the log begins after index {marker}, but the database has applied only {applied}"
             report.damage(WHERE, problem, RESTORE)
     check_entries(report, place.wal, log, applied)
     if applied > log.last_index:
         problem = f"the database has applied entry {applied}, the log ends with {log.last_index}"
         if len(contents.members) > 1:
-            report.note(WHERE, problem, "Go's etcd leaves this in a crash; other members bring the rest.")
+            report.note(WHERE, problem, "Normal after a crash of Go etcd; the member will catch up.")
         else:
             report.damage(WHERE, problem, RESTORE)
     if log.hard_state is not None and contents.term > log.hard_state.term:
