@@ -221,7 +221,7 @@ def test_what_does_not_go_with_a_history_is_told(ctl: Etcdctl, arguments: list[s
     [
         (["-w", "fields"], "--history is only for `--write-out=simple`, json and yaml"),
         (["-w", "table"], "--history is only for `--write-out=simple`, json and yaml"),
-        (["--decode=xml"], 'unknown decoding "xml", there is k8s'),
+        (["--decode=xml"], 'unknown decoding "xml"; the only one is k8s'),
     ],
 )
 def test_formats_that_have_no_history_are_told(ctl: Etcdctl, arguments: list[str], error: str) -> None:

@@ -375,7 +375,7 @@ def test_keys_and_values_that_are_no_text_are_written_so_that_they_are(ctl: Etcd
 @pytest.mark.parametrize(
     ("arguments", "code", "error"),
     [
-        (["--decode=xml"], 4, 'unknown decoding "xml", there is k8s'),
+        (["--decode=xml"], 4, 'unknown decoding "xml"; the only one is k8s'),
         (["--decode=k8s", "-w", "fields"], 4, "--decode is only for `--write-out=simple`, json and yaml"),
         (["--decode=k8s", "-w", "table"], 4, "--decode is only for `--write-out=simple`, json and yaml"),
     ],

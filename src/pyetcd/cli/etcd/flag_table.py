@@ -76,9 +76,9 @@ _CLIENT: Final = "http://localhost:2379"
 _S, _B, _I, _U, _D = Kind.STRING, Kind.BOOL, Kind.INT, Kind.UINT, Kind.DURATION
 
 _MEMBER_FLAGS: Final = (
-    ("name", _S, "name", "default", "A name for this member that people can read."),
+    ("name", _S, "name", "default", "Human-readable name of this member."),
     ("data-dir", _S, "data_dir", "${name}.etcd", "Directory that holds the member's data."),
-    ("wal-dir", _S, "wal_dir", "", "Directory of its own for the write-ahead log."),
+    ("wal-dir", _S, "wal_dir", "", "Separate directory for the write-ahead log."),
     (
         "snapshot-count",
         _U,
@@ -143,7 +143,7 @@ _MEMBER_FLAGS: Final = (
         _S,
         "backend_freelist_type",
         "map",
-        "How free pages are kept in memory, array or map. Accepted; here there is one way.",
+        "How free pages are kept in memory, array or map. Has no effect in pyetcd.",
     ),
     (
         "backend-batch-interval",
@@ -226,7 +226,7 @@ _MEMBER_FLAGS: Final = (
         Kind.FEATURES,
         "features",
         "",
-        "Switches for features that are not settled, as name=true,name=false. Known are:",
+        "Switches for alpha and beta features, as name=true,name=false. The features are:",
     ),
 )
 
@@ -340,7 +340,7 @@ _CLUSTERING_FLAGS: Final = (
         Kind.CHOICE,
         "",
         "exit",
-        "What to do when discovery fails. Only 'exit' is left.",
+        "What to do when discovery fails. Only 'exit' is supported.",
         False,
     ),
     ("discovery-srv", _S, "discovery.srv", "", "DNS domain whose SRV records name the first members."),
@@ -357,7 +357,7 @@ _CLUSTERING_FLAGS: Final = (
         _B,
         "pre_vote",
         "true",
-        "Ask for votes on trial first, so that a member that comes back does not depose the leader.",
+        "Hold a pre-vote before an election, so that a returning member does not depose the leader.",
     ),
     (
         "auto-compaction-retention",
@@ -500,7 +500,7 @@ _SECURITY_FLAGS: Final = (
         Kind.UNIQUE,
         "host_whitelist",
         "*",
-        "Host names that plain HTTP requests may be addressed to (* or empty: all).",
+        "Host names that requests without TLS may be addressed to (* or empty: all).",
     ),
     ("tls-min-version", _S, "tls_min_version", "TLS1.2", "Lowest TLS version accepted, TLS1.2 or TLS1.3."),
     (
@@ -564,7 +564,7 @@ _PROFILING_FLAGS: Final = (
 )
 
 _LOGGING_FLAGS: Final = (
-    ("logger", _S, "logging.logger", "zap", "Shape of the log. Only 'zap' is known."),
+    ("logger", _S, "logging.logger", "zap", "Logger to use. Only 'zap' is supported."),
     (
         "log-outputs",
         Kind.UNIQUE,
@@ -579,7 +579,7 @@ _LOGGING_FLAGS: Final = (
         "info",
         "Lowest level logged: debug, info, warn, error, panic or fatal.",
     ),
-    ("log-format", _S, "logging.format", "json", "Form of a line, json or console."),
+    ("log-format", _S, "logging.format", "json", "Log format, json or console."),
     ("enable-log-rotation", _B, "logging.rotation", "false", "Rotate the log file."),
     (
         "log-rotation-config-json",
@@ -593,14 +593,14 @@ _LOGGING_FLAGS: Final = (
         _S,
         "audit.path",
         "",
-        "File to note in who asks for what, from where, and how it ends (empty: none). Not in etcd.",
+        "Audit log file, with the user, address and outcome of each call (empty: none). Not in etcd.",
     ),
     (
         "audit-log-rotation-config-json",
         _S,
         "audit.rotation_json",
         DEFAULT_AUDIT_ROTATION,
-        "When to rotate that file, in the form of --log-rotation-config-json. Not in etcd.",
+        "When to rotate the audit log, in the form of --log-rotation-config-json. Not in etcd.",
     ),
     (
         "warning-unary-request-duration",
@@ -633,7 +633,7 @@ _TRACING_FLAGS: Final = (
         _I,
         "tracing.sampling_rate_per_million",
         "0",
-        "Spans kept out of a million.",
+        "Spans to sample per million.",
     ),
 )
 
@@ -688,7 +688,7 @@ _FEATURE_FLAGS: Final = (
         None,
         "Defragment at the start if that frees at least so much. 0 is never.",
     ),
-    ("max-learners", _I, "max_learners", "1", "Learners there may be in the cluster at a time."),
+    ("max-learners", _I, "max_learners", "1", "Most learners that the cluster may have."),
     (
         "compaction-sleep-interval",
         _D,
@@ -701,7 +701,7 @@ _FEATURE_FLAGS: Final = (
         _D,
         "downgrade_check_time_seconds",
         None,
-        "Time between two looks at a downgrade under way.",
+        "Time between two checks of a downgrade in progress.",
     ),
     (
         "auto-defrag",
@@ -737,7 +737,7 @@ _FEATURE_FLAGS: Final = (
         _U,
         "snapshot_catchup_entries",
         None,
-        "Entries kept in memory behind the applied ones, for members that lag.",
+        "Applied entries to keep in memory for members that lag.",
     ),
 )
 
@@ -757,7 +757,7 @@ _UNSAFE_FLAGS: Final = (
         _B,
         "force_new_cluster",
         "false",
-        "Make this member's data a new cluster of one, whoever else was in it.",
+        "Remove all other members, and continue as a cluster of one with this member's data.",
     ),
     ("unsafe-no-fsync", _B, "unsafe_no_fsync", "false", "Do not fsync. Data will be lost in a crash."),
 )

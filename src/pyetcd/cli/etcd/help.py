@@ -18,14 +18,14 @@ USAGE = """Usage:
     Print all flags.
 
   etcd --config-file
-    Take the configuration from a YAML or JSON file. Flags and environment variables are then left aside, and
+    Take the configuration from a YAML or JSON file. Flags and environment variables are then ignored, and
     durations are whole numbers of nanoseconds (600000000000 for 10m).
 
   etcd gateway
     Forward TCP connections to members.
 
   etcd grpc-proxy
-    Stand between clients and members, speaking gRPC.
+    Run a gRPC proxy in front of a cluster.
 """
 
 
@@ -44,7 +44,7 @@ def flags_text() -> str:
         if section == UNSAFE:
             lines += [
                 "",
-                "An unsafe flag may break what consensus promises. Use it to save data, not to run.",
+                "Unsafe flags can lose or corrupt data. Use them only for recovery or in tests.",
             ]
     return "\n".join(lines) + "\n"
 

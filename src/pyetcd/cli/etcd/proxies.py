@@ -75,7 +75,7 @@ def _gateway() -> Command:
                     *_discovery(),
                     text("trusted-ca-file", "", "CA that endpoints of --discovery-srv are checked with"),
                     Flag("endpoints", "strings", DEFAULT_ENDPOINTS, "endpoints of the cluster, with commas"),
-                    span("retry-delay", 60, "how long an endpoint that failed is left alone"),
+                    span("retry-delay", 60, "how long to wait before retrying a failed endpoint"),
                 ],
             )
         ],
@@ -93,7 +93,7 @@ def _discovery() -> list[Flag]:
 def _grpc_proxy() -> Command:
     return Command(
         "grpc-proxy <subcommand>",
-        "Serve etcd's gRPC services out of a cluster's",
+        "Run a gRPC proxy in front of a cluster",
         commands=[Command("start", "Start the gRPC proxy", _later("grpc_proxy"), flags=_grpc_proxy_flags())],
     )
 
@@ -102,18 +102,18 @@ def _grpc_proxy_flags() -> list[Flag]:
     return [
         text("listen-addr", DEFAULT_LISTEN, "address to listen on"),
         *_discovery(),
-        text("metrics-addr", "", "URL that serves metrics and health besides"),
+        text("metrics-addr", "", "additional URL for metrics and health"),
         Flag("endpoints", "strings", DEFAULT_ENDPOINTS, "endpoints of the cluster, with commas"),
         span(
             "endpoints-auto-sync-interval", 0, "how often the cluster is asked for its endpoints (0: never)"
         ),
         span("dial-keepalive-time", 0, "how often a silent connection to the cluster is pinged (0: never)"),
         span("dial-keepalive-timeout", 20, "how long such a ping may take"),
-        switch("permit-without-stream", "ping connections to the cluster that have no calls too"),
+        switch("permit-without-stream", "ping the cluster even while no call is open"),
         text("advertise-client-url", DEFAULT_LISTEN, "address at which clients reach this proxy"),
-        text("resolver-prefix", "", "prefix under which proxies of one kind register"),
+        text("resolver-prefix", "", "key prefix under which this proxy registers itself"),
         number("resolver-ttl", "seconds that a registration outlives its proxy"),
-        text("namespace", "", "prefix of all keys in the cluster that clients do not see"),
+        text("namespace", "", "prefix added to all clients' keys, hidden from them"),
         switch("enable-pprof", "serve profiles at /debug/pprof/"),
         text("data-dir", "default.proxy", "where generated certificates are kept"),
         number("max-send-bytes", "largest request to the cluster, in bytes", MAX_SEND_BYTES),
@@ -124,7 +124,7 @@ def _grpc_proxy_flags() -> list[Flag]:
         text("cert", "", "certificate that this proxy shows to the cluster"),
         text("key", "", "key of --cert"),
         text("cacert", "", "CA of the cluster's certificates"),
-        switch("insecure-skip-tls-verify", "believe any certificate of the cluster (for tests only)"),
+        switch("insecure-skip-tls-verify", "accept any certificate of the cluster (for tests only)"),
         text("cert-file", "", "certificate that this proxy shows to clients"),
         text("key-file", "", "key of --cert-file"),
         text("trusted-ca-file", "", "CA of clients' certificates"),
@@ -135,7 +135,7 @@ def _grpc_proxy_flags() -> list[Flag]:
         text("tls-min-version", "TLS1.2", "oldest TLS version for clients: TLS1.2 or TLS1.3"),
         text("tls-max-version", "", "newest TLS version for clients: TLS1.2 or TLS1.3 (empty: any)"),
         switch("experimental-serializable-ordering", "never let serializable reads go back in revisions"),
-        text("experimental-leasing-prefix", "", "prefix of the keys by which read keys are leased"),
+        text("experimental-leasing-prefix", "", "key prefix for the metadata of leased reads"),
         switch("experimental-enable-grpc-logging", "log all requests and answers"),
         switch("debug", "log debug lines too"),
         Flag("max-concurrent-streams", "uint32", UINT32_MAX, "streams that a client may have at once"),

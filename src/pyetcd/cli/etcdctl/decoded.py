@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 def shows(decoding: str, printer: Printer) -> Show:
     """Return the function that prints a `get` response. Raise Exit for an unsupported decoding or format."""
     if decoding != "k8s":
-        raise Exit(BAD_FEATURE, f"unknown decoding {gotext.quote(decoding)}, there is k8s")
+        raise Exit(BAD_FEATURE, f"unknown decoding {gotext.quote(decoding)}; the only one is k8s")
     if isinstance(printer, SimplePrinter):
         return lambda answer: _documents(answer, printer)
     if isinstance(printer, JsonPrinter):

@@ -156,7 +156,7 @@ def _received(line: Connection) -> Tally | tuple[int, str] | int | None:
     try:
         answer: Tally | tuple[int, str] | int | None = line.recv()
     except EOFError:
-        raise Exit(ERROR, "a process of clients has ended") from None
+        raise Exit(ERROR, "a load-generating process has ended unexpectedly") from None
     return answer
 
 

@@ -179,7 +179,7 @@ def del_command() -> Command:
             switch("prefix", "all keys that begin with <key>"),
             switch("prev-kv", "return the deleted keys"),
             switch("from-key", "all keys from <key> on, in byte order"),
-            switch("range", "delete a range without the pause to think it over"),
+            switch("range", "delete a range without the warning and its delay"),
         ],
     )
 
@@ -221,7 +221,7 @@ def watch_command() -> Command:
             switch("prefix", "all keys that begin with the key"),
             number("rev", "the first revision to report"),
             switch("prev-kv", "show each key as it was before the change too"),
-            switch("progress-notify", "report now and then how far the watch has come"),
+            switch("progress-notify", "report the current revision periodically"),
         ],
     )
 
@@ -229,7 +229,7 @@ def watch_command() -> Command:
 def compaction_command() -> Command:
     return Command(
         "compaction [options] <revision>",
-        "Forget the history before a revision",
+        "Discard the history before a revision",
         later("kv", "compaction"),
         group="kv",
         flags=[switch("physical", "wait until the old revisions are gone from disk")],
@@ -343,11 +343,11 @@ def top_command() -> Command:
 how large the databases are, which prefixes change most. It ends with q or Ctrl-C.
 
 Reads and writes are known where the endpoints serve their metrics. The prefixes come from a watch on
-all keys, to which the server sends all changes; --prefixes=false does without.
+all keys, to which the server sends all changes; --prefixes=false turns it off.
 """,
         group="maintenance",
         flags=[
-            span("interval", 2, "pause between two looks"),
+            span("interval", 2, "time between updates"),
             switch("once", "print one view after one interval, and end"),
             switch("prefixes", "watch all keys for the prefixes that change most", on=True),
             number("depth", "parts of a key, as / separates them, that make up its prefix", 2),
@@ -360,7 +360,7 @@ all keys, to which the server sends all changes; --prefixes=false does without.
 def move_leader_command() -> Command:
     return Command(
         "move-leader <transferee-member-id>",
-        "Have another member lead",
+        "Transfer the leadership to another member",
         later("members", "move_leader"),
         group="maintenance",
     )
@@ -369,7 +369,7 @@ def move_leader_command() -> Command:
 def downgrade_command() -> Command:
     return parent(
         "downgrade",
-        "Take the cluster down to the minor version before",
+        "Downgrade the cluster to the previous minor version",
         "maintenance",
         [
             Command(
@@ -379,12 +379,10 @@ def downgrade_command() -> Command:
             ),
             Command(
                 "enable <TARGET_VERSION>",
-                "Have the cluster go down, so that members of that version may take over",
+                "Start the downgrade, so that members of that version can take over",
                 later("maintenance", "downgrade_enable"),
             ),
-            Command(
-                "cancel", "Call off a downgrade that is enabled", later("maintenance", "downgrade_cancel")
-            ),
+            Command("cancel", "Cancel a downgrade", later("maintenance", "downgrade_cancel")),
         ],
     )
 

@@ -35,7 +35,7 @@ def user_command() -> Command:
                 flags=[
                     switch("interactive", interactive, on=True),
                     text("new-user-password", "", "the password"),
-                    switch("no-password", "a user that only a certificate's common name stands for"),
+                    switch("no-password", "no password: the user logs in only with a certificate"),
                 ],
             ),
             Command("delete <user name>", "Delete a user", later("users", "delete")),

@@ -16,7 +16,7 @@ def snapshot_command() -> Command:
         later("snapshot", "save"),
         long="""Write the database of one member, as it is now, to a file that etcdutl can restore.
 
-Name the member with --endpoints. Without --command-timeout this takes as long as it takes.
+Name the member with --endpoints. Without --command-timeout there is no time limit.
 """,
     )
     return parent("snapshot", "Make backups of a member", "maintenance", [save])
@@ -30,7 +30,7 @@ def lock_command() -> Command:
         long="""Hold a lock while a program runs, or until interrupted.
 
 The program finds the lock's key in ETCD_LOCK_KEY and its revision, which no later holder shares, in
-ETCD_LOCK_REV. Its exit code becomes etcdctl's. Flags of the program go behind '--':
+ETCD_LOCK_REV. Its exit code becomes etcdctl's. Flags of the program go after '--':
 
 $ lock <lockname> -- <program> -f
 """,
@@ -47,7 +47,7 @@ def elect_command() -> Command:
         long="""Stand for an election with a proposal and lead until interrupted, or watch who leads (-l).
 """,
         group="concurrency",
-        flags=[switch("listen", "show each leader, without standing", "l")],
+        flags=[switch("listen", "only watch who leads", "l")],
     )
 
 
@@ -99,7 +99,7 @@ def check_command() -> Command:
         later("check_datascale", "datascale"),
         long="""Show how much memory a member needs for a given amount of data.
 
-It is the first of the endpoints whose memory is looked at.
+Only the first endpoint's memory is measured.
 """,
         flags=[
             text("load", "s", f"{sizes}: how many keys, how many clients", choices=LOADS),
@@ -107,4 +107,4 @@ It is the first of the endpoints whose memory is looked at.
             *after(),
         ],
     )
-    return parent("check", "Try what a cluster can do", "utility", [perf, scale])
+    return parent("check", "Test a cluster's performance", "utility", [perf, scale])

@@ -65,7 +65,7 @@ def root() -> Command:
             completion_command("etcdutl", later("about", "completion")),
             Command(
                 "migrate",
-                "Make a stopped member's data fit for another version of etcd",
+                "Convert a stopped member's data for another version of etcd",
                 later("migrate", "migrate"),
                 flags=[
                     needed("data-dir", "data directory of the member (required)"),
@@ -132,9 +132,9 @@ def _snapshot() -> Command:
                     text("initial-advertise-peer-urls", DEFAULT_PEER_URL, "this member's peer URLs"),
                     text("name", DEFAULT_NAME, "this member's name"),
                     switch("skip-hash-check", "accept a file without hash, as copied from a data directory"),
-                    unsigned("initial-memory-map-size", DEFAULT_MAP_BYTES, "accepted, and not needed here"),
+                    unsigned("initial-memory-map-size", DEFAULT_MAP_BYTES, "has no effect in pyetcd"),
                     unsigned("bump-revision", 0, "by how much to raise the latest revision"),
-                    switch("mark-compacted", "call the raised revision compacted; with --bump-revision"),
+                    switch("mark-compacted", "mark the raised revision as compacted; with --bump-revision"),
                     number("to-revision", "restore this revision from the archive in <filename>"),
                     text("to-time", "", "restore this time from the archive, as '14:05 UTC' or 'latest'"),
                     *_archive_flags(),

@@ -9,7 +9,7 @@ from pyetcd.cli.command import Command, Invocation, at_least, exactly, exactly_o
 from pyetcd.cli.flag import Flag, needed, number, switch, text, unsigned
 
 FORMATS = "auto, ascii-encoded, hex, bytes or redacted"
-NO_EFFECT = "accepted, and not needed here"
+NO_EFFECT = "has no effect in pyetcd"
 
 
 def later(module: str, function: str) -> Callable[[Invocation], None]:
@@ -77,7 +77,7 @@ def bbolt() -> Command:
             ),
             Command(
                 "page <bbolt-file> [pageid...]",
-                "Print pages for people",
+                "Print pages in readable form",
                 later("pages", "page"),
                 flags=[
                     switch("all", "print all pages"),
@@ -140,17 +140,17 @@ def _surgery() -> Command:
             ),
             Command(
                 "freelist <subcommand>",
-                "Which pages are free",
+                "Change the list of free pages",
                 commands=[
                     _operation(
-                        "abandon", "Let the free pages be found anew", "abandon_freelist", needed(*output)
+                        "abandon", "Drop the freelist, to be rebuilt", "abandon_freelist", needed(*output)
                     ),
-                    _operation("rebuild", "Store the free pages", "rebuild_freelist", needed(*output)),
+                    _operation("rebuild", "Rebuild the freelist", "rebuild_freelist", needed(*output)),
                 ],
             ),
             Command(
                 "meta <subcommand>",
-                "The two meta pages",
+                "Check or change the meta pages",
                 commands=[
                     _operation("validate", "Tell whether both are valid", "validate_meta"),
                     _operation(
