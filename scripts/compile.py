@@ -1,8 +1,8 @@
 """Compile the hot rooms with mypyc, so that the very Python that is read here runs without the interpreter.
 
-What is made are shared objects beside their sources; `import` prefers them. They serve the Python they were
-made with. What stays interpreted: what is not hot, what tests put others in the place of (the disk, the wire,
-whole services), and what mypyc has no translation for. `scripts/compile.py --remove` goes back to the
+The results are shared objects beside the sources; `import` prefers them. They need the Python that they were
+made with. A module stays interpreted if it is not hot, if tests replace it with a fake (the disk, the wire,
+whole services), or if mypyc cannot compile it. `scripts/compile.py --remove` goes back to the
 interpreter, which understands the same sources. `--simulator` compiles the simulator's core instead.
 
 Whoever imports compiled modules whose sources have changed since would test and run yesterday's code: `stale`

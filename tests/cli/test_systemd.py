@@ -114,5 +114,5 @@ def test_a_socket_that_no_url_asks_for_ends_the_start(tmp_path: Path) -> None:
             printed = member.communicate(timeout=60)[1]
     last = json.loads(printed.splitlines()[-1])
     assert (last["level"], member.returncode) == ("fatal", 1)
-    assert last["error"] == f"no URL asks for the sockets that were passed: 127.0.0.1:{port}"
+    assert last["error"] == f"no listen URL matches these passed sockets: 127.0.0.1:{port}"
     assert not (tmp_path / "activated.etcd").exists()

@@ -80,7 +80,7 @@ def test_a_member_whose_log_has_only_begun_asks_again_when_it_is_restarted(tmp_p
             third.kill()
         cluster.begin_restart(third)
         cluster.begin_restart(second)
-        refuses(third, "as one that has served")
+        refuses(third, "but its log is new")
         cluster.restart(first)
         assert has_all(second)
 

@@ -38,7 +38,7 @@ from pyetcd.raft import EntryType
 from pyetcd.storage.schema import revision_key
 
 COMPLAINTS = (
-    "an entry is applied as nothing",
+    "skipped an invalid or unknown log entry",
     "failed to apply request",
     "Validation on configuration change failed",
 )

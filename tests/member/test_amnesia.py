@@ -76,7 +76,7 @@ def test_what_its_leader_counts_on_and_it_has_not_ends_it_for_good(scene: Scene)
     assert scene.is_lost()
     (failure,) = scene.failures
     assert f"etcdctl member remove {LOCAL:x}" in str(failure)
-    with pytest.raises(Forgotten, match="counts on entry 51"):
+    with pytest.raises(Forgotten, match="has acknowledged entry 51"):
         check_memory(UnsyncedFiles(), scene.place)
 
 
@@ -192,7 +192,7 @@ def test_a_log_that_has_only_begun_of_a_member_that_has_served_is_refused(tmp_pa
         world = started(tmp_path, {"http://m2:2380": [], "http://m3:2380": [served(LOCAL)]})
         await asyncio.gather(*world.tasks)
         (failure,) = world.failures
-        assert "as one that has served" in str(failure)
+        assert "but its log is new" in str(failure)
 
     play(scenario)
 

@@ -429,7 +429,7 @@ def test_a_join_that_was_cut_short_is_not_continued_in_another_cluster(tmp_path:
     settings, running = joining(tmp_path), Running()
     bare(settings, find(settings, running.wire())).stop()
     running.members[0], running.cluster_id = Member(7, (URLS["a"],)), "abc"
-    with pytest.raises(CannotOpen, match="never got further"):
+    with pytest.raises(CannotOpen, match="and never used"):
         bare(settings, find(settings, running.wire()))
 
 

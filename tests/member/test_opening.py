@@ -204,7 +204,7 @@ def test_a_first_start_cut_short_before_there_is_a_log_begins_anew(tmp_path: Pat
 
 def test_a_first_start_cut_short_is_not_continued_by_another_cluster(tmp_path: Path) -> None:
     left = cut_short(tmp_path, EndsAt(FIRST_NAME, 0, but=1))
-    with pytest.raises(CannotOpen, match=r"was begun for member \w+ of cluster \w+ and never got further"):
+    with pytest.raises(CannotOpen, match=r"was begun for member \w+ of cluster \w+ and never used"):
         opened(config(left, initial_cluster_token="another"), UnsyncedFiles())
     asyncio.run(write(left, 0, 3))
 

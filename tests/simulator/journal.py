@@ -28,7 +28,8 @@ OF_JOINING = (  # the peers are out of reach, lag behind, or are being downgrade
     b"error validating peerURLs",
     b"incompatible with current running cluster",
 )
-OF_ODD_ENTRIES = b"an entry is applied as nothing", b"failed to read wal: entry"  # which delays a downgrade
+# The second delays a downgrade.
+OF_ODD_ENTRIES = b"skipped an invalid or unknown log entry", b"failed to read wal: entry"
 OF_DAMAGE = b"compaction hash mismatch", b"found data inconsistency"
 NOISE = (
     "closed TCP ",

@@ -155,7 +155,7 @@ class Outbox:
             self.finish(call, error.code, error.message)
             return
         if isinstance(error, DatabaseError):
-            _log.error("a request met data that has changed on disk", {"error": error})
+            _log.error("a request read damaged data from the database; replace this member", {"error": error})
             self.finish(call, errors.CORRUPT.code, errors.CORRUPT.message)
             return
         self.failures.note(error)

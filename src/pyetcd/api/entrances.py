@@ -76,7 +76,7 @@ def bind_all(config: ServerConfig, certificates: Certificates, sockets: Sockets)
         clients = [*bind(urls, client_tls, http=not split), *bind(split, client_tls, grpc=False)]
         metrics = bind(config.listen_metrics_urls, metrics_tls, grpc=False)
         if sockets.unclaimed:
-            raise Unclaimed(f"no URL asks for the sockets that were passed: {', '.join(sockets.unclaimed)}")
+            raise Unclaimed(f"no listen URL matches these passed sockets: {', '.join(sockets.unclaimed)}")
         undo.pop_all()
     return Entrances(peers, clients, metrics)
 

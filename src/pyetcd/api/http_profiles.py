@@ -22,9 +22,9 @@ HEAP_SECONDS: Final = 5
 SECONDS_MAX: Final = 600
 
 _INDEX: Final = {
-    "cmdline": "the command line, its words parted by NUL",
+    "cmdline": "the command line, with NUL between arguments",
     "profile": "where time goes: stacks and how often each was seen, for flame graphs; ?seconds=30",
-    "heap": "what is allocated in the time and still held at its end; ?seconds=5",
+    "heap": "allocations made during the interval and not freed; ?seconds=5",
     "goroutine": "the stacks of all tasks and threads",
 }
 

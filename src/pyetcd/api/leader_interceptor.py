@@ -1,5 +1,6 @@
-"""Applies the checks of `leadership` to streams whose services do not make them. etcd applies them to every
-stream.
+"""Refuses RangeStream, Snapshot and health streams unless `leadership` admits them.
+
+etcd checks every stream in this way. The services of our other streams call `Leadership.admit` themselves.
 
 A stream that requires a leader is ended after a long time without one. Snapshot streams are exempt, because
 they already have all the data that they will send.

@@ -149,7 +149,7 @@ def _text(path: str, payload: bytes) -> str:
     try:
         text = request_text(kind.FromString(payload))
     except DecodeError:
-        return f"{len(payload)} bytes that are no message"
+        return f"{len(payload)} bytes of a malformed message"
     return text if len(text) <= TEXT_MAX else text[:TEXT_MAX] + "…"
 
 

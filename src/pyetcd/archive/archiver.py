@@ -236,7 +236,10 @@ class Archiver:
             first_ms = batches[0].end.unix_ms if batches else current_ms
             recovered = list(takewhile(lambda batch: batch.previous < self._backlog.recovered, batches))
             if first_ms < start.unix_ms - SKEW_MS:
-                _log.warn("the clock is behind the archive's", {"milliseconds": start.unix_ms - first_ms})
+                _log.warn(
+                    "this member's clock is behind the archive's newest time; check the clocks",
+                    {"milliseconds": start.unix_ms - first_ms},
+                )
                 start, run = start._replace(unix_ms=first_ms), tip.free
             elif recovered and start.unix_ms < self._started_ms:
                 start, run = start._replace(unix_ms=recovered[-1].end.unix_ms), tip.free

@@ -82,7 +82,7 @@ def member_of(change: ConfChange) -> tuple[Member, bool]:
     """
     member, is_promotion = from_json(change.context)
     if member.id != change.node_id:
-        raise BadMember(f"the change is about {change.node_id:x}, its context about {member.hex_id}")
+        raise BadMember(f"the change names member {change.node_id:x}, but its context names {member.hex_id}")
     return member, is_promotion
 
 

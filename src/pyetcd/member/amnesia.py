@@ -59,7 +59,7 @@ class Amnesia:
     def told(self, has_served: bool) -> Forgotten | None:
         """Handle another member's answer on whether this one has served before."""
         if has_served:
-            return self._certain("the cluster knows it as one that has served, and its log has only begun")
+            return self._certain("the cluster says that it has run before, but its log is new")
         self.is_unknown = self.is_in_doubt = False
         self._files.unlink(self._place.unanswered)
         return None
@@ -71,8 +71,8 @@ class Amnesia:
             self._accuser, self._term, self._since = leader, term, now
             self.is_in_doubt = True
             self._why = (
-                f"{leader:x}, which leads in term {term}, counts on entry {heartbeat.commit}, which this "
-                f"member has acknowledged, and its log ends with entry {last_index}"
+                f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
+                f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
             )
             _log.error(
                 "the log may have lost entries; not voting until that is certain", {"error": self._why}
@@ -87,7 +87,7 @@ class Amnesia:
         if message.term > self._term:
             return self._certain(self._why)
         fields = {"remote-peer-id": f"{self._accuser:x}", "leader": f"{message.from_:x}"}
-        _log.warn("the log has lost nothing: who said so does not lead", fields)
+        _log.warn("no log entries were lost: the report did not come from the leader; voting again", fields)
         self._accuser = 0
         self.is_in_doubt = False
         return None
@@ -95,10 +95,10 @@ class Amnesia:
     def _certain(self, why: str) -> Forgotten:
         text = (
             f"member {self._local_id:x} has lost what it had acknowledged: {why}. It must neither vote nor "
-            "serve, since a leader without that could be elected"
+            "serve, since it could help to elect a leader that lacks committed writes"
         )
         try:
             note(self._files, self._place, self._place.forgotten, text)
         except OSError as error:  # the loss will be detected again
-            _log.error("failed to note that the data are not to be used", {"error": error})
+            _log.error("failed to mark the data directory as unusable; do not reuse it", {"error": error})
         return Forgotten(f"{text}. {forgotten_remedy(self._place, f'{self._local_id:x}')}")

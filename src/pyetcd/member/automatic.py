@@ -113,6 +113,6 @@ async def promote_learners(
             try:
                 await promote(id)
             except EtcdError as error:  # tried again
-                _log.warn("failed to promote a learner unasked", {**fields, "error": error.message})
+                _log.warn("failed to auto-promote a learner", {**fields, "error": error.message})
             else:
-                _log.info("promoted a learner unasked, since it is in sync", fields)
+                _log.info("auto-promoted a learner that is in sync", fields)

@@ -114,7 +114,7 @@ class Corruption:
             _log.info("initial corruption checking passed; no corruption", {"local-member-id": self._id})
         else:
             self._is_late = True
-            reason = "initial corruption checking found no peer to compare with; it is done later"
+            reason = "initial corruption checking found no peer to compare with; will try again later"
             _log.warn(reason, {"local-member-id": self._id})
 
     async def check_late(self) -> None:
@@ -178,7 +178,7 @@ class Corruption:
             _log.warn("found different compact revision values from remote peer", fields)
             return None
         if not own.certain:
-            _log.info("found different hash values where no key exists, so that both may be right", fields)
+            _log.info("found different hash values, but no key exists; not counted as corruption", fields)
             return None
         _log.warn("found different hash values from remote peer", fields)
         return False

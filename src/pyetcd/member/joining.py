@@ -206,8 +206,8 @@ class _Joining:
 
     def _remedy(self, local: Member) -> str:
         return (
-            f", and its data are not in {self._config.data_dir}. It must not vote without what it has "
-            "acknowledged: put them back, or remove it from the cluster (etcdctl member remove "
+            f", and its data are not in {self._config.data_dir}. It must not vote without them: "
+            "put the data back, or remove the member from the cluster (etcdctl member remove "
             f"{local.hex_id}) and add it again (etcdctl member add)"
         )
 

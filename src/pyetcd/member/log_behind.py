@@ -44,7 +44,7 @@ def begin_anew(
     hard, marker = replay.hard_state, Marker(position.index, position.term, conf_state)
     assert hard is not None, "a log without one is begun again"
     _log.info(
-        "the log ends before what the database has applied, and begins anew behind it",
+        "the database is ahead of the log, as after a crash of Go etcd; continuing from the database",
         {"last-index": replay.last_index, "consistent-index": position.index},
     )
     data = membership_json(cluster.list(), cluster.removed, cluster.version)

@@ -29,7 +29,7 @@ _COUNTERS: Final = {
     "etcd_debugging_server_lease_expired_total": "Leases that ran out.",
     "etcd_debugging_store_expires_total": "Keys expired in the v2 store, which does not exist here.",
     "etcd_debugging_store_watch_requests_total": "Watches on the v2 store, which does not exist here.",
-    "etcd_grpc_proxy_events_coalescing_total": "Events the gRPC proxy coalesced; this is none.",
+    "etcd_grpc_proxy_events_coalescing_total": "Always 0: only the gRPC proxy coalesces events.",
     "etcd_mvcc_delete_total": "Deletes seen by this member.",
     "etcd_mvcc_put_total": "Puts seen by this member.",
     "etcd_mvcc_range_total": "Ranges seen by this member.",
@@ -42,9 +42,9 @@ _COUNTERS: Final = {
     "etcd_server_leader_changes_seen_total": "Changes of leader seen.",
     "etcd_server_learner_promote_successes": "Learners promoted while this member was leader.",
     "etcd_server_proposals_failed_total": "Proposals that failed.",
-    "etcd_server_read_indexes_failed_total": "Read indexes that could not be had.",
+    "etcd_server_read_indexes_failed_total": "Read index requests that failed.",
     "etcd_server_slow_apply_total": "Entries whose applying took longer than the warning limit.",
-    "etcd_server_slow_read_indexes_total": "Read indexes that took long or ran out of time.",
+    "etcd_server_slow_read_indexes_total": "Read index requests that were slow or timed out.",
 }
 _GAUGES: Final = {
     "etcd_debugging_auth_revision": "Revision of the auth store.",
@@ -60,10 +60,10 @@ _GAUGES: Final = {
     "etcd_debugging_store_watchers": "Watchers on the v2 store, which does not exist here.",
     "etcd_disk_defrag_inflight": "1 while a defragmentation is under way.",
     "etcd_disk_wal_write_bytes_total": "Bytes written to the write-ahead log.",
-    "etcd_grpc_proxy_cache_hits_total": "Cache hits of the gRPC proxy; this is none.",
-    "etcd_grpc_proxy_cache_keys_total": "Keys cached by the gRPC proxy; this is none.",
-    "etcd_grpc_proxy_cache_misses_total": "Cache misses of the gRPC proxy; this is none.",
-    "etcd_grpc_proxy_watchers_coalescing_total": "Watchers the gRPC proxy coalesced; this is none.",
+    "etcd_grpc_proxy_cache_hits_total": "Always 0: only the gRPC proxy has this cache.",
+    "etcd_grpc_proxy_cache_keys_total": "Always 0: only the gRPC proxy has this cache.",
+    "etcd_grpc_proxy_cache_misses_total": "Always 0: only the gRPC proxy has this cache.",
+    "etcd_grpc_proxy_watchers_coalescing_total": "Always 0: only the gRPC proxy coalesces watchers.",
     "etcd_mvcc_db_open_read_transactions": "Read transactions open on the database file.",
     "etcd_mvcc_db_total_size_in_bytes": "Size of the database file.",
     "etcd_mvcc_db_total_size_in_use_in_bytes": "Size of the database file without its free pages.",
@@ -192,7 +192,7 @@ class MemberMetrics:
             ((SERVER_VERSION,), 1)
         ]
         add(
-            "etcd_server_go_version", "gauge", "Version of Go; there is none here.", ("server_go_version",)
+            "etcd_server_go_version", "gauge", "Python version, in place of Go's.", ("server_go_version",)
         ).rows = lambda: [(("none",), 1)]
         add("etcd_server_id", "gauge", "ID of this member.", ("server_id",)).rows = lambda: [
             ((f"{server_id:x}",), 1)

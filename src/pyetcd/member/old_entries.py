@@ -56,11 +56,11 @@ def v2_value(data: bytes) -> bytes:
 def tell(index: int, data: bytes, error: Exception) -> None:
     old = v2_request(data)
     if old is None:
-        _log.error("an entry is applied as nothing", {"index": index, "error": str(error)})
+        _log.error("skipped an invalid or unknown log entry", {"index": index, "error": str(error)})
     elif old.is_of_etcd:
         _log.info("dropping legacy v2 WAL request", {"request": f"{old.method} {old.path}"})
     else:
-        why = "dropping a request of the v2 API, which is served no more: the keys of its users are not kept"
+        why = "dropping a request of the v2 API, which etcd 3.7 has removed; its keys are not kept"
         _log.warn(why, {"request": f"{old.method} {old.path}"})
 
 

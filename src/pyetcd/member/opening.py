@@ -380,8 +380,8 @@ class _Opening:
             members = ", ".join(member.hex_id for member in cluster.list())
             raise CannotOpen(
                 f"{self.place.database} does not belong to the log {self.place.wal}: that is the log of "
-                f"member {id:x}, the database has the members {members}. Put back the database and the log "
-                "of one copy"
+                f"member {id:x}, but the database has the members {members}. Put back a database and a log "
+                "from the same copy of the data directory"
             )
 
     @staticmethod
@@ -389,7 +389,7 @@ class _Opening:
         id = cluster.local_id
         if id in cluster.removed or is_removed(kept(replay, cluster, applied).changes, id):
             raise CannotOpen(
-                f"member {id:x} was removed from its cluster, which cannot go on with it alone. To use its "
+                f"member {id:x} was removed from its cluster, so it cannot force a new one. To use its "
                 "data, restore its database into a new directory (etcdutl snapshot restore --skip-hash-check)"
             )
 
@@ -416,8 +416,8 @@ class _Opening:
         if (id, cluster_id) != (cluster.local_id, cluster.cluster_id):
             theirs = f"member {cluster.local_id:x} of cluster {cluster.cluster_id:x}"
             raise CannotOpen(
-                f"{self.place.wal} was begun for {theirs} and never got further; the flags are those of "
-                f"member {id:x} of cluster {cluster_id:x}"
+                f"{self.place.wal} was begun for {theirs} and never used, but the flags describe "
+                f"member {id:x} of cluster {cluster_id:x}. Correct the flags, or move the directory aside"
             )
         return beginning
 

@@ -116,7 +116,7 @@ class PeerMetrics:
         )
         self._round_trips = registry.histograms(
             "etcd_network_peer_round_trip_time_seconds",
-            "Time of a question to a member and back.",
+            "Round-trip time to another member.",
             _ROUND_TRIP,
             ("To",),
         )

@@ -323,14 +323,14 @@ def _check_proposed(entry: Entry) -> None:
     """Raise InvalidMessage for an entry that no correct member would propose or forward."""
     if entry.type == EntryType.EntryNormal:
         if not entry.data:
-            raise InvalidMessage("MsgProp with an entry that says nothing")
+            raise InvalidMessage("MsgProp with an empty entry")
         return
     if entry.type != EntryType.EntryConfChange:
         raise InvalidMessage(f"MsgProp with an entry of type {entry.type}")
     try:
         changes.check_well_formed(ConfChange.FromString(entry.data))
     except (DecodeError, BadMember, UrlError) as error:
-        raise InvalidMessage(f"MsgProp with a configuration change that cannot be: {error}") from None
+        raise InvalidMessage(f"MsgProp with an invalid configuration change: {error}") from None
 
 
 def _urls(member: Member) -> Sequence[Url]:

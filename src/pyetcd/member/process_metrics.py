@@ -96,7 +96,7 @@ class ProcessMetrics:
         for name, (text, read) in {**self._process(), **self._memory()}.items():
             add = registry.counter if name.endswith("_total") else registry.gauge
             add(name, text).read = read
-        info = registry.rows("go_info", "gauge", "What runs the server.", ("version",))
+        info = registry.rows("go_info", "gauge", "Python version, in place of Go's.", ("version",))
         info.rows = lambda: [((IN_PLACE_OF_GO,), 1)]
 
     def close(self) -> None:
@@ -135,13 +135,13 @@ class ProcessMetrics:
             ),
             "go_memstats_alloc_bytes": ("Anonymous memory in RAM.", anonymous),
             "go_memstats_alloc_bytes_total": ("Most memory that was in RAM at once.", self._most),
-            "go_memstats_buck_hash_sys_bytes": ("None: there is no such table.", nothing),
+            "go_memstats_buck_hash_sys_bytes": ("Always 0: only Go has this.", nothing),
             "go_memstats_frees_total": ("Objects freed by the cycle collector.", _collected),
-            "go_memstats_gc_sys_bytes": ("None: the collector keeps nothing of its own.", nothing),
+            "go_memstats_gc_sys_bytes": ("Always 0: only Go has this.", nothing),
             "go_memstats_heap_alloc_bytes": ("Anonymous memory in RAM.", anonymous),
             "go_memstats_heap_idle_bytes": ("Data segment that is not in RAM.", self._idle),
             "go_memstats_heap_inuse_bytes": ("Anonymous memory in RAM.", anonymous),
-            "go_memstats_heap_objects": ("Blocks of memory that objects lie in.", sys.getallocatedblocks),
+            "go_memstats_heap_objects": ("Memory blocks that Python has allocated.", sys.getallocatedblocks),
             "go_memstats_heap_released_bytes": ("Data segment that is not in RAM.", self._idle),
             "go_memstats_heap_sys_bytes": ("Size of the data segment.", lambda: self._of_status(b"VmData")),
             "go_memstats_last_gc_time_seconds": ("Unix time of the last collection.", self._last_collection),
@@ -149,12 +149,12 @@ class ProcessMetrics:
                 "Most blocks in use at once, and objects collected.",
                 self._mallocs,
             ),
-            "go_memstats_mcache_inuse_bytes": ("None: there are no such caches.", nothing),
-            "go_memstats_mcache_sys_bytes": ("None: there are no such caches.", nothing),
-            "go_memstats_mspan_inuse_bytes": ("None: there are no such spans.", nothing),
-            "go_memstats_mspan_sys_bytes": ("None: there are no such spans.", nothing),
-            "go_memstats_next_gc_bytes": ("None: collections are not decided by size.", nothing),
-            "go_memstats_other_sys_bytes": ("None: all there is counts elsewhere.", nothing),
+            "go_memstats_mcache_inuse_bytes": ("Always 0: only Go has this.", nothing),
+            "go_memstats_mcache_sys_bytes": ("Always 0: only Go has this.", nothing),
+            "go_memstats_mspan_inuse_bytes": ("Always 0: only Go has this.", nothing),
+            "go_memstats_mspan_sys_bytes": ("Always 0: only Go has this.", nothing),
+            "go_memstats_next_gc_bytes": ("Always 0: only Go has this.", nothing),
+            "go_memstats_other_sys_bytes": ("Always 0: only Go has this.", nothing),
             "go_memstats_stack_inuse_bytes": ("Stack of the main thread.", self._stack),
             "go_memstats_stack_sys_bytes": ("Stack of the main thread.", self._stack),
             "go_memstats_sys_bytes": (

@@ -51,7 +51,7 @@ class SlowDisks:
         """Why this member should not lead; empty if it may."""
         timeout = self._node.election_ticks
         if self._writing_ticks >= timeout and self._is_left_behind():
-            return "the others have gone on while the log was waiting for its disk"
+            return "the log is waiting for its disk, and the other members are ahead"
         if self._writing_ticks >= PATIENCE_TIMEOUTS * timeout:
             return "the log is waiting for its disk"
         if self._full_ticks >= PATIENCE_TIMEOUTS * timeout:

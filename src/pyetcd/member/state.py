@@ -374,10 +374,13 @@ class ReplicatedState:
             applied = conf_change_of(entry)
             change = ConfChange.FromString(entry.data)
         except (DecodeError, InvalidMessage) as error:
-            _log.error("an entry is applied as nothing", {"index": entry.index, "error": str(error)})
+            _log.error("skipped an invalid or unknown log entry", {"index": entry.index, "error": str(error)})
             return Answer(self.store.revision, NOTHING)
         if isinstance(applied, ConfChangeV2):  # etcd proposes none, and ends where it finds one
-            _log.error("an entry is applied as nothing", {"index": entry.index, "error": "a joint change"})
+            _log.error(
+                "skipped an invalid or unknown log entry",
+                {"index": entry.index, "error": "joint consensus is not supported"},
+            )
             return Answer(self.store.revision, NOTHING)
         try:
             self.cluster.validate(change)

@@ -434,7 +434,7 @@ def _json(body: bytes, bytes_max: int) -> object:
     try:
         found: object = json.loads(body.decode("utf-8", "replace"))
     except (ValueError, RecursionError) as error:
-        raise CallFailed(f"the answer is no JSON: {error}") from None
+        raise CallFailed(f"the answer is not JSON: {error}") from None
     return found
 
 
@@ -455,7 +455,7 @@ def _text(found: Mapping[str, object], name: str) -> str:
 def _integer(found: Mapping[str, object], name: str, allowed: range) -> int:
     value = found.get(name, 0)
     if type(value) is not int or value not in allowed:
-        raise CallFailed(f"{name} is no number of its kind")
+        raise CallFailed(f"{name} is not an integer in the allowed range")
     return value
 
 
@@ -467,7 +467,7 @@ def _members(found: object) -> Sequence[Member]:
     try:
         return tuple(from_fields(each)[0] for each in found)
     except BadMember as error:
-        raise CallFailed(f"the answer has what is no member: {error}") from None
+        raise CallFailed(f"the answer has an invalid member: {error}") from None
 
 
 def _cluster_id(response: Response) -> int:

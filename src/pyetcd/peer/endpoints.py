@@ -373,6 +373,6 @@ def _revision(body: bytes) -> int:
     for name, value in found.items():
         if str(name).lower() == "revision" and value is not None:
             if type(value) is not int or not -(1 << 63) <= value < 1 << 63:
-                raise ValueError("revision is no number of 64 bits")
+                raise ValueError("revision is not a 64-bit integer")
             revision = value
     return revision

@@ -138,7 +138,7 @@ def _check_snapshot(raft: Raft, message: Message) -> None:
     try:
         config, _ = confchange.restore(empty, snapshot.index, state)
     except InvalidConfChange as error:
-        raise InvalidMessage(f"MsgSnap with a configuration that cannot be: {error}") from None
+        raise InvalidMessage(f"MsgSnap with an invalid configuration: {error}") from None
     if not state.equivalent(config.conf_state()):
         raise InvalidMessage("MsgSnap with a configuration that contradicts itself")
 

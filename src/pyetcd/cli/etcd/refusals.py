@@ -35,7 +35,7 @@ _HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
     DataDirError: "the data directory cannot be used",
     CannotOpen: "the data directory cannot be used",
     NewerCluster: "the data directory cannot be used",
-    Inconsistent: "this member does not hold what the others hold",
+    Inconsistent: "this member's data differs from the other members'",
     ArchiveError: UNFORESEEN,
     CannotAudit: UNFORESEEN,
     TracingUnavailable: UNFORESEEN,

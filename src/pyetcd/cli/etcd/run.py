@@ -271,7 +271,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         peer_wire.run_turn = member.turn.run
     except (BadLease, DecodeError, ValueError) as error:
         await opened.discard()
-        raise CannotOpen(f"{opened.backend.path}: what it holds cannot be read: {error}") from None
+        raise CannotOpen(f"{opened.backend.path}: its contents cannot be read: {error}") from None
     except Exception:
         await opened.discard()
         raise
