@@ -231,7 +231,7 @@ class _Reader(Generic[E]):
         if record.kind == CRC:
             if data:
                 if len(data) != SECRET_BYTES or contents.secret not in (b"", data):
-                    return "a crc record with other data than a mark has"
+                    return "a crc record holds unexpected data"
                 contents.secret = data
             if offset == 0:
                 contents.first_crc = record.crc
@@ -255,7 +255,7 @@ class _Reader(Generic[E]):
                 return self._take_entry(data, offset)
             if kind == STATE:
                 if _STATE.fullmatch(data) is None:
-                    return "a record that should be a hard state is none"
+                    return "a record of type state holds no valid hard state"
                 contents.state = data
             elif kind == METADATA:
                 if contents.metadata is not None and contents.metadata != data:
@@ -275,10 +275,10 @@ class _Reader(Generic[E]):
         term, index, kind = number(found, 2), number(found, 3), number(found, 1)
         data = blob(found, 4)
         if not index or kind > 2 or not found.keys() <= {1, 2, 3, 4}:
-            return "a record that should be an entry is none"
+            return "a record of type entry holds no valid entry"
         if kind and not data and (kind == 1 or index != self._next_index):
             # It has the shape of a hard state, and checksums do not cover the kind of a record.
-            return "a record that should be an entry is none"
+            return "a record of type entry holds no valid entry"
         if index != self._next_index:
             self._contents.runs.append((len(self._contents.entries), index))
         if term != self._term:
