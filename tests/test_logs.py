@@ -325,9 +325,7 @@ def test_a_broken_pipe_harms_nobody() -> None:
     ("rotation", "private", "mode"),
     [(None, False, 0o640), (None, True, 0o600), (Rotation(), False, 0o600)],
 )
-def test_who_may_read_a_log_file(
-    tmp_path: Path, rotation: Rotation | None, private: bool, mode: int
-) -> None:
+def test_who_may_read_a_log_file(tmp_path: Path, rotation: Rotation | None, private: bool, mode: int) -> None:
     path = tmp_path / "etcd.log"
     before = os.umask(0o027)
     try:

@@ -285,4 +285,3 @@ class Lines:
 
     def close(self) -> None:
         pass
-

@@ -40,7 +40,7 @@ VARYING = (
     (re.compile(r"\b[0-9.]+(ms|µs|s)\b"), "<span>"),
     (re.compile(r"\b[0-9a-f]{7,8}\b(?=,|\s*$|\s*\|)"), "<hash>"),
 )
-MAKE = '#!/bin/bash\n[[ $1 == run ]] && exec etcd\n'  # as the Makefile does once all is built
+MAKE = "#!/bin/bash\n[[ $1 == run ]] && exec etcd\n"  # as the Makefile does once all is built
 SHIM = Path(__file__).with_name("shim.sh").read_text()
 
 
@@ -183,7 +183,7 @@ class Console:
 
     def _until(self, command: str, whole: re.Pattern[str]) -> str:
         """Run a command until its output matches, then stop it and return the output."""
-        self._send(f"{{ {command}\n}} </dev/null &\necho \"--- pid $! ---\"\n")
+        self._send(f'{{ {command}\n}} </dev/null &\necho "--- pid $! ---"\n')
         pids: list[int] = []
 
         def enough(text: str) -> bool:

@@ -179,9 +179,7 @@ def test_a_member_that_waits_for_others_gives_up_in_time_and_leaves_no_thread(tm
     assert set(threading.enumerate()) <= threads
 
 
-def test_log_lines_are_records_of_the_logger_pyetcd(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_log_lines_are_records_of_the_logger_pyetcd(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.INFO, logger="pyetcd"), embed.Member(tmp_path / "data"):
         pass
     messages = [json.loads(record.getMessage())["msg"] for record in caplog.records]

@@ -51,7 +51,7 @@ def test_two(etcd):
     assert "2 passed" in alone.stdout, alone.stdout
     shared = run(tmp_path, tests, "-o", "etcd_scope=session")
     assert "1 failed, 1 passed" in shared.stdout, shared.stdout
-    assert "revision\":\"3" in shared.stdout.replace("\\", "")
+    assert 'revision":"3' in shared.stdout.replace("\\", "")
 
 
 def test_a_scope_that_does_not_exist_is_named(tmp_path: Path) -> None:

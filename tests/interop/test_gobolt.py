@@ -1,5 +1,4 @@
-"""Go's bbolt and our implementation each open, check and modify the other's database files.
-"""
+"""Go's bbolt and our implementation each open, check and modify the other's database files."""
 
 from __future__ import annotations
 

@@ -156,9 +156,7 @@ def test_an_election_is_observed_by_the_same_callers(
             outcomes.append("told")
             call.cancel()
     twins.same(f"Observe {name!r} as {caller}", *outcomes)
-    assert (outcomes[0] == "told") == (
-        caller == "root" or (name == b"own" and caller in ("low", "reader"))
-    )
+    assert (outcomes[0] == "told") == (caller == "root" or (name == b"own" and caller in ("low", "reader")))
 
 
 def keys(twins: AuthTwins, server: Server, place: int) -> list[bytes]:

@@ -1,5 +1,4 @@
-"""Peer requests other than raft messages get real etcd's status, headers and body, byte for byte.
-"""
+"""Peer requests other than raft messages get real etcd's status, headers and body, byte for byte."""
 
 from __future__ import annotations
 

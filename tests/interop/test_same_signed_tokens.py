@@ -184,9 +184,7 @@ def odd_tokens(files: Files) -> Mapping[str, str]:
     def signed(payload: bytes, header: bytes = b'{"alg":"PS256"}') -> str:
         text = b".".join(jwt.utils.base64url_encode(part) for part in (header, payload))
         pss = padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.DIGEST_LENGTH)
-        return (
-            text + b"." + jwt.utils.base64url_encode(rsa_key.sign(text, pss, hashes.SHA256()))
-        ).decode()
+        return (text + b"." + jwt.utils.base64url_encode(rsa_key.sign(text, pss, hashes.SHA256()))).decode()
 
     def with_claims(**claims: object) -> str:
         return signed(json.dumps({"username": "low", "revision": AUTH_REVISION, **claims}).encode())
@@ -194,9 +192,7 @@ def odd_tokens(files: Files) -> Mapping[str, str]:
     now = time.time()
     text = b".".join(jwt.utils.base64url_encode(part) for part in (b'{"alg":"PS256"}', b'{"username":"low"}'))
     longest = padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.MAX_LENGTH)
-    salted = (
-        text + b"." + jwt.utils.base64url_encode(rsa_key.sign(text, longest, hashes.SHA256()))
-    ).decode()
+    salted = (text + b"." + jwt.utils.base64url_encode(rsa_key.sign(text, longest, hashes.SHA256()))).decode()
     good = with_claims()
     head, body, signature = good.split(".")
     return {

@@ -297,8 +297,7 @@ SORT_FIELDS = {
 
 
 def settle_order(request: Message, response: Message) -> None:
-    """Sort whatever may come in any order: ties in Go's unstable sort, a lease's keys, leases and alarms.
-    """
+    """Sort whatever may come in any order: ties in Go's unstable sort, a lease's keys, leases and alarms."""
     if isinstance(response, LeaseTimeToLiveResponse):
         response.keys.sort()
     elif isinstance(response, AlarmResponse):

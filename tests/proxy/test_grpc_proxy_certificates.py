@@ -133,9 +133,7 @@ def within(seconds: float, happened: Callable[[], bool]) -> None:
 
 def loaded(started: Proxy, name: str) -> int:
     """How often the files of a certificate have been loaded again."""
-    return sum(
-        line["msg"] == LOADED and str(line["cert-file"]).endswith(name) for line in started.lines()
-    )
+    return sum(line["msg"] == LOADED and str(line["cert-file"]).endswith(name) for line in started.lines())
 
 
 def status(started: Proxy, path: str) -> int:
@@ -157,7 +155,6 @@ def it_serves_after_a_restart_of(server: TlsServer, started: Proxy, authority: A
     finally:
         again.stop()
     assert again.failed == []
-
 
 
 def test_what_the_proxy_dials_with_follows_its_files_and_kept_connections_stay(

@@ -1,5 +1,4 @@
-"""The Election service. Candidates queue up, the first one leads, and its key holds the proclaimed value.
-"""
+"""The Election service. Candidates queue up, the first one leads, and its key holds the proclaimed value."""
 
 from __future__ import annotations
 

@@ -230,9 +230,7 @@ class _Traced(StreamInterceptor):
 
     __slots__ = ("_all", "_path", "begun", "inner", "span")
 
-    def __init__(
-        self, path: str, span: Span, stream: Stream, all_streams: StreamCalls, begun: float
-    ) -> None:
+    def __init__(self, path: str, span: Span, stream: Stream, all_streams: StreamCalls, begun: float) -> None:
         super().__init__(stream)
         self._path = path
         self._all = all_streams

@@ -155,8 +155,7 @@ def _fields_of(request: WatchCreateRequest) -> PlainWatch:
 
 
 def _as_go_prints(error: EtcdError) -> str:
-    """Return etcd's text for a refused watcher. Errors unrelated to auth become a plain denial.
-    """
+    """Return etcd's text for a refused watcher. Errors unrelated to auth become a plain denial."""
     if not isinstance(error, _TOLD_AS_THEY_ARE):
         _log.error("unexpected error code", {"error": error})
         error = errors.PERMISSION_DENIED()

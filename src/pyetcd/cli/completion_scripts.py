@@ -147,7 +147,7 @@ def _fish(root: Command) -> str:
         f"function __{name}_at",
         "    set -l path",
         "    for word in (commandline -opc)[2..]",
-        f"        if contains -- \"$path $word\" {paths}",
+        f'        if contains -- "$path $word" {paths}',
         '            set path "$path $word"',
         "        end",
         "    end",

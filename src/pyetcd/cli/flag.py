@@ -131,9 +131,7 @@ def switch(name: str, usage: str, shorthand: str = "", on: bool = False) -> Flag
     return Flag(name, "bool", on, usage, shorthand)
 
 
-def text(
-    name: str, default: str, usage: str, shorthand: str = "", choices: tuple[str, ...] = ()
-) -> Flag:
+def text(name: str, default: str, usage: str, shorthand: str = "", choices: tuple[str, ...] = ()) -> Flag:
     return Flag(name, "string", default, usage, shorthand, choices=choices)
 
 

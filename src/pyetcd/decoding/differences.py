@@ -61,8 +61,7 @@ def _shortened(lines: Iterator[str]) -> Iterator[str]:
 
 
 def _in_one_form(values: list[bytes], in_forms: Forms) -> tuple[list[list[str]], bool]:
-    """Return each value's lines in the first common form that distinguishes them, and whether it is a dump.
-    """
+    """Return each value's lines in the first common form that tells them apart, and if it is a dump."""
     for form in in_forms:
         texts = [text for text in map(form, values) if text is not None]
         if len(texts) == len(values) and (len(texts) < 2 or texts[0] != texts[1]):

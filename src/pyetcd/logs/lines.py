@@ -247,9 +247,7 @@ def _plain(value: object, depth: int) -> object:
     return rendered
 
 
-def _json_line(
-    level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None
-) -> str:
+def _json_line(level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None) -> str:
     named = f'"logger":"{logger}",' if logger else ""
     head = f'{{"level":"{level}","ts":"{stamp}",{named}"caller":{_string(caller)},"msg":{_string(msg)}'
     if not fields:
@@ -257,9 +255,7 @@ def _json_line(
     return f"{head},{_encode(_compact, fields)[1:]}\n"
 
 
-def _console_line(
-    level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None
-) -> str:
+def _console_line(level: str, stamp: str, logger: str, caller: str, msg: str, fields: Fields | None) -> str:
     """Use zap's console format: tab-separated, fields as spaced JSON, a stack trace on separate lines."""
     if logger:
         caller = f"{logger}\t{caller}"

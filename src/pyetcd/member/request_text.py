@@ -48,8 +48,7 @@ def field_name(kind: int) -> str:
 
 @cache
 def operation_name(kind: int) -> str:
-    """Return the metric label, such as `LeaseGrant`, for a field number of InternalRaftRequest.
-    """
+    """Return the metric label, such as `LeaseGrant`, for a field number of InternalRaftRequest."""
     return "".join(word.capitalize() for word in field_name(kind).split("_"))
 
 

@@ -166,8 +166,7 @@ class RequestTimes:
         last: tuple[int, Request, bytes, Answer] | None,
         spent: Spent | None,
     ) -> None:
-        """Warn about a slow group of entries. `last` describes its last entry, if that is known.
-        """
+        """Warn about a slow group of entries. `last` describes its last entry, if that is known."""
         if last is not None:
             kind, request, data, answer = last
             self.slow_apply(took, kind, request, data, answer, None, spent)

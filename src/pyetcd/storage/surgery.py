@@ -108,9 +108,7 @@ def _without(view: PageView, start: int, end: int) -> bytes:
     if view.kind == page.LEAF:
         keys, values, flags = leaf_of(view)
         del keys[start:end], values[start:end]
-        return page.encode_leaf(
-            view.id, keys, values, [*flags[:start], *flags[end:]], view.overflow
-        )
+        return page.encode_leaf(view.id, keys, values, [*flags[:start], *flags[end:]], view.overflow)
     keys, children = branch_of(view)
     del keys[start:end]
     return page.encode_branch(view.id, keys, [*children[:start], *children[end:]], view.overflow)

@@ -105,8 +105,7 @@ def test_a_pods_parts_are_where_kubernetes_has_them() -> None:
         (8, message((1, entry("cpu", message((1, "100m")))))),
         (10, probe),
     )
-    volume = message((1, "settings"), (2, message((19, message((1, message((1, "web")))))))
-    )
+    volume = message((1, "settings"), (2, message((19, message((1, message((1, "web"))))))))
     spec = message((1, volume), (2, container), (4, -1), (14, message((8, 2000), (4, 1000), (4, 1001))))
     status = message((1, "Running"), (7, message((1, 1700000000))))
     shown = decode(enveloped("v1", "Pod", (1, METADATA), (2, spec), (3, status)))
@@ -380,8 +379,6 @@ def test_keys_and_values_that_are_no_text_are_written_so_that_they_are(ctl: Etcd
         (["--decode=k8s", "-w", "table"], 4, "--decode is only for `--write-out=simple`, json and yaml"),
     ],
 )
-def test_what_cannot_be_decoded_so_is_told(
-    ctl: Etcdctl, arguments: list[str], code: int, error: str
-) -> None:
+def test_what_cannot_be_decoded_so_is_told(ctl: Etcdctl, arguments: list[str], code: int, error: str) -> None:
     ran = ctl("get", "a", *arguments)
     assert (ran.code, ran.err.decode()) == (code, f"Error: {error}\n")

@@ -278,7 +278,7 @@ def test_damage_is_told_of_and_passed_over(utl: Utl, made: Made, tmp_path: Path)
     assert f"Page ID:    {leaf}\nPage Type:  unknown<77>" in utl("bbolt", "page", "x.db", str(leaf)).out
     cleared = ("--pageId", str(leaf), "--output", "y.db")
     ran = utl("bbolt", "surgery", "clear-page", "x.db", *cleared)
-    assert ran.error.endswith("clear-page command failed: can't clear elements in \"unknown<77>\" page")
+    assert ran.error.endswith('clear-page command failed: can\'t clear elements in "unknown<77>" page')
     assert "a branch or leaf should be here" in utl("bbolt", "compact", "x.db", "-o", "z.db").error
     assert not (tmp_path / "z.db").exists()
 

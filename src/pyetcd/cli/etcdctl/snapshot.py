@@ -96,9 +96,7 @@ def _receive(client: Client, endpoint: str, fd: int, deadline: Deadline) -> tupl
             answer = lite.decode("etcdserverpb.SnapshotResponse", message)
             if first:
                 first, version = False, answer.text("version")
-                notes.info(
-                    "opened snapshot stream; downloading", {}, caller=f"{READER}:236", logger="client"
-                )
+                notes.info("opened snapshot stream; downloading", {}, caller=f"{READER}:236", logger="client")
                 notes.info("fetching snapshot", {"endpoint": endpoint}, caller=f"{SAVER}:96")
             blob = answer.data("blob")
             _write_all(fd, blob)

@@ -29,9 +29,7 @@ def absent(pages: Pages, bucket: Bucket, keys: Iterable[bytes]) -> list[int]:
     return []
 
 
-def _below(
-    pages: Pages, level: list[int], ends: list[int], keys: list[bytes]
-) -> tuple[list[int], list[int]]:
+def _below(pages: Pages, level: list[int], ends: list[int], keys: list[bytes]) -> tuple[list[int], list[int]]:
     """Divide the sorted `keys` among the children of `level`. Leaves have none, and all lie at one depth."""
     below: list[int] = []
     below_ends: list[int] = []
