@@ -17,7 +17,7 @@ NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.l
 help:  ## list the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
 
-run:  ## serve etcd on port 2379 (data in ./default.etcd), set up in a hurry where `make setup` has not run
+run:  ## serve etcd on port 2379 (data in ./default.etcd), with an unoptimised build until `make setup` has run
 	@scripts/setup --quick
 	@.venv/bin/python scripts/compile.py --remove-stale
 	@$(BYTECODE)
@@ -72,8 +72,9 @@ simulate-proof: simulator  ## put known defects into a copy of the code: the sim
 mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that tests and seeds let pass
 	$(PY) tests/mutation $(ARGS)
 
-lint: setup  ## ruff, mypy --strict, rustfmt and clippy
+lint: $(STAMP)  ## ruff's checks and format, mypy --strict, rustfmt and clippy
 	.venv/bin/ruff check src tests bench scripts
+	.venv/bin/ruff format --check src tests bench scripts
 	.venv/bin/mypy
 	@scripts/lint-native
 
@@ -107,7 +108,7 @@ proto: setup  ## regenerate what the .proto files say
 	$(PY) scripts/generate_proto.py
 
 docs: $(STAMP)  ## build the documentation site into build/site
-	NO_MKDOCS_2_WARNING=1 $(PY) -m mkdocs build --strict --quiet
+	NO_MKDOCS_2_WARNING=1 $(PY) -m mkdocs build --strict
 	@echo 'built build/site; to read it: $(PY) -m http.server -d build/site'
 
 kubernetes:  ## regenerate which fields Kubernetes' objects have (needs Go)
