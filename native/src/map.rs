@@ -94,14 +94,19 @@ impl Map {
     }
 
     /// The overflow pages that the headers of `pages` claim, as far as the map reaches. `pages` should be resident.
-    fn tails(&self, pages: Vec<usize>, page_bytes: usize) -> PyResult<Vec<usize>> {
+    /// A claim ends at the next of `pages`, so that corrupt headers cannot list the same pages again and again.
+    fn tails(&self, mut pages: Vec<usize>, page_bytes: usize) -> PyResult<Vec<usize>> {
         let bytes = self.bytes()?;
         let end = self.length.checked_div(page_bytes).unwrap_or(0);
-        let tail = |page: usize| {
+        pages.retain(|page| *page < end);
+        pages.push(end);
+        pages.sort_unstable();
+        let tail = |pair: &[usize]| {
+            let (page, next) = (pair[0], pair[1]);
             let overflow = overflow_of(&bytes[page * page_bytes..]).unwrap_or(0);
-            page + 1..end.min(page + 1 + overflow)
+            page + 1..next.min(page + 1 + overflow)
         };
-        Ok(pages.into_iter().filter(|page| *page < end).flat_map(tail).collect())
+        Ok(pages.windows(2).flat_map(tail).collect())
     }
 
     /// Whether `count` pages from `first` on are resident. Pages marked in `free` (one byte each) are ignored.

@@ -25,47 +25,60 @@ const LINE_BYTES: usize = 64;
 /// How much of a page and of a value is loaded ahead. The processor follows longer runs by itself.
 const ELEMENTS_TOUCHED_BYTES: usize = 4 * LINE_BYTES;
 const TOUCHED_BYTES: usize = 6 * LINE_BYTES;
+/// Corrupt elements can name the same bytes again and again. All items together may be this many times as long as their
+/// page, so that one bad element does not hide the others.
+const OVERLAP_MAX: usize = 2;
 
 type Items<'py> = Vec<Bound<'py, PyBytes>>;
 
-/// Keys, values and flags of a leaf page. Keys and values that reach beyond the page are cut off.
+/// Copies items out of a page. Those that reach beyond it, or exceed `OVERLAP_MAX`, are cut off.
+fn cutter<'a, 'py: 'a>(py: Python<'py>, page: &'a [u8]) -> impl FnMut(Range<usize>) -> Bound<'py, PyBytes> + 'a {
+    let mut left = OVERLAP_MAX * page.len();
+    move |place| {
+        let item = &page[place.start.min(page.len())..place.end.min(page.len())];
+        let length = item.len().min(left);
+        left -= length;
+        PyBytes::new(py, &item[..length])
+    }
+}
+
+/// Keys, values and flags of a leaf page. Keys and values that do not fit on it are cut off.
 #[pyfunction]
 pub fn leaf_items<'py>(py: Python<'py>, bytes: &[u8], count: usize) -> PyResult<(Items<'py>, Items<'py>, Vec<u32>)> {
     let page = Page { kind: LEAF, count, bytes };
-    let cut = |start: usize, end: usize| PyBytes::new(py, &bytes[start.min(bytes.len())..end.min(bytes.len())]);
+    let mut cut = cutter(py, bytes);
     let room = count.min(bytes.len() / ELEMENT_BYTES);
     let mut items = (Vec::with_capacity(room), Vec::with_capacity(room), Vec::with_capacity(room));
     for at in 0..count {
         let element = page.element(at).ok_or_else(|| PyValueError::new_err(TOO_MANY_ELEMENTS))?;
-        items.0.push(cut(element.key, element.value));
-        items.1.push(cut(element.value, element.end));
+        items.0.push(cut(element.key..element.value));
+        items.1.push(cut(element.value..element.end));
         items.2.push(element.flags);
     }
     Ok(items)
 }
 
-/// Keys and children of a branch page. Keys that reach beyond the page are cut off.
+/// Keys and children of a branch page. Keys that do not fit on it are cut off.
 #[pyfunction]
 pub fn branch_items<'py>(py: Python<'py>, bytes: &[u8], count: usize) -> PyResult<(Items<'py>, Vec<u64>)> {
     let page = Page { kind: BRANCH, count, bytes };
-    let item = |at| {
-        let key = page.separator_place(at)?;
-        Some((PyBytes::new(py, &bytes[key.start.min(bytes.len())..key.end.min(bytes.len())]), page.child(at)?))
-    };
+    let mut cut = cutter(py, bytes);
+    let item = |at| Some((cut(page.separator_place(at)?), page.child(at)?));
     (0..count).map(item).collect::<Option<_>>().ok_or_else(|| PyValueError::new_err(TOO_MANY_ELEMENTS))
 }
 
-/// Whether a leaf has no flags, all its items lie within it, and its keys are not empty and ascend within [low, high).
+/// Whether a leaf has no flags, all its items fit on it, and its keys are not empty and ascend within [low, high).
 #[pyfunction]
 pub fn is_plain_leaf(bytes: &[u8], count: usize, low: &[u8], high: Option<&[u8]>) -> bool {
     let page = Page { kind: LEAF, count, bytes };
-    let mut before: &[u8] = &[];
+    let (mut before, mut total): (&[u8], _) = (&[], 0);
     for at in 0..count {
         let Some(element) = page.element(at).filter(|element| element.flags == 0 && element.end <= bytes.len()) else {
             return false;
         };
         let key = &bytes[element.key..element.value];
-        if key <= before || key < low || high.is_some_and(|high| key >= high) {
+        total += element.end - element.key;
+        if total > OVERLAP_MAX * bytes.len() || key <= before || key < low || high.is_some_and(|high| key >= high) {
             return false;
         }
         before = key;
