@@ -4,6 +4,8 @@
 //! It moves bytes and knows nothing of etcd. Nothing here calls back into Python: the loop watches one descriptor
 //! (`wake`), drains events and hands back answers. `src/pyetcd/_native.pyi` says the same to Python.
 
+#![cfg_attr(fuzzing, no_main)]
+
 mod appender;
 mod client;
 mod crc;
@@ -14,6 +16,8 @@ mod encode;
 mod error_text;
 mod fallocate;
 mod forks;
+#[cfg(any(test, fuzzing))]
+mod fuzz;
 mod grpc;
 mod heap;
 mod lookup;

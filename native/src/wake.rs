@@ -24,7 +24,7 @@ pub struct Bell {
 
 impl Bell {
     #[cfg(target_os = "linux")]
-    fn new() -> io::Result<Self> {
+    pub fn new() -> io::Result<Self> {
         use std::os::fd::FromRawFd;
 
         // SAFETY: a plain system call; the result is checked before it is owned.
@@ -38,7 +38,7 @@ impl Bell {
     }
 
     #[cfg(not(target_os = "linux"))]
-    fn new() -> io::Result<Self> {
+    pub fn new() -> io::Result<Self> {
         let (reader, writer) = std::os::unix::net::UnixStream::pair()?;
         reader.set_nonblocking(true)?;
         writer.set_nonblocking(true)?;

@@ -167,7 +167,7 @@ async fn visit(
 }
 
 /// Detect a connection's protocol and serve it until it closes.
-async fn talk(wire: &Rc<Wire>, mut transport: Transport, connection: Rc<Connection>, serves: Serves) {
+pub async fn talk(wire: &Rc<Wire>, mut transport: Transport, connection: Rc<Connection>, serves: Serves) {
     let Ok(mut head) = within(wire.limits.header_timeout, first_bytes(&mut transport)).await else { return };
     if head.starts_with(PREFACE) {
         head.advance(PREFACE.len());
@@ -348,6 +348,8 @@ async fn first_bytes(transport: &mut Transport) -> io::Result<BytesMut> {
         let read = match transport {
             Transport::Plain(stream) => read_more(stream, &mut head).await?,
             Transport::Tls(stream) => read_more(stream.as_mut(), &mut head).await?,
+            #[cfg(any(test, fuzzing))]
+            Transport::Memory(stream) => read_more(stream, &mut head).await?,
         };
         let compared = head.len().min(PREFACE.len());
         if read == 0 || head.len() >= PREFACE.len() || head[..compared] != PREFACE[..compared] {

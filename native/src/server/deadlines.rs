@@ -33,7 +33,7 @@ impl Deadlines {
 
     /// Wait for the earliest deadline.
     pub async fn next(&self) {
-        let soonest = Instant::now() + INTERVAL;
+        let soonest = tokio::time::Instant::now().into_std() + INTERVAL;
         loop {
             let moved = self.moved.notified();
             match self.earliest.get() {

@@ -42,6 +42,8 @@ pub struct Sniffed {
 pub enum Transport {
     Plain(Sniffed),
     Tls(Box<TlsStream<Sniffed>>),
+    #[cfg(any(test, fuzzing))]
+    Memory(tokio::io::DuplexStream),
 }
 
 impl AsyncRead for Sniffed {
@@ -87,6 +89,8 @@ macro_rules! each_transport {
         match $self {
             Transport::Plain($stream) => $call,
             Transport::Tls($stream) => $call,
+            #[cfg(any(test, fuzzing))]
+            Transport::Memory($stream) => $call,
         }
     };
 }

@@ -25,7 +25,7 @@ pub struct Limits {
     pub held_bytes: usize,
     pub http_rules_over_tls: bool,
     pub cut_prefixes: Vec<String>,
-    tripwire: Option<String>,
+    pub tripwire: Option<String>,
 }
 
 impl Limits {

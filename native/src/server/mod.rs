@@ -13,6 +13,8 @@ mod counts;
 mod deadlines;
 mod dials;
 mod door;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod hello;
 mod http1;
 mod http2;

@@ -55,7 +55,7 @@ pub fn spawn(
 }
 
 /// Carry out commands until the shutdown is over.
-async fn run(wire: &Rc<Wire>) {
+pub async fn run(wire: &Rc<Wire>) {
     tokio::task::spawn_local(wire.clone().end_late_calls());
     let dials = Rc::<Dials>::default();
     let doors: RefCell<Vec<AbortHandle>> = RefCell::default();

@@ -15,7 +15,8 @@ thread_local! {
 pub fn now() -> Instant {
     let (time, uses) = match TURN.get() {
         Some((time, uses)) if uses < USES_MAX => (time, uses + 1),
-        _ => (Instant::now(), 1),
+        // tokio's clock is the system's, except where the fuzz targets pause it.
+        _ => (tokio::time::Instant::now().into_std(), 1),
     };
     TURN.set(Some((time, uses)));
     time

@@ -11,7 +11,7 @@ use bytes::{BufMut, BytesMut};
 use super::huffman;
 
 /// The size of the dynamic table. We keep the protocol's default.
-const TABLE_BYTES_MAX: usize = 4096;
+pub const TABLE_BYTES_MAX: usize = 4096;
 /// The overhead that HPACK counts for each entry.
 pub const ENTRY_BYTES: usize = 32;
 
@@ -158,7 +158,7 @@ const STATUS_200: u8 = 8;
 const STATUS: usize = 8;
 const CONTENT_TYPE: usize = 31;
 /// The first index of the dynamic table.
-const DYNAMIC: u8 = 62;
+pub const DYNAMIC: u8 = 62;
 
 /// Writes the header blocks of one connection.
 #[derive(Default)]

@@ -8,7 +8,7 @@ mod budget;
 pub mod flow;
 pub mod frames;
 pub mod head;
-mod hpack;
+pub mod hpack;
 mod huffman;
 mod pings;
 pub mod reader;
