@@ -1,37 +1,27 @@
 //! Look-ups of many keys in memory. Their time goes to cache misses, which overlap only in tight loops.
 
 use pyo3::exceptions::{PyKeyError, PyValueError};
-use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList};
 use rustc_hash::FxHashMap;
 
 use crate::numbers::word_of;
 
-/// `[parts[hash(key) % len(parts)][key] for key in keys]`, where the keys of `parts` are plain bytes.
+/// `[parts[hash(key) % len(parts)][key] for key in keys]`, where `keys` are plain bytes.
 #[pyfunction]
 pub fn sharded_values<'py>(parts: &Bound<'py, PyList>, keys: &Bound<'py, PyList>) -> PyResult<Vec<Bound<'py, PyAny>>> {
-    let py = parts.py();
     let parts: Vec<Bound<'py, PyDict>> = parts.iter().map(|part| Ok(part.cast_into()?)).collect::<PyResult<_>>()?;
     if parts.is_empty() {
         return Err(PyValueError::new_err("there are no parts"));
     }
-    // The hash or the comparison of a subclass could run Python code.
     let keys: Vec<_> = keys.iter().map(|key| Ok(key.cast_into_exact::<PyBytes>()?)).collect::<PyResult<_>>()?;
     let hashes: Vec<isize> = keys.iter().map(|key| key.hash()).collect::<PyResult<_>>()?;
     let mut values = Vec::with_capacity(keys.len());
     for (key, hash) in keys.iter().zip(hashes) {
         let part = &parts[hash.rem_euclid(parts.len() as isize) as usize];
-        // SAFETY: both objects are alive, and `part` is a dict.
-        let value = unsafe { ffi::PyDict_GetItemWithError(part.as_ptr(), key.as_ptr()) };
-        if value.is_null() {
-            return Err(PyErr::take(py).unwrap_or_else(|| PyKeyError::new_err(key.clone().unbind())));
-        }
-        values.push(value);
+        values.push(part.get_item(key)?.ok_or_else(|| PyKeyError::new_err(key.clone().unbind()))?);
     }
-    // Taking a reference misses the cache, so it has a loop of its own.
-    // SAFETY: the dicts still hold the values: the GIL was not released, and comparing bytes runs no Python code.
-    Ok(values.into_iter().map(|value| unsafe { Bound::from_borrowed_ptr(py, value) }).collect())
+    Ok(values)
 }
 
 /// `sorted(items)`. Comparing the first bytes behind the common prefix as numbers avoids most cache misses.

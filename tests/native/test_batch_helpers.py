@@ -93,9 +93,25 @@ def test_a_malformed_revision_among_many_is_refused(key: bytes) -> None:
         revision.parse_bucket_keys([ONE + b"_" + ONE, key])
 
 
-def test_keys_that_could_run_code_during_a_look_up_are_refused() -> None:
+def test_keys_that_are_not_plain_bytes_are_refused() -> None:
     class Key(bytes):
         pass
 
     with pytest.raises(TypeError):
         sharded_values([{b"a": 1}], [b"a", Key(b"a")])
+
+
+def test_a_stored_key_that_empties_its_part_cannot_free_a_value_that_was_found() -> None:
+    class Key(bytes):
+        __hash__ = bytes.__hash__
+
+        def __eq__(self, other: object) -> bool:
+            del part[b"first"]
+            alive.append(found() is not None)
+            return True
+
+    part, alive = {b"first": {"a value"}, Key(b"second"): 2}, []
+    found = weakref.ref(part[b"first"])
+    values = sharded_values([part], [b"first", b"second"])
+    assert alive == [True]
+    assert values == [{"a value"}, 2]
