@@ -1,8 +1,9 @@
 //! The native half of pyetcd: the wire (gRPC and HTTP), the log thread, CRC-32C, lookups in pages, and a small
 //! gRPC client.
 //!
-//! It moves bytes and knows nothing of etcd. Nothing here calls back into Python: the loop watches one descriptor
-//! (`wake`), drains events and hands back answers. `src/pyetcd/_native.pyi` says the same to Python.
+//! It knows etcd's log frames, bbolt's pages and revision keys, and holds the record cache. It knows nothing of Raft,
+//! transactions, leases or users. Nothing here calls back into Python: the loop watches one descriptor (`wake`), drains
+//! events and hands back answers. `src/pyetcd/_native.pyi` says the same to Python.
 
 #![cfg_attr(fuzzing, no_main)]
 
