@@ -1,5 +1,6 @@
 """The crate's batch encoders, decoder and look-ups equal their plain definitions."""
 
+import weakref
 from itertools import accumulate
 
 import pytest
