@@ -281,10 +281,20 @@ def keys() -> Iterator[Case]:
         "unknown": sequence(sequence(oid("1.2.3")), bits(b"key")),
         "malformed DSA": sequence(sequence(oid("1.2.840.10040.4.1")), bits(b"key")),
     }
+    unused = Draft(name(attribute(b"x")), ROOT.signer)
     for title, info in infos.items():
-        yield case(
-            f"an unused key, {title}", unused=[Draft(name(attribute(b"x")), ROOT.signer, key_info=info)]
-        )
+        yield case(f"an unused key, {title}", unused=[replace(unused, key_info=info)])
+
+    def dsa_info(g: int) -> bytes:
+        parameters = sequence(integer(23), integer(11), integer(g))
+        return sequence(sequence(oid("1.2.840.10040.4.1"), parameters), bits(integer(8)))
+
+    p224 = drafts.public_key_info(_signer(7, ec.SECP224R1).key)
+    infos |= {"P-224": p224, "off P-224": p224[:-4] + bytes(4)}
+    infos |= {f"DSA with g = {g}": dsa_info(g) for g in (4, 0, -4)}
+    for title, info in infos.items():
+        plain = case(f"an unused authority's key, {title}")
+        yield replace(plain, roots=[*plain.roots, replace(unused, key_info=info).issued(unused)])
     for signer in (pkcs1(key), p521):
         yield case(f"a leaf with {signer.key.key_size} bits", replace(LEAF, signer=signer))
 

@@ -108,6 +108,13 @@ pub struct RsaKey<'a> {
 }
 
 #[derive(Asn1Read)]
+pub struct DsaParameters<'a> {
+    pub p: BigInt<'a>,
+    pub q: BigInt<'a>,
+    pub g: BigInt<'a>,
+}
+
+#[derive(Asn1Read)]
 pub struct EcPrivateKey<'a> {
     _version: u8,
     pub secret: &'a [u8],

@@ -1,9 +1,9 @@
 //! Checks that a certificate's public key is well-formed, and tells whether we use keys of its kind and size.
 
-use asn1::{oid, parse_single, ObjectIdentifier, Tlv};
+use asn1::{oid, parse_single, BigInt, ObjectIdentifier, Tlv};
 
 use super::certificate::whole_bytes;
-use super::layout::{require, Algorithm, Malformed, Oid, Parsed, PublicKeyInfo, RsaKey};
+use super::layout::{require, Algorithm, DsaParameters, Malformed, Oid, Parsed, PublicKeyInfo, RsaKey};
 
 /// Shorter keys are insecure. Go accepts 1024 bits, but ring and most OpenSSL installations do not.
 pub const RSA_BITS_MIN: usize = 2048;
@@ -39,7 +39,7 @@ pub enum KeyKind {
     },
     Ecdsa,
     Ed25519,
-    /// DSA and P-224, which Go checks and we cannot. They may lie unused in a file of authorities.
+    /// DSA and P-224, with which we cannot verify. They may lie unused in a file of authorities.
     Obsolete,
     #[default]
     Unknown,
@@ -91,7 +91,7 @@ fn kind(Algorithm { id, parameters }: Algorithm<'_>, key: &[u8]) -> Parsed<KeyKi
         ECDSA => {
             require(key.first() == Some(&UNCOMPRESSED))?;
             let is_on_curve = match parameters.ok_or(Malformed)?.parse::<Oid>()?.0 {
-                P224 => return Ok(KeyKind::Obsolete),
+                P224 => return require(p224::PublicKey::from_sec1_bytes(key).is_ok()).map(|()| KeyKind::Obsolete),
                 P256 => p256::PublicKey::from_sec1_bytes(key).is_ok(),
                 P384 => p384::PublicKey::from_sec1_bytes(key).is_ok(),
                 P521 => p521::PublicKey::from_sec1_bytes(key).is_ok(),
@@ -100,7 +100,11 @@ fn kind(Algorithm { id, parameters }: Algorithm<'_>, key: &[u8]) -> Parsed<KeyKi
             require(is_on_curve).map(|()| KeyKind::Ecdsa)
         }
         ED25519 => require(parameters.is_none() && key.len() == 32).map(|()| KeyKind::Ed25519),
-        DSA => Ok(KeyKind::Obsolete),
+        DSA => {
+            let DsaParameters { p, q, g } = parameters.ok_or(Malformed)?.parse()?;
+            let is_positive = |number: &BigInt<'_>| !number.is_negative() && number.bit_length() > 0;
+            require([p, q, g, parse_single(key)?].iter().all(is_positive)).map(|()| KeyKind::Obsolete)
+        }
         _ => Ok(KeyKind::Unknown),
     }
 }
