@@ -1,5 +1,7 @@
 //! The seeds of the target `certificates`: one of each structure, key and algorithm that we read.
 
+use std::slice::from_ref;
+
 use base64ct::{Base64, Encoding};
 use p256::elliptic_curve::sec1::ToEncodedPoint;
 
@@ -25,7 +27,7 @@ pub fn all() -> Vec<Vec<u8>> {
     }
     for (curve, bytes) in [(P256, 32), (P384, 48), (P521, 66)] {
         let key = sequence(&[element(2, &[1]), element(4, &vec![1; bytes]), nested(0xa0, &[oid(curve)])]);
-        let wrapped = sequence(&[element(2, &[0]), sequence(&[oid(ECDSA), oid(curve)]), nested(4, &[key.clone()])]);
+        let wrapped = sequence(&[element(2, &[0]), sequence(&[oid(ECDSA), oid(curve)]), nested(4, from_ref(&key))]);
         seeds.extend([key, wrapped].map(|key| seed(PRIVATE_KEY, "", &key)));
     }
     let key = sequence(&[element(2, &[0]), sequence(&[oid(ED25519)]), nested(4, &[element(4, &[1; 32])])]);
