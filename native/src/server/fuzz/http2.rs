@@ -97,8 +97,11 @@ async fn play(mut script: Input<'_>) {
     }
     client.send(usize::MAX).await;
     client.receive(usize::MAX).await;
-    application.hear(usize::MAX).await;
     drop(client);
+    // The server notices that the client has left only while there is room for events.
+    while !connection.is_finished() {
+        application.hear(usize::MAX).await;
+    }
     wire.queues.command(Command::Shutdown { grace: Duration::ZERO });
     commands.await.unwrap();
     connection.await.unwrap();
