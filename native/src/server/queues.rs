@@ -232,8 +232,8 @@ impl Queues {
             };
             (taken, forgotten)
         };
-        if taken.is_empty() {
-            return taken; // nothing was dropped either: a dropped call leaves its CANCEL in the queue
+        if taken.is_empty() && forgotten.0 == 0 {
+            return taken;
         }
         let bytes: usize = taken.iter().map(|event| event.payload.len()).sum();
         self.pending.fetch_sub(taken.len() + forgotten.0, Ordering::SeqCst);
