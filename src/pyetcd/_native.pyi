@@ -437,7 +437,8 @@ def branch_items(page: bytes, count: int) -> tuple[list[bytes], list[int]]:
     """Decode keys and children, like `leaf_items`."""
 
 def leaf_items(page: bytes, count: int) -> tuple[list[bytes], list[bytes], list[int]]:
-    """Decode keys, values and flags, cut off at the page's end. Raise ValueError if `count` exceeds it."""
+    """Decode keys, values and flags. Raise ValueError if `count` exceeds the page. Items are cut off at the
+    page's end, and once they are twice its length together."""
 
 def is_plain_leaf(page: bytes, count: int, low: bytes, high: bytes | None) -> bool:
     """Return whether a leaf is sound, has no flags, and its keys ascend within [low, high)."""
@@ -464,7 +465,7 @@ class Map:
     def absent(self, pages: Sequence[int], page_bytes: int) -> list[int]:
         """Return the `pages` that are not resident."""
     def tails(self, pages: Sequence[int], page_bytes: int) -> list[int]:
-        """Return the overflow pages that the headers of resident `pages` claim, within the map."""
+        """Return the overflow pages that the headers of resident `pages` claim, each up to the next one."""
     def has(self, first: int, count: int, page_bytes: int, free: bytearray) -> bool:
         """Return whether `count` pages from `first` on are resident (6 ns each). Pages marked in `free`,
         which has one byte for each page, are ignored."""
