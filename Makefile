@@ -49,6 +49,8 @@ test: simulator  ## set up and pass the tests, WORKERS files at a time
 	if [ $$alone = 5 ]; then exit $$many; fi; exit $$alone
 
 test-native: $(STAMP)  ## the unit tests of the native crate
+	@# They embed Python, whose library need not lie where the system looks.
+	export LD_LIBRARY_PATH=$$($(PY) -c 'import sysconfig; print(sysconfig.get_config_var("LIBDIR"))'); \
 	cd native && PYO3_PYTHON=$(CURDIR)/$(PY) cargo test --quiet
 
 test-pythons: $(STAMP)  ## the tests of the edges on each Python from 3.12 to 3.14 that is on PATH, or in ARGS
