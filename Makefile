@@ -57,7 +57,7 @@ test-pythons: $(STAMP)  ## the tests of the edges on each Python from 3.12 to 3.
 	scripts/test-pythons $(ARGS)
 
 fuzz: SECONDS = 60
-fuzz: $(STAMP)  ## fuzz each parser, in Python and in the crate, for SECONDS
+fuzz: $(STAMP)  ## run each fuzz target, in Python and in the crate, for SECONDS
 	$(PY) tests/fuzz $(SECONDS)
 	scripts/fuzz-native $(SECONDS)
 

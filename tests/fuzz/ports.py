@@ -1,6 +1,7 @@
 """The ports of the crate, over real connections. After each bad client a good one must be answered.
 
-The fuzzer sees no coverage of the crate, so it changes the seeds blindly. The crate has guided targets.
+The fuzzer sees neither the crate's coverage nor its memory and time, so it changes the seeds blindly, and
+finds only panics and hangs. The crate has guided targets.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import socket
 import ssl
 import struct
 from datetime import UTC, datetime, timedelta
+from ipaddress import IPv4Address
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -81,15 +83,17 @@ def connections() -> Target:
                 client.shutdown(socket.SHUT_WR)
                 while client.recv(1 << 16):
                     pass
+            except TimeoutError:
+                raise
             except OSError:
                 pass  # the server has closed the connection
-        _is_answered(harness, harness.port)
+        _is_answered(harness, socket.create_connection(("127.0.0.1", harness.port), SECONDS))
 
     return Target(run, SEEDS)
 
 
-def _is_answered(harness: Harness, port: int) -> None:
-    with socket.create_connection(("127.0.0.1", port), SECONDS) as client:
+def _is_answered(harness: Harness, client: socket.socket) -> None:
+    with client:
         client.sendall(b"GET /alive HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         answer = b""
         while more := client.recv(4096):
@@ -112,11 +116,11 @@ def handshakes() -> Target:
         serialization.NoEncryption(),
     )
     authority = _certificate(key, "authority", [(x509.BasicConstraints(ca=True, path_length=None), True)])
-    good = _certificate(key, "localhost", [(x509.SubjectAlternativeName([x509.DNSName("localhost")]), False)])
+    names = x509.SubjectAlternativeName([x509.DNSName("h"), x509.IPAddress(IPv4Address("127.0.0.1"))])
+    good = _certificate(key, "localhost", [(names, False)])
     harness = Harness(Limits(handshake_timeout=2.0, keepalive_min_time=0))
     tls = Tls(good + authority, secret, authority, allowed_hostnames=["h"], check_address=True)
     port = listen_tcp(harness.server, tls=tls)
-    plain = listen_tcp(harness.server)
     seeds = [
         x509.SubjectAlternativeName([x509.DNSName("h"), x509.RFC822Name("a@b")]).public_bytes(),
         bytes.fromhex("300c820a2a2e6578616d706c65") + b"\x87\x04\x7f\0\0\1",
@@ -130,25 +134,30 @@ def handshakes() -> Target:
         ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
     )
 
+    def context_with(certificate: bytes) -> ssl.SSLContext:
+        chain = Path(directory.name, "chain")
+        chain.write_bytes(secret + certificate)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.load_cert_chain(chain)
+        return context
+
+    def connect(context: ssl.SSLContext) -> ssl.SSLSocket:
+        return context.wrap_socket(socket.create_connection(("127.0.0.1", port), SECONDS))
+
     def run(data: bytes) -> None:
         is_critical, kind = divmod(sum(data[:1]) % (2 * len(kinds)), len(kinds))
         extension = x509.UnrecognizedExtension(kinds[kind], data[1:])
-        chain = Path(directory.name, "chain")
-        chain.write_bytes(secret + _certificate(key, "a\u00e9*.,=", [(extension, bool(is_critical))]))
-        context = ssl.create_default_context()
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        certificate = _certificate(key, "a\u00e9*.,=", [(extension, bool(is_critical))])
         try:
-            context.load_cert_chain(chain)
-        except ssl.SSLError:
-            return  # not even OpenSSL sends it
-        with socket.create_connection(("127.0.0.1", port), SECONDS) as client:
-            try:
-                with context.wrap_socket(client, server_hostname="localhost") as secured:
-                    secured.sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
-                    secured.recv(100)
-            except OSError:
-                pass  # refused, as it should be
-        _is_answered(harness, plain)
+            with connect(context_with(certificate)) as client:
+                client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+                client.recv(100)
+        except TimeoutError:
+            raise
+        except OSError:
+            pass  # refused, by the server or already by OpenSSL
+        _is_answered(harness, connect(context_with(good)))
 
     return Target(run, [b"\0" + seed for seed in seeds])
 
