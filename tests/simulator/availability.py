@@ -1,7 +1,8 @@
 """Checks, while faults come and go, that whatever can work does.
 
 * Each healthy voter accepts writes whenever a majority of members and the network are healthy. A probe keeps
-  writing through them, and none may fail for `PATIENCE_SECONDS` on end.
+  writing through them, and none may fail for `PATIENCE_SECONDS` on end. That time begins anew when an
+  operator removes the leader, because each such removal costs an election and the writes under way.
 * A lease that has expired at a settled leader ends, even if nothing else is written.
 """
 
@@ -47,8 +48,15 @@ class Availability:
             self._able = self._those_able()
             if self._failing is not None and self._failing[0] not in self._able:
                 self._failing = None
+            if self._failing is not None and self._has_removed_leader():
+                self._failing = (self._failing[0], self._cluster.world.now)
             self._check_leases()
             await asyncio.sleep(LOOK_SECONDS)
+
+    def _has_removed_leader(self) -> bool:
+        leader = self._cluster.leader()
+        member = None if leader is None else leader.member
+        return member is not None and member.id in member.cluster.removed
 
     def _those_able(self) -> list[Machine]:
         cluster = self._cluster
