@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import whole_members
@@ -20,6 +21,7 @@ from pyetcd.lease.lease import Lease
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.features import FeatureGates
 from pyetcd.member.member import Member
+from pyetcd.member.peer_service import PeerService
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import Lease as Record
@@ -162,6 +164,27 @@ def test_a_lease_of_very_many_keys_is_revoked_and_its_id_can_be_granted_at_once(
             assert keys_of(member, 1) == [b"00007"]
             assert dict(member.leases.lessor._lease_of.items()) == {b"00007": 1}
             assert [number for number in range(count) if read(member, b"%05d" % number).count] == [7]
+
+    asyncio.run(run())
+
+
+def test_a_follower_learns_a_time_to_live_though_the_leadership_ends_meanwhile(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with live(tmp_path) as member:
+            await ask(member, LeaseGrantRequest(ID=1, TTL=100))
+            await ask(member, PutRequest(key=b"a", lease=1))
+
+            async def losing_leadership(job: object) -> None:
+                member.leases.demote()
+
+            jobs = SimpleNamespace(run=losing_leadership)
+            leader = SimpleNamespace(
+                leases=member.leases, current=member.current, store=member.store, jobs=jobs
+            )
+            life = await PeerService(leader).time_to_live(1, keys=True)
+            assert not member.leases.lessor.is_primary
+            assert 0 < life.ttl <= life.granted_ttl == 100
+            assert life.keys == [b"a"]
 
     asyncio.run(run())
 

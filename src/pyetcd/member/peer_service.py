@@ -73,9 +73,9 @@ class PeerService:
         lease = lessor.lookup(lease_id)
         if lease is None:
             raise errors.LEASE_NOT_FOUND
+        remaining = int(lessor.remaining_seconds(lease))  # before the wait, which may end the leadership
         if keys:
             await self._member.jobs.run(self._member.store.settle())
-        remaining = int(lessor.remaining_seconds(lease))
         return LeaseLife(remaining, lease.ttl_seconds, list(lease.keys) if keys else ())
 
     async def release_place(self, place: Release) -> None:
