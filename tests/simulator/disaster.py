@@ -164,6 +164,8 @@ class Disaster:
                 OsFiles(), wanted, new_member(machine.name, machine.peer_url, initial, "restored")
             ).run()
         await self._start(machines, "from a snapshot")
+        if bump and revision == 1:
+            revision = 0  # as in etcd, the bump counts from the last record, and an empty store has none
         for machine in machines:
             await self._check(machine, revision, bump)
 

@@ -25,6 +25,7 @@ from pyetcd.storage.files import Data, OsFiles
 from simulator.pages import WarmMap
 
 SECTOR: Final = 512
+SYNC_SECONDS_MAX: Final = 0.2  # a slower disk counts as unhealthy
 
 
 class PowerCut(BaseException):
@@ -78,6 +79,10 @@ class Disk:
         """Create its directories."""
         self.root.mkdir(parents=True)
         self._trash.mkdir()
+
+    @property
+    def is_slow(self) -> bool:
+        return self.sync_seconds() > SYNC_SECONDS_MAX
 
     def be_quick(self) -> None:
         self.sync_seconds = _quick

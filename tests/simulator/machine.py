@@ -27,7 +27,6 @@ from simulator.world import World
 
 PEER_PORT = 2380
 CLIENT_PORT = 2379
-SYNC_SECONDS_MAX = 0.2  # a slower disk counts as unhealthy
 
 
 class Machine:
@@ -116,9 +115,9 @@ class Machine:
             and self.is_ready
             and not (self.is_ending or self.is_starved or self._stalled is not None or around.loop.is_held_up)
             and (self.stutters or not around.loop.suspended)
-            and not (disk.is_full or disk.is_broken or disk.hangs)
+            and not (disk.is_full or disk.is_broken or disk.hangs or disk.is_slow)
             and disk.cut_after < 0
-            and disk.sync_seconds() <= SYNC_SECONDS_MAX
+            and around.slow_syncs_end <= around.world.now
         )
 
     def stored_members(self) -> Sequence[Listed]:

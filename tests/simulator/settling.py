@@ -162,12 +162,18 @@ class Settling:
     def _check_leases_end(self) -> None:
         """Check that, without renewals, leases expire with their keys and the lock becomes free."""
 
-        async def lock() -> None:
-            grant = LeaseGrantRequest(TTL=60)
-            address = self.cluster.machines[0].client_address
-            lease = await unary(
-                self._around, address, leases.GRANT, grant, LeaseGrantResponse, LEADER_SECONDS
+        address = self.cluster.machines[0].client_address
+
+        async def grant() -> LeaseGrantResponse:
+            request = LeaseGrantRequest(TTL=60)
+            return await unary(
+                self._around, address, leases.GRANT, request, LeaseGrantResponse, LEADER_SECONDS
             )
+
+        # All attempts use one lease, or each would queue behind the place that the one before may have left.
+        lease = self._ask(grant, "a lease")
+
+        async def lock() -> None:
             request, path = LockRequest(name=leases.LOCK, lease=lease.ID), "/v3lockpb.Lock/Lock"
             await unary(self._around, address, path, request, LockResponse, LEASES_SECONDS)
 

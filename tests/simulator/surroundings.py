@@ -58,6 +58,7 @@ class Surroundings(Process):
         self.files = SimulatedFiles(machine.disk)
         self.files.on_sync = self._synced
         self.is_aside = False  # a simulated thread is running, not the loop
+        self.slow_syncs_end = 0.0  # a thread's syncs stay slow though the disk has recovered meanwhile
         self.servers: list[Server] = []
         self.on_line = on_line
         self.logs_aside = False

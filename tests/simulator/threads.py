@@ -54,6 +54,8 @@ class Threads(DirectExecutor):
         except BaseException as error:
             failure = error
         took, around.files.spent = around.files.spent, paid
+        if around.machine.disk.is_slow:
+            around.slow_syncs_end = max(around.slow_syncs_end, around.world.now + took)
         around.once_synced(took, self._worked, future, result, failure)
 
     def _worked(self, future: AnyFuture, result: object, failure: BaseException | None) -> None:
