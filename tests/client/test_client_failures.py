@@ -274,7 +274,8 @@ def test_a_lease_is_renewed_through_gos_proxy(connect, server, tmp_path):
     with subprocess.Popen([go_program("etcd"), "grpc-proxy", "start", *flags], cwd=tmp_path) as proxy:
         try:
             leases = connect(address).leases
-            assert leases.renew(leases.grant(LONG)) == LONG
+            # If the proxy misses the member's first answer, it asks again after a third of the TTL.
+            assert leases.renew(leases.grant(30), timeout=60) == 30
         finally:
             proxy.kill()
 

@@ -109,6 +109,17 @@ def _parse_by_go_rules(kind: type[Message], payload: bytes) -> Parsed:
     return _parse(kind, strict.canonical(kind, payload))
 
 
+PLAIN_WATCH_FIELDS = (
+    "key",
+    "range_end",
+    "start_revision",
+    "watch_id",
+    "progress_notify",
+    "prev_kv",
+    "fragment",
+)
+
+
 def _check_plain(kind: type[Message], payload: bytes, parsed: Message | str, logged: bytes) -> None:
     end = len(payload)
     if kind is PutRequest or kind is TxnRequest:
@@ -123,7 +134,7 @@ def _check_plain(kind: type[Message], payload: bytes, parsed: Message | str, log
     elif kind is LeaseKeepAliveRequest and (lease := plain_put.plain_lease_id(payload)) is not None:
         assert LeaseKeepAliveRequest(ID=lease) == parsed
     elif kind is WatchRequest and (watch := plain_put.plain_watch(payload)) is not None:
-        fields = {name: getattr(watch, name) for name in watch.__slots__ if not name.startswith("no_")}
+        fields = {name: getattr(watch, name) for name in PLAIN_WATCH_FIELDS}
         assert WatchRequest(create_request=WatchCreateRequest(**fields)) == parsed
 
 

@@ -164,9 +164,11 @@ def test_the_health_service_says_so_where_the_gate_is_open(tmp_path: Path) -> No
         told += [next(watch).status, next(watch).status]
         serving, stopped = HealthCheckResponse.SERVING, HealthCheckResponse.NOT_SERVING
         assert told == [serving, stopped, serving]
-        assert lines(server, "grpc service status changed")[-2]["reason"] == "defrag is active"
+        server.stop()  # so that all its lines have been read
     finally:
         server.close()
+    changes = lines(server, "grpc service status changed")
+    assert (changes[1]["status"], changes[1]["reason"]) == ("NOT_SERVING", "defrag is active")
 
 
 @pytest.mark.parametrize(("threshold", "is_done"), [(1, True), (1000, False)])
