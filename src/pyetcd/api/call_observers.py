@@ -12,16 +12,13 @@ from pyetcd.api.dispatch import (
 )
 from pyetcd.api.request_stats import EVERY_CALL_SECONDS, RequestStats
 from pyetcd.api.rpcs import METHODS
+from pyetcd.member.config_check import TracingUnavailable as TracingUnavailable
 from pyetcd.member.member import Member
 
 if TYPE_CHECKING:
     from pyetcd.api.audit import Audit, Lines
     from pyetcd.api.recent_requests import RecentRequests
     from pyetcd.api.tracing import StreamCalls, Tracing
-
-
-class TracingUnavailable(Exception):
-    """Tracing is enabled but its packages are not installed."""
 
 
 class CallObservers:

@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
 from pyetcd._native import Meta
-from pyetcd.api.call_observers import TracingUnavailable as TracingUnavailable
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.span_attributes import Inner, inner_of_message, inner_of_unary
 from pyetcd.api.stream_interceptor import StreamInterceptor
 from pyetcd.member.config import TracingConfig
+from pyetcd.member.config_check import TracingUnavailable as TracingUnavailable
 from pyetcd.proto import errors
 
 if TYPE_CHECKING:

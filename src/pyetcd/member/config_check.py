@@ -30,6 +30,10 @@ class ConfigError(Exception):
     """A configuration etcd would refuse; the text is etcd's."""
 
 
+class TracingUnavailable(Exception):
+    """Tracing is enabled but its packages are not installed."""
+
+
 class UnsetAdvertiseClientUrls(ConfigError):
     """Client listen URLs are set but advertise URLs are not. etcd reports this twice."""
 

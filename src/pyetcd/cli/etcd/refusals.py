@@ -10,7 +10,6 @@ from __future__ import annotations
 import errno
 from typing import Final
 
-from pyetcd.api.call_observers import TracingUnavailable
 from pyetcd.api.certificates import BadCertificate
 from pyetcd.api.entrances import Unclaimed
 from pyetcd.archive.errors import ArchiveError
@@ -21,6 +20,7 @@ from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
 from pyetcd.listen import CannotListen
+from pyetcd.member.config_check import TracingUnavailable
 from pyetcd.member.corruption import Inconsistent
 from pyetcd.member.opening import CannotOpen
 from pyetcd.storage.bolt import DatabaseCorrupt, DatabaseError

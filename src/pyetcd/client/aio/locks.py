@@ -12,10 +12,11 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from pyetcd.client import errors, txn
 from pyetcd.client.aio import runtime
+from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import AsyncLease, OnLost, to_callback
 from pyetcd.client.aio.watch import AsyncWatch
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
@@ -24,9 +25,6 @@ from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE
 
-if TYPE_CHECKING:
-    from pyetcd.client.aio.client import AsyncClient
-
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence
 POLL_SECONDS = 0.25  # how often a waiter checks its lease
 
@@ -34,7 +32,7 @@ POLL_SECONDS = 0.25  # how often a waiter checks its lease
 class _Claim(AsyncLease):
     """One attempt to take a lock: a lease, and a key in the queue."""
 
-    def __init__(self, client: AsyncClient, prefix: bytes, ttl: int) -> None:
+    def __init__(self, client: AsyncKeySpace, prefix: bytes, ttl: int) -> None:
         self._client = client
         self._prefix = prefix
         self._watch: AsyncWatch | None = None
@@ -151,7 +149,7 @@ class AsyncLock:
 
     def __init__(
         self,
-        client: AsyncClient,
+        client: AsyncKeySpace,
         name: Data,
         value: Data,
         ttl: int,

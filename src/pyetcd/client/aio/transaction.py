@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from pyetcd.client import errors, txn
+from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.arguments import Data, HasLeaseId, to_bytes, to_key, to_lease_id
 from pyetcd.client.results import KeyValue
-
-if TYPE_CHECKING:
-    from pyetcd.client.aio.client import AsyncClient
 
 
 class SnapshotCompacted(errors.Compacted):
@@ -23,7 +19,7 @@ class AsyncTransaction:
     only if no key that was read has changed since.
     """
 
-    def __init__(self, client: AsyncClient, timeout: float | None) -> None:
+    def __init__(self, client: AsyncKeySpace, timeout: float | None) -> None:
         self._client = client
         self._timeout = timeout
         self._revision = 0

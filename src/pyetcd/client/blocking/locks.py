@@ -13,20 +13,18 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from pyetcd.client import errors, txn
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
 from pyetcd.client.blocking import runtime
+from pyetcd.client.blocking.key_space import KeySpace
 from pyetcd.client.blocking.leases import Lease, OnLost, to_callback
 from pyetcd.client.blocking.watch import Watch
 from pyetcd.client.dialing import Deadline
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE
-
-if TYPE_CHECKING:
-    from pyetcd.client.blocking.client import Client
 
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence
 POLL_SECONDS = 0.25  # how often a waiter checks its lease
@@ -35,7 +33,7 @@ POLL_SECONDS = 0.25  # how often a waiter checks its lease
 class _Claim(Lease):
     """One attempt to take a lock: a lease, and a key in the queue."""
 
-    def __init__(self, client: Client, prefix: bytes, ttl: int) -> None:
+    def __init__(self, client: KeySpace, prefix: bytes, ttl: int) -> None:
         self._client = client
         self._prefix = prefix
         self._watch: Watch | None = None
@@ -152,7 +150,7 @@ class Lock:
 
     def __init__(
         self,
-        client: Client,
+        client: KeySpace,
         name: Data,
         value: Data,
         ttl: int,

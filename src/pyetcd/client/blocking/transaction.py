@@ -3,14 +3,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from pyetcd.client import errors, txn
 from pyetcd.client.arguments import Data, HasLeaseId, to_bytes, to_key, to_lease_id
+from pyetcd.client.blocking.key_space import KeySpace
 from pyetcd.client.results import KeyValue
-
-if TYPE_CHECKING:
-    from pyetcd.client.blocking.client import Client
 
 
 class SnapshotCompacted(errors.Compacted):
@@ -24,7 +20,7 @@ class Transaction:
     only if no key that was read has changed since.
     """
 
-    def __init__(self, client: Client, timeout: float | None) -> None:
+    def __init__(self, client: KeySpace, timeout: float | None) -> None:
         self._client = client
         self._timeout = timeout
         self._revision = 0
