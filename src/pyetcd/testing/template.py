@@ -9,12 +9,13 @@ import sys
 import time
 from typing import NoReturn
 
-# `main` imports these late. The template imports them once for all members.
+# `serve` imports these late. The template imports them once for all members.
 import pyetcd.cli.etcd.data_dir
 import pyetcd.cli.etcd.default_host
 import pyetcd.cli.etcd.run
 import pyetcd.loop  # noqa: F401
-from pyetcd.cli.etcd import main
+from pyetcd.cli.etcd.flags import FlagError, HelpWanted, parse_arguments
+from pyetcd.cli.etcd.process import serve
 from pyetcd.testing.channel import PID, Channel, Launch
 from pyetcd.testing.control import Control
 
@@ -48,4 +49,9 @@ def run_member() -> NoReturn:
     os.environ.clear()
     os.environ.update(launch.environment)
     time.tzset()
-    sys.exit(main(["etcd", *launch.arguments], process=Control(connection, launch.cut_off)))
+    try:
+        settings = parse_arguments(launch.arguments)
+    except (FlagError, HelpWanted) as error:
+        print(error, file=sys.stderr)
+        sys.exit(2)
+    sys.exit(serve(settings, ["etcd", *launch.arguments], os.environ, Control(connection, launch.cut_off)))
