@@ -40,11 +40,10 @@ MAY_IMPORT: dict[str, set[str]] = {
     "forks": {"cluster", "member"},
     "loop": set(),
     "former_names": set(),
-    "cold_dataclass": set(),
     "compiler_hints": set(),
 }
 # Known to everyone but to each other.
-LEAVES = {"version", "logs", "former_names", "cold_dataclass", "compiler_hints"}
+LEAVES = {"version", "logs", "former_names", "compiler_hints"}
 
 
 def room_of(path: Path) -> str:

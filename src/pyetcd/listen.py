@@ -15,11 +15,11 @@ import socket
 import stat
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from pyetcd._native import Server, Tls
 from pyetcd.cluster.urls import Url, join_host_port
-from pyetcd.cold_dataclass import cold_dataclass
 
 BACKLOG: Final = 4096
 PORT_MAX: Final = 65535
@@ -29,7 +29,7 @@ class CannotListen(OSError):
     """An address cannot be bound. The message is Go's."""
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class Entrance:
     """A bound socket and the protocols that it accepts. `tls` is None if it accepts only plain text."""
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import total_ordering
 from typing import NamedTuple
 
 from pyetcd import logs
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.proto import errors
 from pyetcd.version import SERVER_VERSION
 
@@ -23,7 +23,7 @@ _FORM = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:-([0-9A-Za-z.-]*))?(?:\+[
 
 
 @total_ordering
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Version:
     """A semantic version without its build metadata (the part after `+`)."""
 

@@ -8,11 +8,10 @@ and a property named `effective_…` or `…_limit` gives the value to use. `con
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd.cluster.urls import Url, parse_urls
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.member.features import FeatureGates
 
 DEFAULT_NAME: Final = "default"
@@ -37,7 +36,7 @@ NO_URLS: Final[tuple[Url, ...]] = ()
 DEFAULT_FEATURES: Final = FeatureGates()
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class TlsConfig:
     """TLS settings for clients or for peers. File names are kept as given; empty means not set."""
 
@@ -60,7 +59,7 @@ class TlsConfig:
         return not self.cert_file and not self.key_file
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class LogConfig:
     """Where and how lines are logged."""
 
@@ -72,7 +71,7 @@ class LogConfig:
     rotation_json: str = DEFAULT_LOG_ROTATION
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class AuditConfig:
     """Settings of the audit log. An empty path disables it."""
 
@@ -80,7 +79,7 @@ class AuditConfig:
     rotation_json: str = DEFAULT_AUDIT_ROTATION
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ArchiveConfig:
     """Settings of the continuous archive. An empty place disables it."""
 
@@ -93,7 +92,7 @@ class ArchiveConfig:
     source: str = "leader"  # or "follower"
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class DiscoveryConfig:
     """How to find the other first members: through an etcd cluster (`endpoints`, `token`) or DNS (`srv`)."""
 
@@ -114,7 +113,7 @@ class DiscoveryConfig:
     srv_name: str = ""
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class TracingConfig:
     """Distributed tracing (OpenTelemetry)."""
 
@@ -125,7 +124,7 @@ class TracingConfig:
     sampling_rate_per_million: int = 0
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ServerConfig:
     """Settings of one member. URLs are parsed; times are float seconds unless the name says ms."""
 

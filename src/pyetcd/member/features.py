@@ -7,11 +7,10 @@ gates of a stage that are not set by name. Refusals are worded as etcd's (pkg/fe
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.logs.gotext import GoValueError, parse_bool
 
 ALPHA: Final = "ALPHA"
@@ -47,7 +46,7 @@ class FeatureError(ValueError):
     """An unknown feature gate or an invalid value. The text is etcd's."""
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class FeatureGates:
     """The gates of one server. `explicit` holds those set by name or through AllAlpha and AllBeta."""
 

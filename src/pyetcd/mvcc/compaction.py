@@ -29,13 +29,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import timedelta
 from types import TracebackType
 from typing import NamedTuple, TypeVar
 
 from pyetcd import logs
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.hash import Hasher, Hashes, KeyValueHash, any_alive, reborn_keys
@@ -64,7 +63,7 @@ class CompactionConfig(NamedTuple):
     sleep_seconds: float = SLEEP_SECONDS
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class CompactionTimes:
     """Compaction statistics, in seconds. The metrics drain the lists.
 

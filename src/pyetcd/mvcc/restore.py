@@ -14,9 +14,9 @@ may have removed a tombstone that was the last revision.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 from pyetcd import logs
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.containers.key_list import in_order
 from pyetcd.containers.shards import Shards, part_of
 from pyetcd.mvcc.answer import Job
@@ -42,7 +42,7 @@ CHUNK = 1000  # records between two yields: about 2 ms
 _log = logs.get("mvcc")
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Restored:
     """The state read from a database. `scheduled` is the revision of an unfinished compaction, or 0."""
 

@@ -6,9 +6,8 @@ number of changes together, through a joint configuration if necessary. Internal
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import IntEnum
-
-from pyetcd.cold_dataclass import cold_dataclass
 
 
 class ConfChangeType(IntEnum):
@@ -27,7 +26,7 @@ class Transition(IntEnum):
     ConfChangeTransitionJointExplicit = 2
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ConfChangeSingle:
     """One change. Node 0 means "nothing": etcd blanks the ID of a change it rejected at apply."""
 
@@ -35,7 +34,7 @@ class ConfChangeSingle:
     node_id: int
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ConfChangeV2:
     """A change of any number of members."""
 
@@ -59,7 +58,7 @@ class ConfChangeV2:
         return self.transition is not Transition.ConfChangeTransitionJointExplicit
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ConfChange:
     """A single change. etcd uses `id` to find the waiting request; raft ignores it."""
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.raft.logger import Logger, SilentLogger
 from pyetcd.raft.storage import Storage
 from pyetcd.raft.types import APPEND_THREAD, APPLY_THREAD, NO_LIMIT, NONE
@@ -29,7 +28,7 @@ class ReadOnlyOption(Enum):
     LEASE = "lease-based"
 
 
-@cold_dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
     """A node's settings. Times are in ticks, and sizes in bytes of encoded entries unless noted.
 

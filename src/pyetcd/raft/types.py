@@ -17,7 +17,6 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.compiler_hints import mypyc_attr
 
 NONE: Final = 0
@@ -160,7 +159,7 @@ def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:
     return entries
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ConfState:
     """The voters and learners. `voters_outgoing` is set during a joint change."""
 
@@ -183,7 +182,7 @@ class ConfState:
         )
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class SnapshotMetadata:
     """The last entry that a snapshot covers, and the membership at that entry."""
 
@@ -192,7 +191,7 @@ class SnapshotMetadata:
     conf_state: ConfState = field(default_factory=ConfState)
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Snapshot:
     """The application's state after `metadata.index`. Index 0 means that there is no snapshot."""
 

@@ -14,11 +14,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from pyetcd import logs
 from pyetcd._native import crc32c
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.proto.splice import Malformed, fields, varint
 from pyetcd.storage.files import Files, named
 
@@ -33,7 +33,7 @@ class SnapError(Exception):
     """A snapshot file that cannot be read. The message says why, in etcd's words."""
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Snapshot:
     """raftpb.Snapshot. `conf_state` is an encoded raftpb.ConfState."""
 

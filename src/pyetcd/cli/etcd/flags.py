@@ -8,13 +8,12 @@ parsed immediately, so the first mistake on the line is the one reported.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd import logs
 from pyetcd.cli.etcd.flag_table import BY_NAME, FLAGS, Flag, Kind
 from pyetcd.cluster.urls import Url, UrlError, parse_urls
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.logs import quote
 from pyetcd.logs.gotext import (
     GoRangeError,
@@ -60,7 +59,7 @@ class VariableShadowed(Exception):
         self.variable = variable
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class Settings:
     """The parsed values by flag name, the names of the given flags, and the arguments after the flags.
 

@@ -11,10 +11,10 @@ opening, the seal shows that pyetcd wrote this meta page, and which state of the
 from __future__ import annotations
 
 import struct
+from dataclasses import dataclass
 from typing import Final
 
 from pyetcd._native import crc32c, fnv64a
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.bolt import page
 
 MAGIC: Final = 0xED0CDAED
@@ -33,7 +33,7 @@ _SEAL_END = _SEAL_AT + _seal.size + 4
 SIZE = _SEAL_END  # bytes of the page that mean something
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Meta:
     """A meta page. `seal` ties it to the checksum file, and is None if Go wrote it or checksums are off."""
 

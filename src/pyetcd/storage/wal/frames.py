@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from pyetcd._native import crc32c, log_frames
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.proto.splice import SMALL, field_varint, read_varint, varint
 
 METADATA: Final = 1
@@ -73,7 +73,7 @@ class HardState(NamedTuple):
     commit: int = 0
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Marker:
     """A snapshot record, which says that the state machine was saved at this index.
 

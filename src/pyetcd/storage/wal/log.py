@@ -25,7 +25,6 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from pyetcd import logs
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.files import Files, named
 from pyetcd.storage.wal import segments as seg
 from pyetcd.storage.wal.errors import WalLocked
@@ -70,7 +69,7 @@ class LogEntry:
     size: int = field(default=-1, compare=False)  # of its encoding; -1: not known
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class _Cut:
     """A switch to the next segment that is in progress."""
 

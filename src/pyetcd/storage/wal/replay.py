@@ -14,10 +14,10 @@ import gc
 from array import array
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Generic, NamedTuple
 
 from pyetcd import logs
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.errors import WalCorrupt, WalError
 from pyetcd.storage.wal.frames import HardState, Marker, read_state
@@ -38,7 +38,7 @@ class _Span(NamedTuple):
     offsets: array[int]
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class Replay(Generic[E]):
     """The content of a log.
 
@@ -69,7 +69,7 @@ class Replay(Generic[E]):
         raise IndexError(f"no entry {index} in the log")
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class Log(Generic[E]):
     """The content of a log, and the position at which appending continues."""
 

@@ -12,11 +12,11 @@ from __future__ import annotations
 import re
 from array import array
 from collections.abc import Callable
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final, Generic, TypeVar
 
 from pyetcd._native import crc32c
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.proto.splice import MORE, SMALL, varint
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.errors import WalCorrupt
@@ -58,7 +58,7 @@ E = TypeVar("E")
 EntryFactory = Callable[[int, int, int, bytes, int], E]
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class Stop:
     """Where and why reading a segment ended. `damage` is empty at a clean end (zeros or end of file).
 

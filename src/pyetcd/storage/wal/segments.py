@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from pyetcd import logs
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.storage.files import Files, named
 from pyetcd.storage.wal.errors import WalCorrupt, WalError, WalLocked, WalMissing
 
@@ -29,7 +29,7 @@ OF_THE_FILE_SYSTEM = ("lost+found", ".snapshot", ".zfs")  # found at the root of
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 
 
-@cold_dataclass()
+@dataclass(slots=True)
 class Segment:
     """One file of the log, and the descriptor by which we hold its lock (-1: not open)."""
 
