@@ -8,8 +8,8 @@ programs start without them.
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False  # `etcdctl` starts without importing `typing`
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 

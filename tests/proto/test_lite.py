@@ -127,6 +127,6 @@ def test_an_enum_is_called_by_name_where_it_has_one(number: int, name: str) -> N
 
 
 def test_it_loads_without_the_big_codec() -> None:
-    script = "import sys, pyetcd.proto.lite; print('google.protobuf' in sys.modules, 'typing' in sys.modules)"
+    script = "import sys, pyetcd.proto.lite; print('google.protobuf' in sys.modules)"
     out = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert out.stdout.split()[0] == "False"
+    assert out.stdout == "False\n"

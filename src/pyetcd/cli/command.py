@@ -12,12 +12,10 @@ argparse supports little of this, and importing it takes longer than a whole run
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+
 from pyetcd.cli import gotext
 from pyetcd.cli.flag import Flag
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 SUGGESTION_DISTANCE = 2
 

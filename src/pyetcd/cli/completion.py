@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from pyetcd.cli import gotext
-from pyetcd.cli.command import ArgumentError, Command, exactly_one
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyetcd.cli.command import Invocation
+from pyetcd.cli.command import ArgumentError, Command, Invocation, exactly_one
 
 SHELLS = ("bash", "zsh", "fish", "powershell")
 

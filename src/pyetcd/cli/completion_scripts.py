@@ -6,14 +6,11 @@ and flag choices. For any other word the shell offers file names.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+
 from pyetcd.cli.command import Command
 from pyetcd.cli.completion import SHELLS
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from pyetcd.cli.flag import Flag
+from pyetcd.cli.flag import Flag
 
 
 def script(root: Command, shell: str) -> str:

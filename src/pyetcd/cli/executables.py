@@ -1,6 +1,6 @@
 """The entry points of `etcd`, `etcdctl` and `etcdutl`.
 
-Before importing anything else, they make the process behave like the Go program that callers expect:
+Before they import a program, they make the process behave like the Go program that callers expect:
 
 * `PYTHONPATH` is ignored, because it is meant for other programs.
 * Arguments, file names and output are UTF-8 in any locale.
@@ -12,21 +12,14 @@ Before importing anything else, they make the process behave like the Go program
 
 The tarball's launcher (`packaging/launcher/launcher.c`) covers the environment, the streams and the name
 before Python starts, and holds signals back until their actions are set here.
-
-Scripts call `etcdctl` in loops, so import only modules that are already loaded or very cheap.
 """
 
 from __future__ import annotations
 
 import os
+import signal
 import sys
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    import signal
-    from collections.abc import Callable
-else:
-    import _signal as signal  # `signal` imports `enum` and eight more modules
+from collections.abc import Callable
 
 UNNOTICED = (
     signal.SIGUSR1,

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from pyetcd.cli import gotext
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import TypeAlias
-
-    FlagValue: TypeAlias = "str | bool | int | list[str]"
+FlagValue = str | bool | int | list[str]
 
 SECOND_NS = 1_000_000_000
 

@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable, Sequence
 from importlib import import_module
 
 from pyetcd.cli import command
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.logs.gotext import os_error
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 
 def later(package: str, module: str, function: str) -> Callable[[command.Invocation], None]:

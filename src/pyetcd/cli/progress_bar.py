@@ -9,12 +9,9 @@ from __future__ import annotations
 import os
 import sys
 import time
+from typing import TextIO
 
 from pyetcd.cli import gotext
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import TextIO
 
 EVERY_SECONDS = 0.2
 BAR_WIDTH_MAX = 40

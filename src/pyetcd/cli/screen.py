@@ -8,13 +8,9 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections.abc import Sequence
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import TypeAlias
-
-    Line: TypeAlias = "tuple[str, str]"  # style and text
+Line = tuple[str, str]  # style and text
 
 PLAIN, STRONG, TITLE, BAD = "plain", "strong", "title", "bad"
 

@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 
-from pyetcd.cli.command import Command, UnknownCommand, resolve
+from pyetcd.cli.command import Command, Invocation, UnknownCommand, resolve
 from pyetcd.cli.flag import Flag
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyetcd.cli.command import Invocation
 
 NAME_WIDTH_MIN = 11
 _KIND_NAMES = {

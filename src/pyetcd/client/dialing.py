@@ -1,17 +1,11 @@
-"""Deadlines, TLS settings and channels, for the client and for etcdctl.
-
-etcdctl loads this module on every run, so it does not import `typing`.
-"""
+"""Deadlines, TLS settings and channels, for the client and for etcdctl."""
 
 from __future__ import annotations
 
 import time
 
 from pyetcd._native import Channel
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cluster.endpoints import Target
+from pyetcd.cluster.endpoints import Target
 
 # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
 AROUND_TOKEN = "\ufeff\udcff\udcfe \t\r\n"

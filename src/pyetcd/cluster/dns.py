@@ -11,12 +11,9 @@ from __future__ import annotations
 import random
 import socket
 import struct
+from typing import Final
 
 from pyetcd.logs.gotext import os_error
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Final
 
 RESOLV_CONF: Final = "/etc/resolv.conf"
 PORT: Final = 53

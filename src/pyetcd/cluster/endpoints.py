@@ -6,9 +6,7 @@ out. `Target.problem` holds the message that Go's dialler would give.
 
 from __future__ import annotations
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Final
+from typing import Final
 
 TLS_NEVER: Final = "never"
 TLS_ALWAYS: Final = "always"

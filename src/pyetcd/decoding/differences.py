@@ -9,18 +9,14 @@ A comparison takes bounded time. If too many lines differ, all old lines are sho
 from __future__ import annotations
 
 import json
+from collections.abc import Callable, Iterator, Sequence
 from difflib import SequenceMatcher
 from itertools import islice
 
 from pyetcd.logs import gotext
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from typing import TypeAlias
-
-    Form: TypeAlias = "Callable[[bytes], list[str] | None]"  # None: the value has no such form
-    Forms: TypeAlias = "Sequence[Form]"
+Form = Callable[[bytes], list[str] | None]  # None: the value has no such form
+Forms = Sequence[Form]
 
 CONTEXT = 3  # unchanged lines around a difference
 COMPARED_LINES_MAX = 2000  # on either side

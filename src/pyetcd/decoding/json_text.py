@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from binascii import b2a_base64
+from collections.abc import Mapping, Sequence
+from typing import TypeAlias
 
 from pyetcd.logs.gotext import json_string
 from pyetcd.proto.lite import Message, fields
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from typing import TypeAlias
-
-    Json: TypeAlias = "bool | int | str | bytes | Message | Mapping[str, Json] | Sequence[Json] | None"
+Json: TypeAlias = "bool | int | str | bytes | Message | Mapping[str, Json] | Sequence[Json] | None"
 
 
 class Number(str):

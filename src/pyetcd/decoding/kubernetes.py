@@ -18,19 +18,13 @@ from __future__ import annotations
 import json
 import struct
 import time
+from collections.abc import Callable
 
-from pyetcd.decoding.json_text import Number
+from pyetcd.decoding.json_text import Json, Number
 from pyetcd.decoding.kubernetes_tables import KINDS, MESSAGES
 from pyetcd.proto.lite import BYTES, FIXED32, FIXED64, VARINT, Malformed, scan, signed
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import TypeAlias
-
-    from pyetcd.decoding.json_text import Json
-
-    Object: TypeAlias = "dict[str, Json]"
+Object = dict[str, Json]
 
 ENVELOPE = b"k8s\0"
 ENCRYPTED = b"k8s:enc:"

@@ -11,12 +11,8 @@ from binascii import b2a_base64
 
 import yaml
 
-from pyetcd.decoding.json_text import Number, as_object
+from pyetcd.decoding.json_text import Json, Number, as_object
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.decoding.json_text import Json
 
 NUMBER_BEGINS = tuple("0123456789+-.")
 TRUTHS = ("y", "Y", "n", "N")  # booleans in YAML 1.1; PyYAML quotes the longer ones itself

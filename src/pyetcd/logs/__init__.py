@@ -15,9 +15,10 @@ Rules:
 * Values are rendered as in Go: a `timedelta` as `1m30s`, bytes as text, an exception as its message.
 * Callers must not pass secrets, because nothing here can detect them.
 
-The implementation is in `lines`, which is imported on first use. Its imports take 30 ms, more than a whole
-run of etcdctl may take, and etcdctl needs only `gotext` from this package.
+The implementation is in `lines`, which is imported on first use, because etcdctl needs only `gotext`.
 """
+
+from typing import TYPE_CHECKING
 
 from pyetcd.logs.gotext import duration, duration_ns, quote
 
@@ -44,7 +45,6 @@ __all__ = [
     "stopwatch",
 ]
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyetcd.logs.lines import (
         DEBUG,

@@ -2,7 +2,7 @@
 
 etcd's flags, log fields, errors and metrics use Go's text forms, and users' scripts parse them: `1h0m0s`,
 `strconv.ParseUint: parsing "x": invalid syntax`, `"a\\n"`. The server and the client programs share this
-implementation. It imports nothing, not even `re` or `typing`, because etcdctl loads it on every run.
+implementation.
 
 Text may contain any bytes. Those that are not UTF-8 are represented as surrogates, as in `sys.argv`.
 """

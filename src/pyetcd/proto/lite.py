@@ -9,16 +9,14 @@ Only proto3 is supported. An unset field reads as zero or as an empty message, a
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from typing import TypeAlias
+
 from pyetcd.proto.lite_tables import ENUMS, MESSAGES
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from typing import TypeAlias
-
-    Scalar: TypeAlias = "int | bytes | str | Message"
-    Items: TypeAlias = "list[int] | list[bytes] | list[str] | list[Message]"
-    Value: TypeAlias = "Scalar | Items"
+Scalar: TypeAlias = "int | bytes | str | Message"
+Items: TypeAlias = "list[int] | list[bytes] | list[str] | list[Message]"
+Value: TypeAlias = "Scalar | Items"
 
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5  # wire types
 

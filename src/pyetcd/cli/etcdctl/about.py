@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.tree import help_of
 from pyetcd.cli.usage import explain, flags_text
 from pyetcd.version import API_VERSION, SERVER_VERSION
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 
 def version(call: Invocation) -> None:

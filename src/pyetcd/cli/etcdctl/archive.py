@@ -5,18 +5,15 @@ from __future__ import annotations
 import json
 import sys
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import Client
 from pyetcd.cli.etcdctl.maintenance import asked_endpoints, settings_of
 from pyetcd.cli.etcdctl.output import emit
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.table import table
 from pyetcd.cluster.endpoints import Target
 from pyetcd.explore.metrics import Unknown, fetch
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.settings import Settings
 
 OFF: dict[str, object] = {"state": "off"}
 DETAILS = {

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import CallError
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 ROOT = "root"
 NO_ROOT_ROLE = "etcdserver: root user does not have root role"

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import line
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.load import Tally
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.session import raw
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, INVALID_INPUT, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.load import Tally
-    from pyetcd.cli.etcdctl.settings import Settings
 
 COMPACT = "/etcdserverpb.KV/Compact"
 DEFRAGMENT = "/etcdserverpb.Maintenance/Defragment"

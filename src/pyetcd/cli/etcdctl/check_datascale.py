@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.check import compact, defragment, delete_all, load_of, refuse_if_used, tell_errors
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.load import Crew, Work
 from pyetcd.cli.etcdctl.output import emit, flush
-from pyetcd.cli.etcdctl.settings import Settings
+from pyetcd.cli.etcdctl.settings import Settings, Tls
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
 from pyetcd.explore.metrics import Unknown, fetch
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.settings import Tls
 
 # The number of keys and of clients for each load.
 LOADS = {"s": (10_000, 50), "m": (100_000, 200), "l": (1_000_000, 500), "xl": (3_000_000, 1000)}

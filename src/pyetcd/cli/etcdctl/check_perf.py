@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import time
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.check import (
     CLEANING_SECONDS,
     compact,
@@ -21,10 +22,6 @@ from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.progress_bar import ProgressBar
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 LOADS = {"s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)}  # writes a second, clients
 DURATION_SECONDS = 60

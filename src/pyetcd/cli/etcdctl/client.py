@@ -13,19 +13,15 @@ from __future__ import annotations
 
 import os
 
-from pyetcd._native import Channel, RpcError
+from pyetcd._native import Channel, ClientStream, RpcError
 from pyetcd.cli.etcdctl import notes
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
 from pyetcd.client.dialing import Deadline as Deadline
 from pyetcd.client.dialing import open_channel
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto import lite, retries
 from pyetcd.proto.retries import INTERNAL, UNAVAILABLE
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd._native import ClientStream
-    from pyetcd.cli.etcdctl.settings import Settings
 
 LONGEST_DIAL_SECONDS = 20.0
 REDIAL_SECONDS = (0.05, 1.0)  # the first pause after no endpoint could be reached, and the longest

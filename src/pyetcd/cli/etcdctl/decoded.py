@@ -6,23 +6,18 @@ yaml`, the object replaces the base64 value. A value that is not an object stays
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from pyetcd.cli import gotext
-from pyetcd.cli.etcdctl.output import emit
+from pyetcd.cli.etcdctl.output import Printer, emit
 from pyetcd.cli.etcdctl.output_json import JsonPrinter
 from pyetcd.cli.etcdctl.output_simple import SimplePrinter, hex_bytes
 from pyetcd.cli.exits import BAD_FEATURE, Exit
 from pyetcd.decoding import kubernetes
-from pyetcd.decoding.json_text import as_object
+from pyetcd.decoding.json_text import Json, as_object
+from pyetcd.proto.lite import Message
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyetcd.cli.etcdctl.output import Printer
-    from pyetcd.decoding.json_text import Json
-    from pyetcd.proto.lite import Message
-
-    Show = Callable[[Message], None]  # prints a RangeResponse
+Show = Callable[[Message], None]  # prints a RangeResponse
 
 
 def shows(decoding: str, printer: Printer) -> Show:

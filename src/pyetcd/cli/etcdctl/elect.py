@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import line
-from pyetcd.cli.etcdctl.client import CallError
+from pyetcd.cli.etcdctl.client import CallError, Client
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.keeper import HeldLease
 from pyetcd.cli.etcdctl.output import flush
@@ -12,11 +13,6 @@ from pyetcd.cli.etcdctl.watcher import Watcher
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.client import Client
 
 SESSION_TTL_SECONDS = 60
 LOST = "elect: observer lost"

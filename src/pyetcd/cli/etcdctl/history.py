@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.etcdctl.output import emit
+from collections.abc import Callable
+
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.output import Printer, emit
 from pyetcd.cli.etcdctl.output_json import JsonPrinter
 from pyetcd.cli.etcdctl.output_simple import SimplePrinter, lease_id
-from pyetcd.cli.etcdctl.session import typed_client
+from pyetcd.cli.etcdctl.session import Session, typed_client
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.client.errors import EtcdError
 from pyetcd.client.results import KeyValue
 from pyetcd.decoding import differences
-from pyetcd.decoding.json_text import as_object
+from pyetcd.decoding.json_text import Json, as_object
 from pyetcd.explore.past import Past, Revision
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.output import Printer
-    from pyetcd.cli.etcdctl.session import Session
-    from pyetcd.decoding.json_text import Json
 
 GOES_WITH = frozenset({"history", "decode", "consistency"})
 _CHANGES = {"create": "created", "put": "put", "delete": "deleted"}

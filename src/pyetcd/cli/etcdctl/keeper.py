@@ -6,19 +6,14 @@ lease.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from threading import Event, Thread
 
-from pyetcd._native import RpcError
+from pyetcd._native import ClientStream, RpcError
 from pyetcd.cli.etcdctl.client import CallError, Deadline
+from pyetcd.cli.etcdctl.session import Session
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyetcd._native import ClientStream
-    from pyetcd.cli.etcdctl.session import Session
 
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 GRANT = "/etcdserverpb.Lease/LeaseGrant"

@@ -7,19 +7,15 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Callable
 
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.session import Session, hex_id, raw
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyetcd.cli.command import Invocation
 
 SORT_ORDERS = {"": 0, "ASCEND": 1, "DESCEND": 2}
 SORT_TARGETS = {"": 0, "KEY": 0, "VERSION": 1, "CREATE": 2, "MODIFY": 3, "VALUE": 4}

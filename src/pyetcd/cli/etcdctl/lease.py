@@ -9,16 +9,13 @@ import time
 
 from pyetcd._native import RpcError
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import CallError, Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session, hex_id
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import may_reopen
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 NO_SUCH_LEASE = "etcdserver: requested lease not found"
 

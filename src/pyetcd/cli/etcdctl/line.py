@@ -7,14 +7,10 @@ same keys and protocol, so they can share locks and elections with etcdctl.
 
 from __future__ import annotations
 
-from pyetcd.cli.etcdctl.client import Deadline
+from pyetcd.cli.etcdctl.client import Client, Deadline
 from pyetcd.cli.etcdctl.watcher import Watcher
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.etcdctl.client import Client
 
 RANGE = "/etcdserverpb.KV/Range"
 TXN = "/etcdserverpb.KV/Txn"

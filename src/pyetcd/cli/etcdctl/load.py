@@ -11,23 +11,19 @@ import os
 import signal
 import time
 from array import array
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
+from multiprocessing.process import BaseProcess
 from random import Random
 from threading import Lock, Thread
 
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.session import raw
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from multiprocessing.process import BaseProcess
-
-    from pyetcd.cli.etcdctl.settings import Settings
 
 PUT = "/etcdserverpb.KV/Put"
 CLIENTS_PER_PROCESS = 250

@@ -8,19 +8,15 @@ from __future__ import annotations
 
 import os
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import line, notes, programs
-from pyetcd.cli.etcdctl.client import CallError
+from pyetcd.cli.etcdctl.client import CallError, Client
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.keeper import HeldLease
 from pyetcd.cli.etcdctl.output import flush
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.client import Client
 
 SESSION_TTL_SECONDS = 60
 NO_NAME = "lock takes a lock name argument and an optional command to execute"

@@ -10,6 +10,7 @@ import sys
 import time
 
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import Health, emit, flush
 from pyetcd.cli.etcdctl.session import Session, printer_for
@@ -17,10 +18,6 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 GET, DEACTIVATE = 0, 2

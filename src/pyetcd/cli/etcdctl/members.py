@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.kv import serializable
 from pyetcd.cli.etcdctl.output import emit
@@ -10,10 +11,6 @@ from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 MAINTENANCE = "/etcdserverpb.Maintenance"
 

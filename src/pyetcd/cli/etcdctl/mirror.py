@@ -7,8 +7,10 @@ resumes where it stopped. A write with an unknown outcome is not retried and end
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from threading import Event, Thread
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import line
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
@@ -18,12 +20,6 @@ from pyetcd.cli.etcdctl.watcher import COMPACTED, Watcher
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyetcd.cli.command import Invocation
 
 PUT = "/etcdserverpb.KV/Put"
 PAGE = 1000

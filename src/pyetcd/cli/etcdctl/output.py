@@ -9,10 +9,7 @@ from __future__ import annotations
 import sys
 
 from pyetcd.cli.exits import BAD_FEATURE, Exit
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Message
 
 
 def emit(text: str) -> None:

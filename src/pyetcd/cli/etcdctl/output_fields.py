@@ -6,10 +6,7 @@ from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer, emit
 from pyetcd.cli.etcdctl.rows import boolean
 from pyetcd.cli.gotext import quote
 from pyetcd.proto import lite
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Message
 
 PERMISSION = "authpb.Permission.Type"
 

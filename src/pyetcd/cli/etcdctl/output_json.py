@@ -8,13 +8,9 @@ responses into hexadecimal strings.
 from __future__ import annotations
 
 from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer, emit
+from pyetcd.decoding.json_text import Json, as_object, dumps
 from pyetcd.decoding.json_text import Number as Number
-from pyetcd.decoding.json_text import as_object, dumps
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.decoding.json_text import Json
 
 
 def _txn(answer: Message) -> dict[str, Json]:

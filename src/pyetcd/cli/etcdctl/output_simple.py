@@ -8,10 +8,7 @@ from pyetcd.cli.etcdctl import rows
 from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer, emit, emit_bytes
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Message
 
 EVENT_TYPE = "mvccpb.Event.EventType"
 ALARM_TYPE = "etcdserverpb.AlarmType"

@@ -5,10 +5,7 @@ from __future__ import annotations
 from pyetcd.cli.etcdctl import rows
 from pyetcd.cli.etcdctl.output import Health, Printer, emit
 from pyetcd.cli.table import table
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Message
 
 
 class TablePrinter(Printer):

@@ -7,11 +7,8 @@ from __future__ import annotations
 
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.output_json import JsonPrinter
+from pyetcd.decoding.json_text import Json
 from pyetcd.decoding.yaml_text import document
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.decoding.json_text import Json
 
 
 class YamlPrinter(JsonPrinter):

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+
 from pyetcd.cli import gotext
 from pyetcd.cli.exits import ERROR
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 SIGNALED = 255  # Go reports -1 for a program killed by a signal, which is 255 as an exit code
 

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.users import arguments, auth_call
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 PERMISSIONS = {"READ": 0, "WRITE": 1, "READWRITE": 2}
 SMALLEST_KEY = OPEN_END = b"\0"

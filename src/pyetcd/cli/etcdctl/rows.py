@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
+from pyetcd.cli.etcdctl.output import Health
 from pyetcd.cli.gotext import bytes_size
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.etcdctl.output import Health
-    from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Message
 
 MEMBER_HEADER = ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"]
 HEALTH_HEADER = ["endpoint", "health", "took", "error"]

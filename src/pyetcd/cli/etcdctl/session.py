@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.output import Printer
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.proto.lite import Message
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.output import Printer
     from pyetcd.client.blocking.client import Client as TypedClient
     from pyetcd.client.config import Options
-    from pyetcd.proto.lite import Message
 
 
 class Session:

@@ -15,18 +15,15 @@ import sys
 
 from pyetcd._native import ClientTls, plain_pem
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.tree import FORMATS
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, BAD_FEATURE, CANCELED_PROMPT, ERROR, Exit
+from pyetcd.cli.flag import Flag
 from pyetcd.client.dialing import AROUND_TOKEN
 from pyetcd.client.dialing import Tls as Tls
 from pyetcd.logs.gotext import os_error
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.flag import Flag
 
 PREFIX = "ETCDCTL_"
 VERBATIM = ("ETCDCTL_USER", "ETCDCTL_PASSWORD", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")

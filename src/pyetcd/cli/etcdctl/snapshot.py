@@ -11,6 +11,7 @@ import os
 import time
 
 from pyetcd.cli import gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import emit
@@ -19,10 +20,6 @@ from pyetcd.cli.etcdctl.streams import messages
 from pyetcd.cli.exits import BAD_ARGS, INTERRUPTED, Exit
 from pyetcd.logs.gotext import os_error
 from pyetcd.proto import lite
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 SECTOR_BYTES = 512  # a database's size is a multiple of this, so an appended hash shows in the length

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from pyetcd._native import RpcError
-from pyetcd.cli.etcdctl.client import DEADLINE_EXCEEDED, NOT_CONNECTED, REDIAL_SECONDS, CallError
+from pyetcd.cli.etcdctl.client import (
+    DEADLINE_EXCEEDED,
+    NOT_CONNECTED,
+    REDIAL_SECONDS,
+    CallError,
+    Client,
+    Deadline,
+)
+from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.proto import lite
 from pyetcd.proto.retries import TOO_LATE, UNAVAILABLE
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyetcd.cli.etcdctl.client import Client, Deadline
-    from pyetcd.cli.etcdctl.session import Session
 
 
 def receive_all(

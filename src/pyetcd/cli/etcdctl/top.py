@@ -6,19 +6,16 @@ import os
 import sys
 import time
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import Deadline
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.maintenance import asked_endpoints, settings_of
 from pyetcd.cli.etcdctl.output import emit
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.etcdctl.top_samples import Asker, ChangeWatch, Worker
 from pyetcd.cli.etcdctl.top_view import View
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.screen import NoScreen, Screen
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.etcdctl.settings import Settings
 
 NS = 1e-9
 INTERVAL_MIN = 0.1

@@ -16,14 +16,11 @@ from threading import Event, Thread
 
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.hot_prefixes import HotPrefixes
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.etcdctl.watcher import Watcher
 from pyetcd.cli.exits import Exit
 from pyetcd.explore.metrics import Rates, counters
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.etcdctl.settings import Settings
 
 PERMISSION_DENIED = "etcdserver: permission denied"
 ALL_KEYS = b"\0"

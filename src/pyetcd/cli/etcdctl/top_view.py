@@ -5,25 +5,20 @@ This module does no I/O. Unknown values appear as `-`. Untrusted text, such as n
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+
 from pyetcd.cli import gotext
+from pyetcd.cli.etcdctl.top_samples import Seen
 from pyetcd.cli.gotext import bytes_size
-from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE
+from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
 from pyetcd.cluster.endpoints import Target
 from pyetcd.explore.metrics import PUTS, READS
 from pyetcd.explore.overview import role_of
+from pyetcd.proto.lite import Message
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-    from typing import TypeAlias
-
-    from pyetcd.cli.etcdctl.top_samples import Seen
-    from pyetcd.cli.screen import Line
-    from pyetcd.proto.lite import Message
-
-    Cells: TypeAlias = "dict[str, str]"  # by the title of their column
-    Hottest: TypeAlias = "tuple[list[tuple[bytes, float]], float]"  # changes per second: by prefix, in total
+Cells = dict[str, str]  # by the title of their column
+Hottest = tuple[list[tuple[bytes, float]], float]  # changes per second: by prefix, in total
 
 UNKNOWN = "-"
 GAP = "  "

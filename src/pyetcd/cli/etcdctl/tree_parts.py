@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+
 from pyetcd.cli import program
-from pyetcd.cli.command import Command
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from pyetcd.cli.command import Invocation
-    from pyetcd.cli.flag import Flag
+from pyetcd.cli.command import Command, Invocation
+from pyetcd.cli.flag import Flag
 
 
 def later(module: str, function: str) -> Callable[[Invocation], None]:

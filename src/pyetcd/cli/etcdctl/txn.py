@@ -9,8 +9,10 @@ They are reported where the input shows them.
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable, Iterator
 
 from pyetcd.cli import command, gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import kv, words
 from pyetcd.cli.etcdctl.client import Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
@@ -20,12 +22,6 @@ from pyetcd.cli.etcdctl.tree import del_command, get_command, put_command
 from pyetcd.cli.exits import BAD_ARGS, INVALID_INPUT, Exit
 from pyetcd.cli.usage import usage_text
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from pyetcd.cli.command import Invocation
 
 LAYOUT = "comparisons, success requests and failure requests each end with exactly one empty line"
 RESULTS = {"=": 0, ">": 1, "<": 2, "!=": 3}

@@ -5,16 +5,13 @@ They wait for a server as long as it takes, whatever `--command-timeout` says, a
 
 from __future__ import annotations
 
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.client import Deadline
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.etcdctl.settings import ask_password, read_password
 from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cli.command import Invocation
 
 
 def auth_call(session: Session, method: str, request: Message, *, reads: bool = False) -> Message:

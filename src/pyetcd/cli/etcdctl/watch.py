@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Iterator
 
 from pyetcd.cli import command, gotext
+from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import programs
 from pyetcd.cli.etcdctl.output import WatchAnswer, emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
@@ -17,12 +19,6 @@ from pyetcd.cli.exits import BAD_ARGS, ERROR, INTERRUPTED, INVALID_INPUT, Exit
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyetcd.cli.command import Invocation
 
 BAD_NUMBER = "bad number of arguments"
 CONFLICT = "bad number of arguments (found conflicting environment key)"

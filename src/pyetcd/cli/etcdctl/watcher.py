@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 
-from pyetcd._native import RpcError
-from pyetcd.cli.etcdctl.client import CallError, Deadline
+from pyetcd._native import ClientStream, RpcError
+from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import WatchAnswer
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import UNAVAILABLE, may_reopen
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyetcd._native import ClientStream
-    from pyetcd.cli.etcdctl.client import Client
 
 WATCH = "/etcdserverpb.Watch/Watch"
 NO_LEADER = "etcdserver: no leader"
