@@ -9,7 +9,7 @@ ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 PYTHON := $(shell find src/pyetcd -name '*.py')
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
-BYTECODE = $(PY) -m compileall -q src/pyetcd && $(PY) -Ic 'from pyetcd.cli.fast_start import write_cache; write_cache()'
+BYTECODE = $(PY) -m compileall -q src/pyetcd
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
 .PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-coverage simulate-proof mutate lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean

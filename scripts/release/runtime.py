@@ -51,7 +51,6 @@ def assemble(runtime: Path, packages: Path, sources: Path, crate: Path) -> list[
     copy(TOOLCHAIN / "lib" / interpreter, runtime / "lib" / "libpython.so")
     libraries = _add_libraries(runtime / "lib")
     _trust_system_roots(runtime / "lib" / "libcrypto.so.3")
-    _write_start_cache(modules)
     return [interpreter, *libraries]
 
 
@@ -67,13 +66,6 @@ def _to_bytecode(modules: Path) -> None:
             invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH,
         )
         source.unlink()
-
-
-def _write_start_cache(modules: Path) -> None:
-    program = (
-        "import sys; sys.path[:] = sys.argv[1:]; from pyetcd.cli.fast_start import write_cache; write_cache()"
-    )
-    run(sys.executable, "-BSsPc", program, modules, modules / "lib-dynload", PYTHONHASHSEED="0")
 
 
 def _add_libraries(lib: Path) -> list[str]:

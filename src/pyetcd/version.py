@@ -1,7 +1,4 @@
-"""The etcd versions that this server reports, and the platform that it runs on.
-
-The `platform` module is not used, because importing it adds 2% to the start time.
-"""
+"""The etcd versions that this server reports, and the platform that it runs on."""
 
 import os
 import sys

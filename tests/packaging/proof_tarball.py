@@ -76,8 +76,6 @@ def test_a_configuration_file_certificates_and_passwords_need_nothing_more(bare:
 
 def test_every_module_loads_and_the_hot_ones_are_compiled(bare: Machine) -> None:
     assert bare.run("python3", "-c", IMPORT_ALL).endswith(".so")
-    uses_cache = "from pyetcd.cli import fast_start, start_cache; print(start_cache.use(fast_start.CACHE))"
-    assert bare.run("python3", "-c", uses_cache) == "True"
     assert "/usr/share/zoneinfo" in bare.run("python3", "-c", "import zoneinfo; print(zoneinfo.TZPATH)")
     assert f"(pyetcd {project.VERSION})" in bare.run("etcd", "--version")
 

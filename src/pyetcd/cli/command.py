@@ -7,7 +7,7 @@ Scripts depend on these rules:
 * A subcommand may be shortened to any unique prefix.
 * Errors use cobra's wording.
 
-argparse supports little of this, and importing it takes longer than a whole run may take.
+argparse supports little of this.
 """
 
 from __future__ import annotations

@@ -37,9 +37,6 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 def etcd() -> int:
     prepare("etcd")
-    from pyetcd.cli import fast_start
-
-    fast_start.prepare()
     from pyetcd.cli.etcd import main
 
     return main()

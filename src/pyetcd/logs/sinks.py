@@ -14,8 +14,8 @@ from __future__ import annotations
 import os
 import select
 import stat
-from _thread import RLock
 from collections.abc import Callable
+from threading import RLock
 from typing import Final
 
 from pyetcd.logs.thread import Sink as Sink

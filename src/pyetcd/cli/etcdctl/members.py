@@ -10,6 +10,7 @@ from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.cluster.urls import UrlError, parse_urls
 from pyetcd.proto.lite import Message
 
 MAINTENANCE = "/etcdserverpb.Maintenance"
@@ -141,19 +142,7 @@ def _peer_urls(call: Invocation) -> list[str]:
 
 def _check_urls(urls: list[str]) -> None:
     """Raise Exit if clientv3 would refuse to send these URLs."""
-    if all(_is_plain(url) for url in urls):
-        return  # importing the full parser takes as long as the whole command
-    from pyetcd.cluster.urls import UrlError, parse_urls
-
     try:
         parse_urls(urls)
     except UrlError as error:
         raise Exit(ERROR, str(error)) from None
-
-
-def _is_plain(url: str) -> bool:
-    """Return whether the URL is plainly valid: `http(s)://name:port` with a simple ASCII host name."""
-    scheme, _, host_port = url.partition("://")
-    host, _, port = host_port.rpartition(":")
-    word = host.replace(".", "").replace("-", "")
-    return scheme in ("http", "https") and url.isascii() and word.isalnum() and port.isdigit()
