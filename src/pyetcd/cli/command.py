@@ -7,17 +7,15 @@ Scripts depend on these rules:
 * A subcommand may be shortened to any unique prefix.
 * Errors use cobra's wording.
 
-argparse supports little of this, and importing it takes longer than a whole run may take.
+argparse supports little of this.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+
 from pyetcd.cli import gotext
 from pyetcd.cli.flag import Flag
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 SUGGESTION_DISTANCE = 2
 
