@@ -22,7 +22,7 @@ from bench.large import expire, large, watcher_memory
 from bench.load import LoadFailed
 from bench.machine import describe
 from bench.programs import REPOSITORY, NotBuilt, build
-from bench.report import FULL_KEYS, as_json, as_markdown
+from bench.report import as_json, as_markdown
 from bench.results import Run
 from bench.rounds import Settings, progress, repeated
 from bench.servers import ServerFailed
@@ -126,7 +126,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--only", type=_names, default=NAMES, metavar="NAME,…", help=choices)
     parser.add_argument("--rounds", type=int, default=5, help="rounds of each server (default 5)")
     parser.add_argument("--seconds", type=float, default=3.0, help="of one round (default 3)")
-    parser.add_argument("--keys", type=int, default=FULL_KEYS, help="of the large data set (default 1000000)")
+    parser.add_argument("--keys", type=int, default=1_000_000, help="of the large data set (default 1000000)")
     results = REPOSITORY / "bench" / "results"
     parser.add_argument("--out", type=Path, default=results, help="directory (default bench/results)")
     parser.add_argument("--name", default="current", help="of the result files (default current)")

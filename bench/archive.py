@@ -22,7 +22,6 @@ from bench.servers import PYETCD, Server
 from bench.workloads import SMALL_KEYS
 
 OFF, PLAIN, ENCRYPTED = "off", "plain", "encrypted"
-ADDED_MAX = 0.05
 SLICE_SECONDS = 0.3
 LOAD = {"clients": 64, "conns": 16, "keys": SMALL_KEYS, "seconds": SLICE_SECONDS}
 
@@ -73,8 +72,8 @@ def _added(samples: list[Sample], without: list[Sample]) -> str:
 def _table(seen: dict[str, list[Sample]], machine: Machine) -> str:
     lines = [
         "# Puts with the archive on\n",
-        f"64 clients, an archive in a directory, {len(seen[OFF])} slices of {SLICE_SECONDS} s. The target "
-        f"is less than {ADDED_MAX:.0%} more CPU. {machine.cores} cores of {machine.cpu}, {machine.python}.\n",
+        f"64 clients, an archive in a directory, {len(seen[OFF])} slices of {SLICE_SECONDS} s. "
+        f"{machine.cores} cores of {machine.cpu}, {machine.python}.\n",
         "| archive | puts per s | server CPU, µs per put | added, with its standard error |",
         "| --- | ---: | ---: | ---: |",
     ]

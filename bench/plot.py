@@ -1,4 +1,4 @@
-"""Plots a run: one row per workload, the ratio pyetcd : Go on a logarithmic scale, and targets as ticks.
+"""Plots a run: one row per workload, the ratio pyetcd : Go on a logarithmic scale.
 
 For every metric, a bar to the right of 1 means that pyetcd is better by that factor.
 """
@@ -28,12 +28,11 @@ from bench.workloads import (
     RESTART,
     SLOWEST,
     START,
-    TARGETS,
     THROUGHPUT,
     WORK,
 )
 
-BETTER, WORSE, TARGET = "#2a7f62", "#c0504d", "#222222"
+BETTER, WORSE = "#2a7f62", "#c0504d"
 ROW_INCHES = 0.36
 LIMITS = (0.1, 100.0)
 TICKS = (0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100)
@@ -47,8 +46,8 @@ PANELS = (
     ("Slowest request", (SLOWEST,)),
 )
 
-Row = tuple[str, float, float | None]
-"""Title, how many times better pyetcd is, and where the target lies on that scale."""
+Row = tuple[str, float]
+"""A title, and how many times better pyetcd is."""
 
 
 def advantage(comparison: Comparison, metric: str) -> float:
@@ -61,21 +60,12 @@ def advantage(comparison: Comparison, metric: str) -> float:
 
 def rows(run: Run, metrics: Sequence[str]) -> list[Row]:
     """Return the rows of one panel."""
-    found = []
-    for comparison in run.comparisons:
-        for metric in metrics:
-            if metric in comparison.metrics:
-                tick = target_of(comparison.name, metric)
-                found.append((comparison.title, advantage(comparison, metric), tick))
-    return found
-
-
-def target_of(name: str, metric: str) -> float | None:
-    """Return the factor by which pyetcd should beat Go, or None if there is no such target."""
-    for target in TARGETS:
-        if (target.name, target.metric) == (name, metric) and not target.absolute:
-            return target.bound if target.at_least else 1 / target.bound
-    return None
+    return [
+        (comparison.title, advantage(comparison, metric))
+        for comparison in run.comparisons
+        for metric in metrics
+        if metric in comparison.metrics
+    ]
 
 
 def draw(run: Run, path: Path) -> None:
@@ -87,8 +77,7 @@ def draw(run: Run, path: Path) -> None:
     for (title, found), (axis,) in zip(panels, axes, strict=True):
         _panel(axis, title, found)
     figure.suptitle(
-        f"pyetcd beside etcd {run.versions['etcd']}: "
-        "how many times better (right of 1) or worse; black: target\n"
+        f"pyetcd beside etcd {run.versions['etcd']}: how many times better (right of 1) or worse\n"
         f"{run.machine.cpu}, {run.machine.cores} cores, {run.machine.python}, {run.when}",
         fontsize=11,
     )
@@ -101,7 +90,7 @@ def _panel(axis: Axes, title: str, found: Sequence[Row]) -> None:
     axis.set_xlim(*LIMITS)
     axis.set_ylim(len(found) - 0.4, -0.6)
     axis.axvline(1, color="#888888", linewidth=1)
-    for place, (_, value, tick) in enumerate(found):
+    for place, (_, value) in enumerate(found):
         shown = min(max(value, LIMITS[0]), LIMITS[1])
         better = value >= 1
         axis.barh(place, shown - 1, left=1, height=0.62, color=BETTER if better else WORSE)
@@ -116,9 +105,7 @@ def _panel(axis: Axes, title: str, found: Sequence[Row]) -> None:
             bbox={"facecolor": "white", "edgecolor": "none", "pad": 1},
             zorder=4,
         )
-        if tick is not None:
-            axis.plot([tick, tick], [place - 0.42, place + 0.42], color=TARGET, linewidth=2)
-    axis.set_yticks(range(len(found)), [name for name, _, _ in found], fontsize=8)
+    axis.set_yticks(range(len(found)), [name for name, _ in found], fontsize=8)
     axis.set_xticks(TICKS, [f"{tick:g}" for tick in TICKS])
     axis.minorticks_off()
     axis.tick_params(axis="x", labelsize=8)

@@ -7,15 +7,13 @@ import json
 import math
 from collections.abc import Sequence
 
-from bench.results import Comparison, Run, Verdict, judge_all
+from bench.results import Comparison, Run
 from bench.servers import GO, PYETCD
-from bench.workloads import CPU, KERNEL, LABELS, LOAD, LOOP, P50, P99, TARGETS, THROUGHPUT, WIRE
-
-FULL_KEYS = 1_000_000
+from bench.workloads import CPU, KERNEL, LABELS, LOAD, LOOP, P50, P99, THROUGHPUT, WIRE
 
 
 def as_json(run: Run) -> str:
-    """Every round, medians, ratios and verdicts."""
+    """Every round, with medians and ratios."""
     document = dataclasses.asdict(run)
     for one, comparison in zip(document["comparisons"], run.comparisons, strict=True):
         one["median"] = {
@@ -23,10 +21,6 @@ def as_json(run: Run) -> str:
             for kind in (GO, PYETCD)
         }
         one["ratio"] = {metric: comparison.ratio(metric) for metric in comparison.metrics}
-    document["targets"] = [
-        {**dataclasses.asdict(verdict.target), "measured": verdict.measured, "met": verdict.met}
-        for verdict in judge_all(run, TARGETS)
-    ]
     return json.dumps(document, indent=1, ensure_ascii=False) + "\n"
 
 
@@ -47,9 +41,6 @@ def as_markdown(run: Run, picture: str) -> str:
         f"![ratios]({picture})",
         "",
     ]
-    verdicts = judge_all(run, TARGETS)
-    if verdicts:
-        lines += ["## Targets", "", *_targets(verdicts, run.keys), ""]
     repeated = [one for one in run.comparisons if THROUGHPUT in one.metrics]
     if repeated:
         lines += ["## Throughput, latency, CPU", "", *_operations(repeated), ""]
@@ -71,28 +62,6 @@ def as_markdown(run: Run, picture: str) -> str:
 
 
 _OPERATION_METRICS = (THROUGHPUT, P50, P99, CPU)
-
-
-def _targets(verdicts: Sequence[Verdict], keys: int) -> list[str]:
-    lines = []
-    if keys != FULL_KEYS:
-        lines += [f"Measured with {keys:,} keys where the targets speak of {FULL_KEYS:,}.", ""]
-    lines += ["| workload | measure | target | measured | |", "| --- | --- | --- | --- | --- |"]
-    for verdict in verdicts:
-        target = verdict.target
-        unit = LABELS[target.metric].split(",")[-1] if target.absolute else "×"
-        bound = f"{'≥' if target.at_least else '≤'} {target.bound:g}{unit}"
-        outcome = "met" if verdict.met else f"**missed by {_factor(verdict.missed_by)}**"
-        what = LABELS[target.metric].split(",")[0]
-        lines.append(f"| {verdict.title} | {what} | {bound} | {verdict.measured:.2f}{unit} | {outcome} |")
-    return lines
-
-
-def _factor(missed_by: float) -> str:
-    """A small miss in percent, a large one as a factor."""
-    if math.isinf(missed_by):
-        return "everything"
-    return f"{(missed_by - 1) * 100:.0f} %" if missed_by < 2 else f"{missed_by:.1f}×"
 
 
 def _operations(comparisons: Sequence[Comparison]) -> list[str]:

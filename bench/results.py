@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
 from statistics import median
@@ -11,7 +11,7 @@ from bench.load import Sample
 from bench.machine import Machine
 from bench.process import MAIN_THREAD, WIRE_THREAD
 from bench.servers import GO, KINDS, PYETCD
-from bench.workloads import CPU, HIGHER_IS_BETTER, KERNEL, LOAD, LOOP, P50, P99, THROUGHPUT, WIRE, Target
+from bench.workloads import CPU, KERNEL, LOAD, LOOP, P50, P99, THROUGHPUT, WIRE
 
 Figures = dict[str, list[float]]
 """Metric → one value a round."""
@@ -86,44 +86,3 @@ class Run:
     seconds: float
     keys: int
     comparisons: list[Comparison] = field(default_factory=list)
-
-    def find(self, name: str) -> Comparison | None:
-        return next((one for one in self.comparisons if one.name == name), None)
-
-
-@dataclass(frozen=True, slots=True)
-class Verdict:
-    """The outcome for a target. `missed_by` is the shortfall as a factor: 1 or less if it is met."""
-
-    target: Target
-    title: str
-    measured: float
-    missed_by: float
-
-    @property
-    def met(self) -> bool:
-        return self.missed_by <= 1
-
-
-def judge(target: Target, comparison: Comparison) -> Verdict:
-    if target.absolute:
-        measured = comparison.median(PYETCD, target.metric)
-    else:
-        measured = comparison.ratio(target.metric)
-    if target.metric in HIGHER_IS_BETTER:
-        missed_by = target.bound / measured if measured else float("inf")
-    else:
-        missed_by = measured / target.bound
-    return Verdict(target, comparison.title, measured, missed_by)
-
-
-def judge_all(run: Run, targets: Sequence[Target]) -> list[Verdict]:
-    """Verdicts on those targets whose workload was measured."""
-    verdicts = []
-    for target in targets:
-        comparison = run.find(target.name)
-        if comparison is None:
-            continue
-        if target.metric in (comparison.figures[PYETCD] if target.absolute else comparison.metrics):
-            verdicts.append(judge(target, comparison))
-    return verdicts

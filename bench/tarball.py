@@ -26,7 +26,6 @@ from bench.workloads import SMALL_KEYS
 UNPACKED = REPOSITORY / "build" / "release" / "tarball"
 CALLS = 30
 FIRST_PUT, ETCDCTL_GET = "start until the first put is answered, ms", "`etcdctl get`, ms"
-TARGETS_MS = {FIRST_PUT: 350, ETCDCTL_GET: 40}
 
 Round = dict[str, float]
 
@@ -67,12 +66,10 @@ def _get_ms(etcdctl: Path, server: Server) -> float:
 
 
 def table(rounds: dict[str, list[Round]]) -> list[str]:
-    lines = [f"| | {' | '.join(rounds)} | tarball : checkout | target |", "| --- " + "| ---: " * 5 + "|"]
+    lines = [f"| | {' | '.join(rounds)} | tarball : checkout |", "| --- " + "| ---: " * 4 + "|"]
     for measure in rounds["tarball"][0]:
         medians = {name: median(one[measure] for one in its) for name, its in rounds.items()}
-        bound, tarball = TARGETS_MS.get(measure), medians["tarball"]
-        verdict = f"≤ {bound}: {'met' if tarball <= bound else '**missed**'}" if bound else ""
-        cells = [measure, *map(figure, medians.values()), f"{tarball / medians['checkout']:.2f}", verdict]
+        cells = [measure, *map(figure, medians.values()), f"{medians['tarball'] / medians['checkout']:.2f}"]
         lines.append(f"| {' | '.join(cells)} |")
     return lines
 

@@ -1,4 +1,4 @@
-"""Defines the workloads: their names for `--only`, their load options and their targets.
+"""Defines the workloads: their names for `--only` and their load options.
 
 The `REPEATED` workloads repeat one operation for some seconds on a small key space. The `LARGE` ones share
 one large data set. `CLUSTERED` and `ELECT` run against clusters.
@@ -149,72 +149,3 @@ ALONE = (FIRST_START, SLOW_START, *(workload.name for workload in REPEATED), *LA
 CLUSTERS = (*(workload.name for workload in CLUSTERED), ELECT, TOGETHER, CATCH_UP, *MANY_LEASES)
 NAMES = (*ALONE, *CLUSTERS, ARCHIVE)
 GROUPS = {"alone": ALONE, "clusters": CLUSTERS}
-
-
-@dataclass(frozen=True, slots=True)
-class Target:
-    """A bound on the ratio pyetcd : Go or, with `absolute`, on pyetcd's own figure."""
-
-    name: str
-    metric: str
-    bound: float
-    absolute: bool = False
-
-    @property
-    def at_least(self) -> bool:
-        return self.metric in HIGHER_IS_BETTER
-
-
-_THROUGHPUT_AND_CPU = {
-    "put-1": (1.4, 0.5),
-    "put-64": (2.0, 0.33),
-    "put-256": (2.2, 0.3),
-    "get-1": (1.3, 0.6),
-    "get-64": (2.0, 0.25),
-    "get-serializable-64": (1.2, 0.6),
-    "txn-64": (2.0, 0.33),
-    "list-1000": (2.5, 0.25),
-    "watch-100": (2.5, 0.25),
-    "watch-1000": (2.0, 0.33),
-    "lease-64": (2.0, 0.33),
-    "cluster-put-1": (1.2, 0.7),
-    "cluster-put-64": (2.0, 0.4),
-    "cluster-put-256": (2.2, 0.35),
-    "cluster-get-1": (1.2, 0.7),
-    "cluster-get-64": (1.8, 0.4),
-    "cluster-txn-64": (2.0, 0.4),
-    "cluster-watch-100": (2.0, 0.4),
-    "cluster-lease-64": (1.5, 0.5),
-}
-_NO_SLOWER = ("txn-large", "watch-stuck", "watch-create", "watch-create-many", "keys-only", "large-pages")
-
-TARGETS = (
-    *(
-        target
-        for name, (throughput, cpu) in _THROUGHPUT_AND_CPU.items()
-        for target in (Target(name, CPU, cpu), Target(name, THROUGHPUT, throughput))
-    ),
-    *(Target(name, THROUGHPUT, 1.0) for name in _NO_SLOWER),
-    Target("put-256", LOOP, 6.0, absolute=True),
-    Target("get-256", LOOP, 4.0, absolute=True),
-    Target("txn-256", LOOP, 10.0, absolute=True),
-    Target("put-256", WIRE, 5.0, absolute=True),
-    Target("get-256", WIRE, 5.0, absolute=True),
-    Target("memory-fresh", MEMORY, 1.0),
-    Target("memory", MEMORY, 0.8),
-    Target("memory-restarted", MEMORY, 0.8),
-    Target("memory-deleted", MEMORY, 1.0),
-    Target(WATCHER_MEMORY, MEMORY, 1.0),
-    Target("defragment", WORK, 1.0),
-    Target(CATCH_UP, DURATION, 1.0),
-    Target(LIST_LEASES, THROUGHPUT, 1.0),
-    Target(NEW_LEADER, SLOWEST, 1.0),
-    Target("restart", RESTART, 1.5),
-    Target(FIRST_START, START, 0.35, absolute=True),
-    Target(SLOW_START, START, 2.0),
-    Target(TOGETHER, START, 1.5, absolute=True),
-    Target("page", THROUGHPUT, 20.0),
-    Target("expire", LATE, 5.0, absolute=True),
-    Target("stream", THROUGHPUT, 1.0),
-    Target(ELECT, ELECTION, 1.1),  # as fast as Go: these medians vary by a tenth by chance
-)

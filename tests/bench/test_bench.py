@@ -14,21 +14,9 @@ from bench.plot import advantage, draw, rows
 from bench.process import MAIN_THREAD, WIRE_THREAD, busiest, parse_anonymous_bytes, parse_cpu_ticks
 from bench.programs import Programs
 from bench.report import as_json, as_markdown, figure
-from bench.results import Comparison, Run, judge, judge_all
+from bench.results import Comparison, Run
 from bench.servers import GO, PYETCD
-from bench.workloads import (
-    CLUSTERS,
-    CPU,
-    ELECT,
-    ELECTION,
-    LATE,
-    MEMORY,
-    NAMES,
-    P99,
-    TARGETS,
-    THROUGHPUT,
-    Target,
-)
+from bench.workloads import CLUSTERS, CPU, ELECT, ELECTION, MEMORY, P99, THROUGHPUT
 
 MACHINE = Machine("A processor", 2, 4.0, "Linux 6.1", "CPython 3.11.2", "go1.26.1")
 
@@ -91,41 +79,11 @@ def test_only_what_both_servers_were_measured_for_is_compared() -> None:
     comparison = Comparison("memory", "memory")
     comparison.note(GO, MEMORY, 100.0)
     assert comparison.metrics == []
-    assert judge_all(a_run(comparison), TARGETS) == []
 
 
-@pytest.mark.parametrize(
-    ("target", "met", "missed_by"),
-    [
-        (Target("put-64", THROUGHPUT, 2.0), True, 1.0),
-        (Target("put-64", THROUGHPUT, 4.0), False, 2.0),
-        (Target("put-64", CPU, 0.8), True, 0.75),
-        (Target("put-64", CPU, 0.5), False, 1.2),
-    ],
-)
-def test_a_target_is_met_or_missed_by_a_factor(target: Target, met: bool, missed_by: float) -> None:
-    verdict = judge(target, puts())
-    assert verdict.met is met
-    assert verdict.missed_by == pytest.approx(missed_by)
-
-
-def test_an_absolute_target_does_not_look_at_go() -> None:
-    comparison = Comparison("expire", "leases")
-    comparison.note(GO, LATE, 40.0)
-    comparison.note(PYETCD, LATE, 6.0)
-    verdict = judge(Target("expire", LATE, 5.0, absolute=True), comparison)
-    assert verdict.measured == 6.0
-    assert not verdict.met
-
-
-def test_every_target_speaks_of_a_workload_there_is() -> None:
-    assert {target.name for target in TARGETS} <= set(NAMES)
-
-
-def test_the_report_says_what_was_missed_and_by_how_much() -> None:
+def test_the_report_has_the_ratios_the_picture_and_the_machine() -> None:
     text = as_markdown(a_run(puts()), "picture.png")
-    assert "| put, 64 clients | server CPU | ≤ 0.33× | 0.60× | **missed by 82 %** |" in text
-    assert "| put, 64 clients | throughput | ≥ 2× | 2.00× | met |" in text
+    assert "| put, 64 clients | 1,000 | 2,000 | **2.00** |" in text
     assert "(picture.png)" in text
     assert "A processor, 2 cores, 4 GiB" in text
 
@@ -160,19 +118,12 @@ def test_the_report_counts_operations_that_failed() -> None:
     assert "Failed operations in put, 64 clients: Go 0, pyetcd 7." in as_markdown(a_run(comparison), "x.png")
 
 
-def test_a_smaller_data_set_is_told_from_the_one_of_the_targets() -> None:
-    run = a_run(puts())
-    run.keys = 5000
-    assert "Measured with 5,000 keys where the targets speak of 1,000,000." in as_markdown(run, "x.png")
-
-
-def test_the_json_holds_rounds_medians_ratios_and_verdicts() -> None:
+def test_the_json_holds_rounds_medians_and_ratios() -> None:
     document = json.loads(as_json(a_run(puts())))
     (one,) = document["comparisons"]
     assert one["figures"]["go"][THROUGHPUT] == [1000, 10000, 100]
     assert one["median"]["pyetcd"][THROUGHPUT] == 2000
     assert one["ratio"][THROUGHPUT] == 2
-    assert {"name": "put-64", "metric": CPU, "met": False}.items() <= document["targets"][0].items()
     assert document["machine"]["cpu"] == "A processor"
 
 
@@ -181,8 +132,8 @@ def test_the_picture_shows_better_to_the_right_whatever_is_measured(tmp_path) ->
     assert advantage(comparison, THROUGHPUT) == 2
     assert advantage(comparison, CPU) == pytest.approx(1 / 0.6)
     run = a_run(comparison)
-    assert rows(run, [CPU]) == [("put, 64 clients", pytest.approx(1 / 0.6), 1 / 0.33)]
-    assert rows(run, [P99]) == [("put, 64 clients", 1.0, None)]
+    assert rows(run, [CPU]) == [("put, 64 clients", pytest.approx(1 / 0.6))]
+    assert rows(run, [P99]) == [("put, 64 clients", 1.0)]
     draw(run, tmp_path / "picture.png")
     assert (tmp_path / "picture.png").read_bytes().startswith(b"\x89PNG")
 
@@ -200,8 +151,8 @@ def test_a_cluster_s_election_is_reported_and_drawn() -> None:
     comparison.note(GO, ELECTION, 1.5)
     comparison.note(PYETCD, ELECTION, 1.2)
     run = a_run(comparison)
-    assert "| a new leader | until another leads | ≤ 1.1× | 0.80× | met |" in as_markdown(run, "x.png")
-    assert rows(run, [ELECTION]) == [("a new leader", pytest.approx(1.25), pytest.approx(1 / 1.1))]
+    assert "| a new leader | until another leads, s | 1.50 | 1.20 | **0.80** |" in as_markdown(run, "x.png")
+    assert rows(run, [ELECTION]) == [("a new leader", pytest.approx(1.25))]
 
 
 def test_the_members_of_a_cluster_know_each_other_and_cost_together(monkeypatch) -> None:
