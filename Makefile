@@ -1,80 +1,84 @@
-# One command each; everything they need they set up themselves. `make help` lists them.
+# Each command sets up what it needs. `make help` lists them.
 SHELL := /bin/bash
 PY := .venv/bin/python
 STAMP := .venv/.ready
-COMPILED := build/compiled/made-of.json
 WORKERS ?= 3
 SECONDS ?= 600
 ENGINE ?= docker
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-PYTHON := $(shell find src/pyetcd -name '*.py')
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd && $(PY) -Ic 'from pyetcd.cli.fast_start import write_cache; write_cache()'
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator interpreted test test-native test-pythons fuzz simulate simulate-coverage simulate-proof mutate lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons fuzz simulate simulate-coverage simulate-proof mutate lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
 
-run:  ## serve etcd on port 2379 (data in ./default.etcd), with an unoptimised build until `make setup` has run
+run:  ## serve on port 2379, with data in ./default.etcd; slower until `make setup` has run
 	@scripts/setup --quick
 	@.venv/bin/python scripts/compile.py --remove-stale
 	@$(BYTECODE)
 	exec .venv/bin/etcd $(ARGS)
 
-setup: $(COMPILED)  ## leave a working .venv/bin/etcd, etcdctl, etcdutl
+setup: $(STAMP)  ## make the full-speed build of etcd, etcdctl and etcdutl in .venv/bin
+	@$(PY) scripts/compile.py
 	@$(BYTECODE)
 
 $(STAMP): requirements.lock pyproject.toml $(NATIVE)
 	@scripts/setup
 
-$(COMPILED): $(STAMP) $(PYTHON) scripts/compile.py
-	@mkdir -p $(@D) && touch $(@D)/began
-	@$(PY) scripts/compile.py
-	@touch -r $(@D)/began $@  # what has changed meanwhile is newer
-
 simulator: setup
 	@$(PY) scripts/compile.py --simulator
 
-interpreted: $(STAMP)  ## the same without compiled modules: nothing to wait for after an edit
+# Compiles nothing, and keeps compiled modules only if no source has changed.
+current: $(STAMP)
+	@$(PY) scripts/compile.py --remove-stale
+	@$(BYTECODE)
+
+interpreted: $(STAMP)  ## remove the compiled modules, for a debugger or a profiler
 	@$(PY) scripts/compile.py --remove
 
-test: simulator  ## set up and pass the tests, WORKERS files at a time
-	$(PY) tests/go_programs.py
-	@# 5: none of these tests are among those asked for
-	$(PY) -m pytest -n $(WORKERS) --dist loadfile -m "not alone" $(ARGS); many=$$?; \
+# pytest's exit code 5 means that it selected no test.
+test: $(if $(ARGS),current,simulator)  ## run all tests on the full-speed build; ARGS=tests/mvcc runs a part without compiling
+	@$(if $(ARGS),,$(PY) tests/go_programs.py)
+	@$(PY) -m pytest -n $(WORKERS) --dist loadfile -m "not alone" $(ARGS); many=$$?; \
 	if [ $$many != 0 ] && [ $$many != 5 ]; then exit $$many; fi; \
 	$(PY) -m pytest -m alone $(ARGS); alone=$$?; \
 	if [ $$alone = 5 ]; then exit $$many; fi; exit $$alone
 
-test-native: $(STAMP)  ## the unit tests of the native crate
+coverage: interpreted  ## run the tests, or those in ARGS, and report the lines and branches that they miss
+	@$(PY) -m coverage erase
+	@$(PY) -m coverage run -m pytest -n $(WORKERS) --dist loadfile -m "not alone" $(ARGS); tests=$$?; \
+	$(PY) -m coverage combine --quiet && $(PY) -m coverage report && $(PY) -m coverage html && exit $$tests
+
+test-native: $(STAMP)  ## run the unit tests of the Rust crate
 	@# They embed Python, whose library need not lie where the system looks.
 	export LD_LIBRARY_PATH=$$($(PY) -c 'import sysconfig; print(sysconfig.get_config_var("LIBDIR"))'); \
 	cd native && PYO3_PYTHON=$(CURDIR)/$(PY) cargo test --quiet
 
-test-pythons: $(STAMP)  ## the tests of the edges on each Python from 3.12 to 3.14 that is on PATH, or in ARGS
+test-pythons: current  ## test the executables and embedding on Python 3.12 to 3.14, or on the Pythons in ARGS
 	scripts/test-pythons $(ARGS)
 
 fuzz: SECONDS = 60
-fuzz: $(STAMP)  ## run each fuzz target, in Python and in the crate, for SECONDS
+fuzz: $(STAMP)  ## fuzz each parser for SECONDS (default 60)
 	$(PY) tests/fuzz $(SECONDS)
 	scripts/fuzz-native $(SECONDS)
 
 simulate: SECONDS = 60
-simulate: simulator  ## simulate clusters with faults in virtual time, SECONDS long
+simulate: simulator  ## simulate clusters with faults for SECONDS (default 60)
 	$(PY) tests/simulator $(SECONDS) $(ARGS)
 
-simulate-coverage: $(STAMP)  ## list the branches that random runs do not take in SECONDS
+simulate-coverage: $(STAMP)  ## simulate for SECONDS (default 600), and list the branches never taken
 	$(PY) tests/simulator/coverage_report.py $(SECONDS) $(ARGS)
 
-simulate-proof: simulator  ## put known defects into a copy of the code: the simulator must find each
+simulate-proof: simulator  ## check that the simulator finds known defects in a copy of the code
 	$(PY) tests/simulator/proof.py $(ARGS)
 
-mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that tests and seeds let pass
+mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that no test notices
 	$(PY) tests/mutation $(ARGS)
 
-lint: $(STAMP)  ## ruff's checks and format, mypy --strict, rustfmt and clippy
+lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
 	.venv/bin/ruff check src tests bench scripts
 	.venv/bin/ruff format --check src tests bench scripts
 	.venv/bin/mypy
@@ -89,34 +93,34 @@ deb:  ## build the tarball and the package for Debian and Ubuntu in dist/
 image: tarball  ## build the container image pyetcd:VERSION (needs Docker, or ENGINE=podman)
 	$(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd .
 
-test-packages: deb $(STAMP)  ## install and run tarball, package and image in chroots (needs root, debootstrap)
+test-packages: deb current  ## test the tarball, the package and the image in chroots (needs root and debootstrap)
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
 
-wheel: setup  ## make the wheels in dist/, install each in a clean environment and serve with it
+wheel: setup  ## build the wheels in dist/, and try each in a clean environment
 	@$(PY) scripts/wheel.py $(ARGS)
 
-man: setup  ## write the man pages into dist/man
+man: current  ## write the man pages into dist/man
 	@$(PY) scripts/man_pages.py dist/man
 
-bench: setup  ## measure beside real etcd (needs Go); results in bench/results
+bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go)
 	$(PY) -m bench $(ARGS)
 	$(if $(ARGS),,$(PY) -m bench.clients)
 	$(if $(ARGS),,$(MAKE) bench-tarball)
 
-bench-tarball: setup tarball  ## only the last part: start, etcdctl and load of etcd, checkout and tarball
+bench-tarball: setup tarball  ## compare the tarball with the checkout and Go etcd; also part of `make bench`
 	$(PY) -m bench.tarball $(ARGS)
 
-proto: setup  ## regenerate what the .proto files say
+proto: current  ## regenerate the protobuf modules from the .proto files
 	$(PY) scripts/generate_proto.py
 
 docs: $(STAMP)  ## build the documentation site into build/site
 	NO_MKDOCS_2_WARNING=1 $(PY) -m mkdocs build --strict
 	@echo 'built build/site; to read it: $(PY) -m http.server -d build/site'
 
-kubernetes:  ## regenerate which fields Kubernetes' objects have (needs Go)
+kubernetes:  ## regenerate the tables that decode Kubernetes' objects (needs Go)
 	cd scripts/kubernetes && go run . >../../src/pyetcd/decoding/kubernetes_tables.py
 
-raft-vectors: setup  ## run etcd-raft's transcripts from $$RAFT_VECTORS
+raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see docs/testing.md)
 	$(PY) -m pytest tests/raft -k vectors $(ARGS)
 
 clean:  ## remove what was built (never data directories)

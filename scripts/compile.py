@@ -1,21 +1,26 @@
-"""Compile the hot rooms with mypyc, so that the very Python that is read here runs without the interpreter.
+"""Compile the hot modules with mypyc, into shared objects beside their sources, which `import` prefers.
 
-The results are shared objects beside the sources; `import` prefers them. They need the Python that they were
-made with. A module stays interpreted if it is not hot, if tests replace it with a fake (the disk, the wire,
-whole services), or if mypyc cannot compile it. `scripts/compile.py --remove` goes back to the
-interpreter, which understands the same sources. `--simulator` compiles the simulator's core instead.
+    compile.py                 compile the product, unless that is up to date
+    compile.py --simulator     the same for the simulator's core
+    compile.py --remove        go back to the interpreter
+    compile.py --remove-stale  the same, but only if a source has changed
 
-Whoever imports compiled modules whose sources have changed since would test and run yesterday's code: `stale`
-names them, and the tests refuse to start.
+A module stays interpreted if it is not hot, if tests replace it with a fake (the disk, the wire, whole
+services), or if mypyc cannot compile it.
+
+mypyc translates all modules to C each time. A C file is compiled again only if it or a header has changed.
+A new literal, attribute or function changes the headers, which all files share.
 """
 
 from __future__ import annotations
 
 import hashlib
+import io
 import json
 import os
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -67,9 +72,10 @@ class Group:
         return [path for name in names for path in sorted(self.package.glob(name))]
 
     def digests(self) -> dict[str, str]:
+        """Interpreted modules count too, because mypyc copies their constants and relies on their types."""
         return {
             str(path.relative_to(ROOT)): hashlib.sha256(path.read_bytes()).hexdigest()
-            for path in [*self.sources(), Path(__file__)]
+            for path in [*self.sources(), *SOURCE.rglob("*.py"), Path(__file__)]
         }
 
     def is_compiled(self) -> bool:
@@ -104,6 +110,7 @@ def _each(pattern: str) -> list[str]:
 
 
 def build(group: Group) -> None:
+    from mypy.version import __version__ as mypy_version
     from mypyc.build import mypycify
     from setuptools import Distribution
     from setuptools.command.build_ext import build_ext
@@ -112,13 +119,20 @@ def build(group: Group) -> None:
         """Compiles the files of one extension side by side; setuptools would take one after the other."""
 
         def build_extension(self, ext: Any) -> None:
+            flags = [*ext.extra_compile_args, *C_FLAGS]
+            tools = repr((sys.version, mypy_version, self.compiler.compiler_so, flags)).encode()
+            shared = b"".join([tools, *(Path(header).read_bytes() for header in ext.depends)])
+
             def compiled(source: str) -> str:
-                (made,) = self.compiler.compile(
-                    [source],
-                    output_dir=self.build_temp,
-                    include_dirs=ext.include_dirs,
-                    extra_postargs=[*ext.extra_compile_args, *C_FLAGS],
-                )
+                (made,) = self.compiler.object_filenames([source], output_dir=self.build_temp)
+                record = Path(made).with_suffix(".sha256")
+                digest = hashlib.sha256(shared + Path(source).read_bytes()).hexdigest()
+                if not record.exists() or record.read_text() != digest:
+                    record.unlink(missing_ok=True)
+                    self.compiler.compile(
+                        [source], self.build_temp, include_dirs=ext.include_dirs, extra_postargs=flags
+                    )
+                    record.write_text(digest)
                 return made
 
             with ThreadPoolExecutor(os.cpu_count()) as pool:
@@ -129,19 +143,27 @@ def build(group: Group) -> None:
     os.chdir(ROOT)
     above = str(group.package.parent.relative_to(ROOT))
     paths = [str(path.relative_to(ROOT)) for path in group.sources()]
-    print(f"compiling {len(paths)} modules of {group.package.name}: this may take minutes", flush=True)
+    print(
+        f"compiling {len(paths)} modules of {group.package.name}: the first time, this takes minutes",
+        flush=True,
+    )
     made_of = group.digests()
     # The simulator's other modules are not typed strictly.
     lenient = ["--follow-imports=silent"] if group is SIMULATOR else []
     os.environ["MYPYPATH"] = "tests/clusters"  # the simulator's `history`
-    extensions = mypycify(
-        ["--strict", *lenient, *paths],
-        opt_level="3",
-        debug_level="0",
-        multi_file=True,
-        group_name=group.package.name,
-        target_dir=str(group.build),
-    )
+    try:
+        with redirect_stdout(io.StringIO()) as messages:
+            extensions = mypycify(
+                ["--strict", *lenient, *paths],
+                opt_level="3",
+                debug_level="0",
+                multi_file=True,
+                group_name=group.package.name,
+                target_dir=str(group.build),
+            )
+    except SystemExit:
+        print(messages.getvalue(), end="", file=sys.stderr)
+        raise
     group.remove()
     command = Build(Distribution({"ext_modules": extensions, "package_dir": {"": above}}))
     command.inplace = True
@@ -156,9 +178,10 @@ def main(arguments: list[str]) -> None:
         for group in GROUPS:
             group.remove()
     elif "--remove-stale" in arguments:
-        if PRODUCT.stale():
-            PRODUCT.remove()
-            print("sources have changed; 'make setup' compiles them again", flush=True)
+        for group in GROUPS:
+            if group.stale():
+                group.remove()
+                print(f"sources have changed, so {group.package.name} runs interpreted for now", flush=True)
     else:
         group = SIMULATOR if "--simulator" in arguments else PRODUCT
         if not group.is_compiled() or group.stale():

@@ -1,8 +1,9 @@
 """Settings for all tests. Hypothesis has no deadlines, because timing depends on the machine. The session
-refuses to run on compiled modules that do not match their sources."""
+refuses to run on compiled modules that do not match their sources, and ends by saying what it skipped."""
 
 import runpy
 import signal
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,13 @@ def pytest_configure() -> None:
     signal.signal(signal.SIGQUIT, signal.SIG_DFL)
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
     groups = runpy.run_path(str(Path(__file__).parents[1] / "scripts" / "compile.py"))["GROUPS"]
-    stale = [name for group in groups for name in group.stale()]
-    if stale:
-        advice = "`make test` compiles, `make interpreted` goes without"
-        pytest.exit(f"not as compiled: {', '.join(stale)}. {advice}", returncode=4)
+    if stale := sorted({name for group in groups for name in group.stale()}):
+        advice = "Use `make test ARGS=...`, or run `make interpreted` first."
+        pytest.exit(f"changed since the last compilation: {', '.join(stale)}. {advice}", returncode=4)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """One line for each reason. pytest's own `-rs` would repeat a reason for every test."""
+    reasons = Counter(report.longrepr[2] for report in terminalreporter.stats.get("skipped", []))
+    for reason, count in reasons.most_common():
+        terminalreporter.write_line(f"{count} skipped: {reason.removeprefix('Skipped: ')}", yellow=True)

@@ -1,7 +1,7 @@
 """Builds the Go programs that tests use: real etcd, its tools, and clients of its libraries.
 
-They are built once, for all test processes and later sessions. `make test` builds them before the tests,
-since that takes minutes where Go's cache is empty.
+They are built once, for all test processes and later sessions. The first test that needs one builds it.
+That takes minutes where Go's cache is empty, so a whole `make test` builds them all beforehand.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import fcntl
 import shutil
 import subprocess
-import sys
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
@@ -60,10 +60,10 @@ def build(name: str) -> Path:
         if _is_current(target, source):
             return target
         if shutil.which("go") is None:
-            raise CannotBuild("Go is not installed")
+            raise CannotBuild("Go is missing, which builds real etcd: install it from https://go.dev/dl")
         modules = subprocess.run(["go", "list", "-deps", package], cwd=source, capture_output=True, text=True)
         if modules.returncode:
-            raise CannotBuild(f"its Go modules cannot be had: {modules.stderr[-400:]}")
+            raise CannotBuild(f"the Go modules of {name} cannot be downloaded: {modules.stderr[-400:]}")
         new = target.with_suffix(".new")  # another session may be running the old one
         subprocess.run(["go", "build", "-o", str(new), package], cwd=source, check=True)
         new.replace(target)
@@ -78,8 +78,8 @@ def _is_current(target: Path, source: Path) -> bool:
 
 
 if __name__ == "__main__":
+    if shutil.which("go") and not BUILT.exists():
+        print(f"building {len(PROGRAMS)} Go programs to compare with: this takes minutes", flush=True)
     for each in PROGRAMS:
-        try:
+        with suppress(CannotBuild):  # its tests are skipped, and say why
             build(each)
-        except CannotBuild as error:
-            print(f"tests that need {each} will be skipped: {error}", file=sys.stderr)

@@ -20,7 +20,7 @@ each_group = pytest.mark.parametrize("group", compiled["GROUPS"], ids=lambda gro
 @each_group
 def test_each_hot_module_is_the_compiled_one(group: Any) -> None:
     if not group.is_compiled():
-        pytest.skip("nothing is compiled here; `make test` does")
+        pytest.skip("nothing is compiled: run `make test` without ARGS")
     interpreted = []
     for path in group.sources():
         parts = path.relative_to(group.package.parent).with_suffix("").parts

@@ -30,10 +30,7 @@ SIZE_MAX = 40_000_000
 
 
 def build() -> Path:
-    print(
-        "building the crate and the hot modules; this takes about five minutes unless they are cached",
-        flush=True,
-    )
+    print("building the crate and the hot modules: the first time, this takes many minutes", flush=True)
     with ThreadPoolExecutor() as pool:
         crate = pool.submit(stages.crate)
         lay_out(stages.packages(), stages.sources(), crate.result())

@@ -91,7 +91,7 @@ def terminal(kind: str, program: str, home: Path) -> Iterator[Terminal]:
     arguments, setup = SETUP[kind]
     shell = arguments[0]
     if shutil.which(shell) is None:
-        pytest.skip(f"{shell} is not installed")
+        pytest.skip(f"{shell} is missing: install Debian's package {shell}")
     made = home / f"_{program}"  # the name by which zsh finds it
     made.write_text(script({"etcdctl": ctl_tree, "etcdutl": utl_tree}[program].root(), shell))
     (home / "sources.db").touch()

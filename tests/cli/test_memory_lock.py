@@ -53,7 +53,7 @@ def locked_kilobytes(member: Etcd) -> int:
     return int(found[1])
 
 
-@pytest.mark.skipif(not locking_is_allowed(), reason="this process may not lock memory")
+@pytest.mark.skipif(not locking_is_allowed(), reason="locking memory needs root or `ulimit -l unlimited`")
 def test_a_member_with_the_flag_is_locked_and_serves(tmp_path: Path) -> None:
     for given, is_locked in (("false", False), ("true", True)):
         directory = tmp_path / given

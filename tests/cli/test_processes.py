@@ -105,7 +105,7 @@ def test_another_locale_changes_no_encoding() -> None:
     assert ran.stdout.decode() == "utf-8 Schlüssel\n", ran.stderr
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs a process namespace of its own")
+@pytest.mark.skipif(os.geteuid() != 0, reason="a process namespace needs root")
 def test_the_first_process_of_a_container_ends_before_it_serves(tmp_path: Path) -> None:
     """It waits for other members here. A signal's default does nothing to such a process."""
     command = ["unshare", "--pid", "--fork", str(ETCD), f"--data-dir={tmp_path / 'data'}"]

@@ -27,7 +27,10 @@ if "CLIENT_ETCD" in os.environ:
     EXECUTABLES["other"] = lambda: Path(os.environ["CLIENT_ETCD"])
 
 
-@pytest.fixture(scope="module", params=["pyetcd", *EXECUTABLES])
+REAL = [pytest.param(name, marks=pytest.mark.timeout(900)) for name in EXECUTABLES]  # may have to be built
+
+
+@pytest.fixture(scope="module", params=["pyetcd", *REAL])
 def server(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("etcd")
     flags = {"unsafe_no_fsync": "true", "bcrypt_cost": 4, "heartbeat_interval": 10, "election_timeout": 100}

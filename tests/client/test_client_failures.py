@@ -264,6 +264,7 @@ def test_a_write_waits_for_a_member_that_may_be_applying_it(connect, relay, othe
 
 
 @only_pyetcd
+@pytest.mark.timeout(900)  # real etcd may have to be built
 def test_a_lease_is_renewed_through_gos_proxy(connect, server, tmp_path):
     address = f"127.0.0.1:{free_port()}"
     flags = [

@@ -60,7 +60,7 @@ def test_a_file_in_the_way_is_named(tmp_path: Path) -> None:
         prepare(FILES, DataDir(str(tmp_path / "data" / "below")))
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root may write everywhere")
+@pytest.mark.skipif(os.geteuid() == 0, reason="root may write everywhere: run as another user")
 def test_a_directory_that_cannot_be_written_is_named(tmp_path: Path) -> None:
     os.chmod(tmp_path, 0o500)
     with pytest.raises(DataDirError, match="permission denied"):

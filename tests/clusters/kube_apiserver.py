@@ -35,11 +35,13 @@ def executable() -> Path:
     installed = CACHE / "bin" / "kube-apiserver"
     if not installed.exists():
         if shutil.which("micromamba") is None:
-            pytest.skip("there is neither kube-apiserver nor micromamba to install it")
+            pytest.skip(
+                "kube-apiserver is missing: put it on the PATH, or micromamba, which then installs it"
+            )
         command = ["micromamba", "create", "-y", "-q", "-p", str(CACHE), "-c", "conda-forge", PACKAGE]
         done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_SECONDS)
         if done.returncode:
-            pytest.skip(f"kube-apiserver cannot be had: {done.stderr[-400:]}")
+            pytest.skip(f"micromamba could not install kube-apiserver: {done.stderr[-400:]}")
     return installed
 
 

@@ -25,7 +25,7 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
     begin = f"{mounts} && ip link set lo up"
     apart = ["unshare", "--net", "--mount", "sh", "-c"]
     if shutil.which("unshare") is None or subprocess.run([*apart, begin]).returncode:
-        pytest.skip("no namespaces can be made here")
+        pytest.skip("network namespaces need root, and Debian's packages util-linux and iproute2")
     command = f'{begin} && exec "$@"'
     ran = subprocess.run(
         [*apart, command, "sh", sys.executable, str(WORLD), str(directory), executables, name, *kinds],

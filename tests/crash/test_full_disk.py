@@ -37,9 +37,9 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     try:
         mounted = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError:
-        pytest.skip("there is no mount here")
+        pytest.skip("mount is missing: install Debian's package mount")
     if mounted.returncode:
-        pytest.skip(f"nothing can be mounted here: {mounted.stderr.strip()}")
+        pytest.skip(f"mounting needs root with CAP_SYS_ADMIN: {mounted.stderr.strip()}")
     yield target
     subprocess.run(["umount", "--lazy", str(target)], check=True)
 

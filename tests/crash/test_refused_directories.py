@@ -221,7 +221,7 @@ def test_a_read_only_file_system_is_refused(placed: Crashable, tmp_path: Path) -
     target.mkdir()
     mounted = subprocess.run(["mount", "--bind", placed.data, target], capture_output=True, text=True)
     if mounted.returncode:
-        pytest.skip(f"nothing can be mounted here: {mounted.stderr.strip()}")
+        pytest.skip(f"mounting needs root with CAP_SYS_ADMIN: {mounted.stderr.strip()}")
     try:
         subprocess.run(["mount", "-o", "remount,ro,bind", target], check=True)
         member = Crashable(tmp_path, data=target)

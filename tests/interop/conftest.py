@@ -9,7 +9,7 @@ import pytest
 from go_programs import go_program
 from servers import Etcd
 
-PROGRAMS = {"goetcd", "mainetcd", "gobolt", "gowal", "goclient"}
+PROGRAMS = {"goetcd", "mainetcd", "full_goetcd", "gobolt", "gowal", "goclient"}
 BUILD_SECONDS = 900
 
 

@@ -48,9 +48,9 @@ def what_is_missing() -> str:
     """Why no node can be run; empty when nothing is in the way."""
     program = find_patroni()
     if program is None:
-        return "Patroni is not installed"
+        return "Patroni is missing: install the extra `dev`"
     if find_postgresql() is None:
-        return "PostgreSQL is not installed"
+        return "PostgreSQL is missing: install Debian's package postgresql"
     try:
         ran = subprocess.run([*_as_somebody(), program, "--version"], capture_output=True, text=True)
     except (OSError, LookupError) as error:

@@ -42,7 +42,9 @@ def _without_compiled_modules(directory: str, names: list[str]) -> list[str]:
     return [name for name in names if name.endswith(".so") and ".abi3." not in name]
 
 
-@pytest.mark.skipif(store.__file__.endswith(".py"), reason="nothing is compiled here")
+@pytest.mark.skipif(
+    store.__file__.endswith(".py"), reason="nothing is compiled: run `make test` without ARGS"
+)
 def test_compiled_and_interpreted_members_are_equal(tmp_path: Path) -> None:
     """The sources alone, without what was made of them, run in a process of their own."""
     shutil.copytree(Path(pyetcd.__file__).parent, tmp_path / "pyetcd", ignore=_without_compiled_modules)

@@ -81,7 +81,7 @@ def test_it_tells_which_pages_are_absent_and_fetches_them(tmp_path: Path) -> Non
     map = Map(fd, 64 * PAGE)
     pages = list(range(64))
     if not map.absent(pages, PAGE):
-        pytest.skip("this file system keeps all in memory")
+        pytest.skip("the temporary directory is in memory: set TMPDIR to one on a disk")
     used = bytearray(64)
     assert not map.has(0, 64, PAGE, used)
     map.fetch([3, 40], PAGE)

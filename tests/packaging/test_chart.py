@@ -167,7 +167,7 @@ def test_templates_use_values_that_there_are_and_all_of_them() -> None:
     assert {path.split(".")[0] for path in used} == values.keys()
 
 
-@pytest.mark.skipif(shutil.which("helm") is None, reason="no helm")
+@pytest.mark.skipif(shutil.which("helm") is None, reason="Helm is missing: install it from https://helm.sh")
 def test_it_renders_to_what_was_meant() -> None:
     flags = "backup.enabled=true,backup.claim=kept,serviceMonitor.enabled=true,replicas=5,initialSize=3"
     command = ["helm", "template", "here", str(CHART), "--namespace=there", "--set", flags]

@@ -24,7 +24,7 @@ NAMES = ("etcd.1", "etcdctl.1", "etcdutl.1")
 
 def set_by_groff(name: str) -> str:
     if shutil.which("groff") is None:
-        pytest.skip("no groff")
+        pytest.skip("groff is missing: install Debian's package groff-base")
     command = ["groff", "-man", "-Tascii", "-P-cbou", "-ww", "-rLL=200n"]
     page = man_pages.pages()[name]
     done = subprocess.run(command, input=page, capture_output=True, text=True, timeout=60)

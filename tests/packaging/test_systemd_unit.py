@@ -18,7 +18,10 @@ ETCD = Path(sys.executable).parent / "etcd"
 EXPOSURE_MAX = 15  # of 100, systemd's own figure; 92 is a unit without any of this
 PR_SET_MDWE = 65
 
-pytestmark = pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze")
+pytestmark = pytest.mark.skipif(
+    shutil.which("systemd-analyze") is None,
+    reason="systemd-analyze is missing: install Debian's package systemd",
+)
 
 
 def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -48,7 +51,7 @@ def _deny() -> None:
 
 def test_etcd_runs_where_memory_is_never_written_and_executed() -> None:
     if ctypes.CDLL(None).prctl(PR_SET_MDWE + 1, 0, 0, 0, 0) < 0:
-        pytest.skip("the kernel cannot deny it")
+        pytest.skip("denying writable code needs Linux 6.3")
     done = subprocess.run(
         [str(ETCD), "--version"],
         preexec_fn=_deny,

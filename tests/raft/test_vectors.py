@@ -16,7 +16,7 @@ from pyetcd.raft.tracker import Tracker
 def vectors(kind: str) -> list[object]:
     files = sorted((folder() / kind).glob("*.txt"))
     if not files:
-        reason = f"no transcripts in {folder() / kind}; RAFT_VECTORS names another folder"
+        reason = "etcd-raft's transcripts are missing: see docs/testing.md, and github.com/etcd-io/raft"
         return [pytest.param(Path(), id="absent", marks=pytest.mark.skip(reason=reason))]
     return [pytest.param(path, id=path.stem) for path in files]
 

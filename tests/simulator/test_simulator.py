@@ -51,7 +51,7 @@ def test_compiled_and_interpreted_code_give_the_same_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not any(SOURCE.rglob("*.cpython-*.so")):
-        pytest.skip("nothing is compiled")
+        pytest.skip("nothing is compiled: run `make test` without ARGS")
     compiled = simulate("--seed", "7", "--run-seconds", "20")
     for source in (SOURCE, HERE, HERE.parent / "clusters"):
         shutil.copytree(source, tmp_path / source.name, ignore=shutil.ignore_patterns("*.cpython-*"))
