@@ -121,12 +121,13 @@ def build(group: Group) -> None:
         def build_extension(self, ext: Any) -> None:
             flags = [*ext.extra_compile_args, *C_FLAGS]
             tools = repr((sys.version, mypy_version, self.compiler.compiler_so, flags)).encode()
-            shared = b"".join([tools, *(Path(header).read_bytes() for header in ext.depends)])
+            # The other headers come with mypy, and `depends` lacks them in a first build.
+            headers = [Path(header).read_bytes() for header in ext.depends if "__native" in header]
 
             def compiled(source: str) -> str:
                 (made,) = self.compiler.object_filenames([source], output_dir=self.build_temp)
                 record = Path(made).with_suffix(".sha256")
-                digest = hashlib.sha256(shared + Path(source).read_bytes()).hexdigest()
+                digest = hashlib.sha256(b"".join([tools, *headers, Path(source).read_bytes()])).hexdigest()
                 if not record.exists() or record.read_text() != digest:
                     record.unlink(missing_ok=True)
                     self.compiler.compile(

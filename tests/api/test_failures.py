@@ -186,7 +186,9 @@ def test_a_failing_callback_does_not_hold_back_the_answers_of_its_turn(port: Por
 def test_a_panic_on_the_wires_thread_is_logged_and_counted(port: Port, log: mock.Mock) -> None:
     port.send_batch(("/trip", b""), (RANGE, b""))
     assert port.ends(2) == ["reset", "0"]
-    log.error.assert_called_once_with("the wire panicked", {"error": "the tripwire was touched"})
+    log.error.assert_called_once_with(
+        "internal error in the network code; please report it", {"error": "the tripwire was touched"}
+    )
     assert port.counted() == 1
 
 

@@ -180,7 +180,7 @@ def test_only_root_silences_the_log_and_every_change_is_logged(etcd: Etcd) -> No
     assert refusals == ["etcdserver: user name is empty", "etcdserver: permission denied"]
     changes = [(line["new-level"], line["user-name"]) for line in lines if "new-level" in line]
     assert changes == [("error", "root"), ("fatal", "root")]
-    assert lines[-1]["msg"] == "log level is changed"
+    assert lines[-1]["msg"] == "a request changed the log level"
 
 
 def test_a_forwarded_promotion_needs_the_token_of_root_as_in_etcd(

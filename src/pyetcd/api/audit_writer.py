@@ -61,7 +61,10 @@ class AuditWriter:
 
     def _lose(self, count: int) -> None:
         if not self._lost:
-            _log.warn("lines of the audit log are being lost", {"lost-so-far": self.lost_total})
+            _log.warn(
+                "lines of the audit log are being lost; its disk is full or too slow",
+                {"lost-so-far": self.lost_total},
+            )
         self._lost += count
         self.lost_total += count
 

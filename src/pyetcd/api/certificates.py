@@ -63,7 +63,7 @@ class Certificates:
             raise BadCertificate(str(error)) from None
         missing = suites_not_offered(config.cipher_suites)
         if missing:
-            _log.warn("cipher suites are not offered by the TLS library", {"cipher-suites": missing})
+            _log.warn("ignored cipher suites that pyetcd does not support", {"cipher-suites": missing})
         self._lowest, self._highest = version_numbers(config.tls_min_version, config.tls_max_version)
         # The wire takes an empty list to mean all suites, which is more than the operator asked for.
         self._has_suites = bool(self._suites) or not missing

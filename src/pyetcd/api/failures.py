@@ -28,7 +28,9 @@ class Failures:
     def note_panic(self, text: bytes) -> None:
         """Report the wire's PANICKED event."""
         self.count += 1
-        _log.error("the wire panicked", {"error": text.decode(errors="replace")})
+        _log.error(
+            "internal error in the network code; please report it", {"error": text.decode(errors="replace")}
+        )
 
     def contain(self, work: Callable[[], object]) -> None:
         """Run work whose failure must not cost other calls their answers."""

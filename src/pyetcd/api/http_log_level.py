@@ -39,7 +39,7 @@ def change(method: str, body: bytes, who: logs.Fields | None = None) -> Reply:
     if level is None:
         return _refused(f"Invalid log level {name}")
     logs.set_level("warn")  # neither the old level nor the new one may hide the change
-    _log.warn("log level is changed", {"new-level": level, **(who or {})})
+    _log.warn("a request changed the log level", {"new-level": level, **(who or {})})
     logs.set_level(level)
     return Reply(204, (), b"")
 

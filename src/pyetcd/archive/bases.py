@@ -71,7 +71,7 @@ class BaseCopy:
             self._parts.append(name)
             if gives_up:
                 raise ArchiveError(
-                    "a base was abandoned: the store is slow, and the database nears its quota"
+                    "gave up a full copy: the archive's store is slow, and the database nears its quota"
                 )
         return base
 

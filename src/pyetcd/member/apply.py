@@ -269,7 +269,7 @@ class Applier:
     def _end(self, waiter: Waiter[Any] | None, error: Exception) -> bool:
         """End the member. Return False, because no further entry may be applied."""
         self._state.backend.pause_commits()  # half an entry must never reach the disk
-        _log.error("this member failed to apply an entry", {"index": self._index, "error": error})
+        _log.error("failed to apply a log entry; stopping", {"index": self._index, "error": error})
         if waiter is not None:
             waiter.done(waiter.token, None, errors.STOPPED())  # the next start decides the outcome
         self._on_failure(error)

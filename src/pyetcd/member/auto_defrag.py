@@ -70,7 +70,7 @@ class AutoDefrag:
         try:
             await self._defragment()
         except (EtcdError, DatabaseError, BackendFailed, OSError) as error:
-            _log.warn("failed auto defragmentation", {"error": str(error)})
+            _log.warn("failed auto defragmentation; check the disk's free space", {"error": str(error)})
         else:
             _log.info("completed auto defragmentation", {"current-db-size-bytes": self._backend.size_bytes})
         self.state = DefragState.IDLE

@@ -80,7 +80,7 @@ class Disarming:
                     await self._disarm()
             except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
                 text = error.message if isinstance(error, EtcdError) else str(error)
-                _log.warn("failed to clear the alarm NOSPACE", {"error": text})
+                _log.warn("failed to clear the alarm NOSPACE; will try again", {"error": text})
 
     async def _give_back(self) -> None:
         if self._clock() < self._paused_until:

@@ -38,7 +38,9 @@ class Background:
     def _ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            _log.error("background work failed", {"error": repr(error)}, exc=error)
+            _log.error(
+                "internal error in background work; please report it", {"error": repr(error)}, exc=error
+            )
 
     async def cancel_tasks(self) -> None:
         for task in list(self._tasks):

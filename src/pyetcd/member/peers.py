@@ -340,5 +340,8 @@ def _urls(member: Member) -> Sequence[Url]:
         try:
             found += parse_urls([text])
         except UrlError as error:
-            _log.warn("a peer URL cannot be used", {"remote-peer-id": member.hex_id, "error": str(error)})
+            _log.warn(
+                "ignored an invalid peer URL; correct it with etcdctl member update",
+                {"remote-peer-id": member.hex_id, "error": str(error)},
+            )
     return found

@@ -71,7 +71,7 @@ class SlowDisks:
         if heir == NONE:
             return
         if self._has_handed_over:
-            _log.warn("nobody has taken leadership over; stepping down", fields)
+            _log.warn("this member cannot write, and no other took over; stepping down", fields)
             node.step_down()
         else:
             self._has_handed_over = True

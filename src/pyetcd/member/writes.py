@@ -297,6 +297,6 @@ class Writes:
                 await self.send_alarm(alarm)
             except EtcdError as error:  # the next comparison raises it again
                 fields = {"member-id": f"{member_id:x}", "error": error.message}
-                _log.warn("failed to raise the alarm CORRUPT", fields)
+                _log.warn("failed to raise the alarm CORRUPT; the next hash check tries again", fields)
 
         self._background.spawn(activate())

@@ -236,12 +236,17 @@ class PeerWire:
                 elif kind == PANICKED:
                     assert isinstance(payload, bytes)
                     self.internal_errors += 1
-                    _log.error("the wire panicked", {"error": payload.decode(errors="replace")})
+                    _log.error(
+                        "internal error in the network code; please report it",
+                        {"error": payload.decode(errors="replace")},
+                    )
                 else:
                     self._hand_over(kind, call, payload)
             except FAILURES as error:
                 self.internal_errors += 1
-                _log.error("failed to handle peer traffic", {"error": repr(error)}, exc=error)
+                _log.error(
+                    "internal error in handling a peer; please report it", {"error": repr(error)}, exc=error
+                )
                 if kind == HTTP:  # if the handler has already responded, this response is dropped
                     self.server.http_reply(call, 500, (), b"")
         if len(events) == EVENTS_PER_TURN:

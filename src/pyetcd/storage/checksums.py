@@ -72,7 +72,7 @@ class SumFile:
         found = self._read(data, meta)
         if isinstance(found, str):
             _log.warn(
-                "checksums cannot be used; gathered anew from the database as it is",
+                "checksums cannot be used; computing new ones, which will not reveal earlier damage",
                 {"path": self.path, "error": found},
             )
             return None

@@ -60,7 +60,7 @@ class ReceivedDatabase:
                 return
             first = meta.decode(self._head)
             if isinstance(first, str):
-                raise NotTheSnapshot(f"no database begins so: {first}")
+                raise NotTheSnapshot(f"the received file is not a database: {first}")
             self._whole = first.high_water * first.page_size
         if self.size + len(chunk) > self._whole:
             raise NotTheSnapshot(f"more than the {self._whole} bytes that the database has")

@@ -296,7 +296,7 @@ def test_a_benchmark_leaves_and_overwrites_nothing(utl: Utl, tmp_path: Path, mod
     assert ran.err.startswith("starting write benchmark.\nStarting write iteration 0\n")
     assert list(tmp_path.iterdir()) == []
     (tmp_path / "b.db").write_text("mine")
-    assert utl("bbolt", *line).error.endswith('"b.db" is there already, and would be overwritten')
+    assert utl("bbolt", *line).error.endswith('"b.db" already exists; remove it or name another file')
     assert (tmp_path / "b.db").read_text() == "mine"
 
 

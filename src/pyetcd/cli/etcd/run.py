@@ -162,7 +162,7 @@ class _Ending:
             return  # one failure causes others; the first is the reason
         self.has_failed = True
         foreseen = isinstance(error, BackendFailed | DatabaseError | DataDirError | OSError)
-        _log.fatal("the member cannot go on", told(error), exc=None if foreseen else error)
+        _log.fatal("the member is stopping because of an error", told(error), exc=None if foreseen else error)
         self._host.failed(error)
         self.end(FAILED)
 
@@ -172,7 +172,9 @@ class _Ending:
             self.failed(error)  # a read in the background has no client to report to
             return
         exc = error if isinstance(error, BaseException) else None
-        _log.error("a callback failed", {"error": context["message"]}, exc=exc)
+        _log.error(
+            "internal error in the event loop; please report it", {"error": context["message"]}, exc=exc
+        )
 
     def removed(self) -> None:
         if not self.code.done():

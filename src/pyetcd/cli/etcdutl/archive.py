@@ -209,7 +209,7 @@ def _wish(call: Invocation) -> Wish:
 def _time(call: Invocation, flag: str) -> int:
     unix_ms, zone = parse_time(call.text(flag), time.time())
     if zone:
-        _log.warn(f"--{flag} names no zone; taking the local one", {"zone": zone, "time": shown(unix_ms)})
+        _log.warn(f"--{flag} names no time zone; using the local one", {"zone": zone, "time": shown(unix_ms)})
     return unix_ms
 
 
@@ -226,7 +226,7 @@ def rebuilder(call: Invocation) -> Callable[[str], None]:
         finally:
             log_setup.to_console()
         for line in (line for catalog in catalogs for line in catalog.damage):
-            _log.warn("left out a damaged object", {"error": line})
+            _log.warn("skipped a damaged object of the archive", {"error": line})
         if replay.undone:
             change, unix_ms = replay.undone
             _log.warn(

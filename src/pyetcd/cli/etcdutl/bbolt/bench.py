@@ -30,7 +30,7 @@ def bench(call: Invocation) -> None:
     count, batch, fill = _checked(call)
     path = call.text("path") or tempfile.mktemp(prefix="bolt-bench-")  # the engine makes the file
     if os.path.lexists(path):  # it would be removed at the end
-        raise ArgumentError(f"{gotext.quote(path)} is there already, and would be overwritten")
+        raise ArgumentError(f"{gotext.quote(path)} already exists; remove it or name another file")
     for flag in ("cpuprofile", "memprofile", "blockprofile"):
         if call.text(flag):
             _tell(f"--{flag} has no effect: it is for Go's profiles")
@@ -57,7 +57,7 @@ def _checked(call: Invocation) -> tuple[int, int, float]:
     if call.text("write-mode") not in modes:
         raise ArgumentError("the write mode should be one of seq, rnd, seq-nest, or rnd-nest")
     if call.text("write-mode") not in modes[:2]:
-        raise ArgumentError("pyetcd's engine has no buckets within buckets: the write mode is seq or rnd")
+        raise ArgumentError("pyetcd does not write nested buckets: use the write mode seq or rnd")
     if call.text("read-mode") not in modes[:2]:
         raise ArgumentError(f"bench: read: invalid read mode: {call.text('read-mode')}")
     if call.number("page-size") != PAGE_SIZE:
