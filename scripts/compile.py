@@ -121,13 +121,14 @@ def build(group: Group) -> None:
         def build_extension(self, ext: Any) -> None:
             flags = [*ext.extra_compile_args, *C_FLAGS]
             tools = repr((sys.version, mypy_version, self.compiler.compiler_so, flags)).encode()
-            # The other headers come with mypy, and `depends` lacks them in a first build.
-            headers = [Path(header).read_bytes() for header in ext.depends if "__native" in header]
+            headers = b"".join(path.read_bytes() for path in sorted(group.build.glob("__native*.h")))
 
             def compiled(source: str) -> str:
                 (made,) = self.compiler.object_filenames([source], output_dir=self.build_temp)
                 record = Path(made).with_suffix(".sha256")
-                digest = hashlib.sha256(b"".join([tools, *headers, Path(source).read_bytes()])).hexdigest()
+                text = Path(source).read_bytes()
+                included = headers if b'#include "__native' in text else b""  # all others come with the tools
+                digest = hashlib.sha256(tools + included + text).hexdigest()
                 if not record.exists() or record.read_text() != digest:
                     record.unlink(missing_ok=True)
                     self.compiler.compile(
@@ -144,10 +145,7 @@ def build(group: Group) -> None:
     os.chdir(ROOT)
     above = str(group.package.parent.relative_to(ROOT))
     paths = [str(path.relative_to(ROOT)) for path in group.sources()]
-    print(
-        f"compiling {len(paths)} modules of {group.package.name}: the first time, this takes minutes",
-        flush=True,
-    )
+    print(f"compiling {len(paths)} modules of {group.package.name}: this may take minutes", flush=True)
     made_of = group.digests()
     # The simulator's other modules are not typed strictly.
     lenient = ["--follow-imports=silent"] if group is SIMULATOR else []

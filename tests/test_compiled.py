@@ -72,10 +72,11 @@ def test_each_module_can_be_the_first_import() -> None:
     assert subprocess.check_output([sys.executable, "-c", EACH_FIRST, *names], text=True).split() == []
 
 
-def test_a_source_that_was_edited_since_is_named(tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", ["src/pyetcd/mvcc/writer.py", "src/pyetcd/proto/errors.py"])
+def test_a_compiled_or_interpreted_source_that_was_edited_since_is_named(tmp_path: Path, name: str) -> None:
     group = replace(compiled["PRODUCT"], build=tmp_path)
     made_of = group.digests()
-    name = "src/pyetcd/mvcc/writer.py"
+    assert name in made_of
     group.made_of.write_text(json.dumps({**made_of, name: "another"}))
     assert group.stale() == [name]
     group.made_of.write_text(json.dumps(made_of))
