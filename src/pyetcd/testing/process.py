@@ -1,6 +1,6 @@
 """Starts a member's process, and talks to it over a control connection.
 
-Imports are most of a member's start. So one *template* process imports the member once, and forks for
+Imports are nine tenths of a member's start. So one *template* process imports the member once, and forks for
 each start. The test's own process never forks: it may have threads and patched modules.
 
 * Every member is a child of the test's process. The template orphans it, and this process adopts it. Systems
