@@ -30,7 +30,7 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseKeepAliveResponse,
     LeaseRevokeRequest,
 )
-from pyetcd.proto.splice import response_header
+from pyetcd.proto.splice import ResponseHeaders
 
 CALL = 5
 TTL = 10
@@ -127,7 +127,7 @@ class Line:
             when_current=lambda run, fail: run(),
             config=config,
             store=self,
-            header=lambda revision: response_header(1, 2, revision, 4),
+            header=lambda revision: ResponseHeaders(1, 2).encode(revision, 4),
             leader=1,
             is_learner=False,
             auth=SimpleNamespace(enabled=False),

@@ -14,7 +14,7 @@ from wal_disk import DirectAppender, MemoryFiles
 from pyetcd._native import crc32c
 from pyetcd.proto.splice import field_bytes, field_varint
 from pyetcd.raft import Entry
-from pyetcd.raft.codec import encode_entry
+from pyetcd.raft.codec import entry_head
 from pyetcd.storage import snap
 from pyetcd.storage.wal import HardState, LogEntry, Marker, Replay, Wal, WalError, read_only
 from pyetcd.storage.wal.frames import (
@@ -38,7 +38,7 @@ INDEX_MAX = (1 << 64) - 1
 
 def log() -> Target:
     def entry(index: int, data: bytes = b"data", term: int = 2, kind: int = 0) -> tuple[int, bytes]:
-        return ENTRY, encode_entry(Entry(term, index, kind, data))
+        return ENTRY, entry_head(Entry(term, index, kind, data)) + data
 
     def state(commit: int) -> tuple[int, bytes]:
         return STATE, state_bytes(HardState(2, 1, commit))

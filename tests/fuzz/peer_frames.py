@@ -12,12 +12,18 @@ from functools import partial
 from fuzz.target import Target
 
 from pyetcd.peer import lease_batch, place_release
-from pyetcd.peer.entries import add_framed, read_entry
-from pyetcd.peer.frames import LENGTH_BYTES, LINK_HEARTBEAT, BadStream, MessageDecoder, MessageEncoder
+from pyetcd.peer.frames import LINK_HEARTBEAT, BadStream, MessageDecoder, MessageEncoder
 from pyetcd.peer.msgappv2 import Batches, MsgAppV2Decoder, MsgAppV2Encoder
 from pyetcd.proto import raft_pb2
 from pyetcd.raft import Entry, EntryType, InvalidMessage, Message, MessageType
-from pyetcd.raft.codec import conf_change_of, decode_entry, decode_message, encode_entry, encode_message
+from pyetcd.raft.codec import (
+    conf_change_of,
+    decode_entry,
+    decode_message,
+    encode_message,
+    entry_head,
+    read_entry,
+)
 
 LIMIT_BYTES = 1 << 16
 _UNKNOWN_FIELD = b"\xf8\x01\x00"  # at the start, it leaves a message to protobuf
@@ -40,10 +46,7 @@ def _entry(data: bytes, _: int) -> None:
 
 
 def _check_entry(entry: Entry) -> None:
-    encoded = encode_entry(entry)
-    parts: list[bytes] = []
-    add_framed(parts, [entry])
-    assert b"".join(parts) == len(encoded).to_bytes(LENGTH_BYTES, "big") + encoded
+    assert entry.size == len(entry_head(entry) + entry.data)
     if entry.type != EntryType.EntryNormal:
         with suppress(InvalidMessage):
             conf_change_of(entry)
@@ -107,7 +110,7 @@ def peers() -> Target:
     plain, short = MessageEncoder(), MsgAppV2Encoder(Batches())
     seeds = [
         [*map(encode_message, appends + others), snapshot.SerializeToString()],
-        [*map(encode_entry, entries)],
+        [entry_head(each) + each.data for each in entries],
         [LINK_HEARTBEAT + b"".join(plain.encode(each)[0] for each in appends + others)],
         [short.heartbeat + b"".join(short.encode(each)[0] for each in appends)],
         [place_release.encode_release(place_release.Release(b"lock/12", 2, 3, 4))],

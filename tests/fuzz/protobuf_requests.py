@@ -131,8 +131,6 @@ def _check_plain(kind: type[Message], payload: bytes, parsed: Message | str, log
                 assert (write.message(), payload) == (parsed, logged)
     elif kind is RangeRequest and (get := plain_put.plain_get(payload)) is not None:
         assert get.message() == parsed
-    elif kind is LeaseKeepAliveRequest and (lease := plain_put.plain_lease_id(payload)) is not None:
-        assert LeaseKeepAliveRequest(ID=lease) == parsed
     elif kind is WatchRequest and (watch := plain_put.plain_watch(payload)) is not None:
         fields = {name: getattr(watch, name) for name in PLAIN_WATCH_FIELDS}
         assert WatchRequest(create_request=WatchCreateRequest(**fields)) == parsed

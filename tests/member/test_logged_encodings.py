@@ -20,7 +20,7 @@ from pyetcd.member.state import decode
 from pyetcd.proto import strict
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_internal_pb2 import EmptyResponse, InternalRaftRequest
-from pyetcd.proto.splice import fields, internal_request
+from pyetcd.proto.splice import field_bytes, fields
 
 ROUNDS = {"KV/Txn": 600, "KV/Put": 400}
 
@@ -78,7 +78,7 @@ def test_an_entry_in_another_encoding_still_means_the_same(method: str) -> None:
         data = random_encoding(request, chance)
         if method == "KV/Txn":  # as they did with one that upb refused
             data = strict.canonical(type(request), data)
-        read = decode(internal_request(7, number_of(method), data)).request
+        read = decode(field_bytes(100, b"\x08\x07") + field_bytes(number_of(method), data)).request
         message = read if isinstance(read, Message) else read.message()
         message.DiscardUnknownFields()
         assert message.SerializeToString() == request.SerializeToString(), data.hex()

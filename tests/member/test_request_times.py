@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from pyetcd.member.apply_times import GROUP_MAX, Groups
 from pyetcd.member.phases import Phases
 from pyetcd.member.request_text import proposal_text, request_text
 from pyetcd.member.request_times import GATHERED_MAX, RequestTimes
@@ -25,7 +24,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 
-PUT, TXN = InternalRaftRequest.PUT_FIELD_NUMBER, InternalRaftRequest.TXN_FIELD_NUMBER
+PUT = InternalRaftRequest.PUT_FIELD_NUMBER
 REQUEST = PutRequest(key=b"k", value=b"v")
 
 
@@ -61,79 +60,14 @@ def told(captured: pytest.CaptureFixture[str], message: str) -> list[dict[str, o
     return [line for line in lines if line["msg"] == message]
 
 
-def test_entries_of_a_group_share_its_time_and_each_waited_its_own() -> None:
-    clock = Clock()
-    times = times_of(clock, 10.0)
-    groups = Groups(times, lambda: 0)
-    groups.open(PUT)
-    for since in (99.0, 99.5):
-        groups.since.append(since)
-    groups.unanswered += 1
-    clock.now += 0.3
-    groups.count()
-    groups.open(TXN)
-    groups.since.append(100.2)
-    clock.now += 0.1
-    groups.count()
-    labels = '{op="Put",success="true",version="v3"}'
-    applied = shown(times.apply_duration)
-    assert applied[f"count{labels}"] == 3
-    assert applied[f"sum{labels}"] == pytest.approx(0.3)
-    assert applied['sum{op="Txn",success="true",version="v3"}'] == pytest.approx(0.1)
-    answered = shown(times.request_duration)
-    assert answered['count{success="true",type="Put"}'] == 2
-    assert answered['sum{success="true",type="Put"}'] == pytest.approx(1.3 + 0.8)
-    assert answered['sum{success="true",type="Txn"}'] == pytest.approx(0.2)
-
-
-def test_an_entry_that_goes_its_own_way_takes_its_share_along() -> None:
-    clock = Clock()
-    times = times_of(clock, 10.0)
-    groups = Groups(times, lambda: 0)
-    groups.open(PUT)
-    groups.since += [99.0, 99.0]
-    clock.now += 0.3
-    assert groups.leave() == pytest.approx(100.2)
-    labels = '{op="Put",success="true",version="v3"}'
-    assert shown(times.apply_duration)[f"sum{labels}"] == pytest.approx(0.2)
-    groups.open(PUT)
-    assert groups.leave() == pytest.approx(clock.now), "alone in its group"
-
-
-def test_a_new_group_begins_when_its_first_entry_comes() -> None:
-    clock = Clock()
-    times = times_of(clock, 10.0)
-    groups = Groups(times, lambda: 0)
-    groups.open(PUT)
-    groups.count()
-    clock.now += 5
-    groups.open(PUT)
-    groups.since.append(104.0)
-    clock.now += 0.25
-    groups.count()
-    assert shown(times.apply_duration)['sum{op="Put",success="true",version="v3"}'] == 0.25
-
-
-@pytest.mark.parametrize(("warn_seconds", "mask"), [(0.1, GROUP_MAX - 1), (0.001, 0), (1e-9, 0)])
-def test_groups_are_single_entries_where_the_limit_is_short(warn_seconds: float, mask: int) -> None:
-    assert Groups(times_of(Clock(), warn_seconds), lambda: 0).mask == mask
-
-
-def test_a_slow_group_is_told_by_its_last_entry(capfd: pytest.CaptureFixture[str]) -> None:
-    clock = Clock()
-    times = times_of(clock, 0.1)
-    groups = Groups(times, lambda: 0)
-    for last in ((PUT, REQUEST, entry(REQUEST, 7), Answer(300, (b"abc",))), None):
-        groups.open(PUT)
-        groups.since.append(99.0)
-        clock.now += 0.25
-        groups.count(last)
-    first, second = told(capfd, "apply request took too long")
-    assert (first["took"], first["expected-duration"], first["prefix"]) == ("250ms", "100ms", "")
-    assert first["request"] == 'header:<ID:7 > put:<key:"k" value_size:1>'
-    assert first["response"] == "size:8", "three bytes of header, two of the revision, three more"
-    assert second["request"] == "entries of kind Put"
-    assert times.slow == 2
+def test_a_slow_entry_is_told_with_its_request(capfd: pytest.CaptureFixture[str]) -> None:
+    times = times_of(Clock(), 0.1)
+    times.slow_apply(0.25, PUT, REQUEST, entry(REQUEST, 7), Answer(300, (b"abc",)), None, None)
+    (line,) = told(capfd, "apply request took too long")
+    assert (line["took"], line["expected-duration"], line["prefix"]) == ("250ms", "100ms", "")
+    assert line["request"] == 'header:<ID:7 > put:<key:"k" value_size:1>'
+    assert line["response"] == "size:8", "three bytes of header, two of the revision, three more"
+    assert times.slow == 1
 
 
 def test_reads_are_counted_and_slow_ones_told(capfd: pytest.CaptureFixture[str]) -> None:

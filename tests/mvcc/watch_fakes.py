@@ -11,7 +11,7 @@ from pyetcd.mvcc.change import UNKNOWN, Change, Span
 from pyetcd.mvcc.seams import Watchers
 from pyetcd.mvcc.watch_hub import WatchHub
 from pyetcd.proto.rpc_pb2 import WatchResponse
-from pyetcd.proto.splice import key_value, response_header
+from pyetcd.proto.splice import ResponseHeaders, key_value
 
 
 class Timer:
@@ -224,7 +224,7 @@ def spans_of(changes: Sequence[Change]) -> list[Span]:
 
 
 def header(revision: int) -> bytes:
-    return response_header(0xC1, 0xA1, revision, 2)
+    return ResponseHeaders(0xC1, 0xA1).encode(revision, 2)
 
 
 @dataclass

@@ -10,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.peer import frames
-from pyetcd.peer.entries import add_framed, read_entry
 from pyetcd.peer.frames import LINK_HEARTBEAT, BadStream, Body, MessageDecoder, MessageEncoder
 from pyetcd.peer.msgappv2 import Batches, MsgAppV2Decoder, MsgAppV2Encoder
 from pyetcd.raft import (
@@ -22,7 +21,7 @@ from pyetcd.raft import (
     Snapshot,
     SnapshotMetadata,
 )
-from pyetcd.raft.codec import decode_entry, decode_message, encode_entry, encode_message
+from pyetcd.raft.codec import decode_entry, decode_message, encode_message, entry_head, read_entry
 
 LOCAL, REMOTE = 0x8211F1D0F64F3269, 0x91BC3C398FB3C146
 
@@ -79,19 +78,16 @@ def fed(decoder: MessageDecoder | MsgAppV2Decoder, chunks: Sequence[bytes]) -> l
 # Entries
 
 
+def encode_entry(entry: Entry) -> bytes:
+    return entry_head(entry) + entry.data
+
+
 @given(st.lists(entries, max_size=8))
-def test_entries_are_written_as_the_codec_writes_them(batch: list[Entry]) -> None:
-    parts: list[bytes] = []
-    add_framed(parts, batch)
-    assert b"".join(parts) == b"".join(struct.pack(">Q", e.size) + encode_entry(e) for e in batch)
-
-
-@given(st.integers(0, 2**63), st.integers(0, 2**63), st.integers(1, 300))
-def test_indexes_that_follow_each_other_are_written_right(term: int, first: int, count: int) -> None:
-    batch = [Entry(term, first + i, 0, b"data") for i in range(count)]
-    parts: list[bytes] = []
-    add_framed(parts, batch)
-    assert parts[::2] == [struct.pack(">Q", e.size) + encode_entry(e)[:-4] for e in batch]
+def test_each_entry_of_a_batch_follows_its_length(batch: list[Entry]) -> None:
+    framed = b"".join(struct.pack(">Q", len(each)) + each for each in map(encode_entry, batch))
+    expected = struct.pack(">BQ", 1, len(batch)) + framed + struct.pack(">Q", 7)
+    body, size = Batches().encode(batch, 7)
+    assert (flat(body), size) == (expected, len(expected))
 
 
 def outcome(data: bytes) -> tuple[int, int, int, bytes, int] | None:
@@ -112,7 +108,7 @@ def read_outcome(data: bytes) -> tuple[int, int, int, bytes, int] | None:
 
 
 @given(entries)
-def test_an_entry_is_read_as_the_codec_reads_it(entry: Entry) -> None:
+def test_an_entry_is_read_as_protobuf_reads_it(entry: Entry) -> None:
     data = encode_entry(entry)
     assert (
         read_outcome(data) == outcome(data) == (entry.term, entry.index, entry.type, entry.data, entry.size)
@@ -128,7 +124,7 @@ def test_an_entry_with_its_type_written_out_is_read_too(entry: Entry) -> None:
 
 
 @given(entries, st.data())
-def test_a_damaged_entry_is_read_as_the_codec_reads_it(entry: Entry, data: st.DataObject) -> None:
+def test_a_damaged_entry_is_read_as_protobuf_reads_it(entry: Entry, data: st.DataObject) -> None:
     raw = bytearray(encode_entry(entry))
     for _ in range(data.draw(st.integers(1, 4))):
         at = data.draw(st.integers(0, len(raw)))
@@ -144,7 +140,7 @@ def test_a_damaged_entry_is_read_as_the_codec_reads_it(entry: Entry, data: st.Da
 
 
 @given(st.binary(max_size=40))
-def test_any_bytes_are_read_as_the_codec_reads_them(data: bytes) -> None:
+def test_any_bytes_are_read_as_protobuf_reads_them(data: bytes) -> None:
     assert read_outcome(data) == outcome(data)
 
 
@@ -165,7 +161,7 @@ def test_any_bytes_are_read_as_the_codec_reads_them(data: bytes) -> None:
         b"",
     ],
 )
-def test_unusual_entries_are_read_as_the_codec_reads_them(data: bytes) -> None:
+def test_unusual_entries_are_read_as_protobuf_reads_them(data: bytes) -> None:
     assert read_outcome(data) == outcome(data)
 
 

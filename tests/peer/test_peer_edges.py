@@ -21,10 +21,10 @@ from pyetcd._native import MESSAGE
 from pyetcd.cluster import members
 from pyetcd.cluster.urls import parse_url
 from pyetcd.peer import message_in, prober
-from pyetcd.peer.entries import read_entry
 from pyetcd.peer.frames import encode_framed
 from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import InvalidMessage, Message
+from pyetcd.raft.codec import read_entry
 
 
 @pytest.mark.parametrize(

@@ -12,9 +12,7 @@ from hypothesis import strategies as st
 from pyetcd.proto.plain_put import PlainPut, plain_put, plain_put_of_entry
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader
 from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest
-from pyetcd.proto.splice import internal_request, varint
 
-PUT = InternalRaftRequest.PUT_FIELD_NUMBER
 MAX_INT64 = (1 << 63) - 1
 
 keys = st.one_of(st.binary(max_size=300), st.integers(126, 130).map(bytes), st.just(bytes(20_000)))
@@ -38,10 +36,9 @@ def test_a_plain_put_is_read_from_a_request_and_from_entries_of_ours_and_of_gos(
     encoded = request.SerializeToString()
     assert read(encoded) == (key, value, lease)
     assert parts(plain_put(before + encoded, len(before), len(before) + len(encoded))) == (key, value, lease)
-    ours = internal_request(id, PUT, encoded)
-    header = ours[-(len(ours) - 1 - len(varint(len(encoded))) - len(encoded)) :]
-    assert ours.endswith(header)
-    for entry in (ours, header + ours[: -len(header)]):
+    header = InternalRaftRequest(header={"ID": id}).SerializeToString()
+    body = InternalRaftRequest(put=request).SerializeToString()
+    for entry in (header + body, body + header):
         assert InternalRaftRequest.FromString(entry).put == request
         assert parts(plain_put_of_entry(entry)) == (key, value, lease)
     put = plain_put(encoded, 0, len(encoded))
@@ -119,7 +116,8 @@ def test_of_damaged_entries_only_what_protobuf_reads_alike_is_read() -> None:
     for _ in range(30_000):
         put = PutRequest(key=rng.randbytes(rng.randrange(4)), value=rng.randbytes(rng.randrange(140)))
         put.lease = rng.choice((0, 0, 5, 300, MAX_INT64))
-        data = bytearray(internal_request(rng.choice((0, 9, 1 << 63)), PUT, put.SerializeToString()))
+        header = RequestHeader(ID=rng.choice((0, 9, 1 << 63)))
+        data = bytearray(InternalRaftRequest(header=header, put=put).SerializeToString())
         if rng.random() < 0.5:  # the header first
             split = data.rfind(b"\xa2\x06")
             data = data[split:] + data[:split]

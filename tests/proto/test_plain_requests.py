@@ -12,7 +12,6 @@ from pyetcd.proto.plain_put import (
     PlainPuts,
     PlainUpdate,
     plain_get,
-    plain_lease_id,
     plain_puts,
     plain_puts_of_entry,
     plain_update,
@@ -20,7 +19,7 @@ from pyetcd.proto.plain_put import (
     plain_watch,
 )
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, RangeRequest, TxnRequest, WatchRequest
+from pyetcd.proto.rpc_pb2 import RangeRequest, TxnRequest, WatchRequest
 
 
 def neighbours(data: bytes) -> Iterator[bytes]:
@@ -58,15 +57,6 @@ def test_a_changed_get_is_left_to_protobuf_or_read_alike(serializable: bool) -> 
     for data in neighbours(original):
         if (get := plain_get(data)) is not None:
             assert get.message() == RangeRequest.FromString(data)
-
-
-@pytest.mark.parametrize("lease_id", [1, 300, 2**63 - 1])
-def test_a_changed_keep_alive_is_left_to_protobuf_or_read_alike(lease_id: int) -> None:
-    original = LeaseKeepAliveRequest(ID=lease_id).SerializeToString()
-    assert plain_lease_id(original) == lease_id
-    for data in neighbours(original):
-        if (found := plain_lease_id(data)) is not None:
-            assert LeaseKeepAliveRequest(ID=found) == LeaseKeepAliveRequest.FromString(data)
 
 
 def test_empty_keys_are_left_to_the_ordinary_checks() -> None:

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.proto import kv_pb2, raft_internal_pb2, rpc_pb2, splice
+from pyetcd.proto import kv_pb2, rpc_pb2, splice
 
 INT64 = st.one_of(st.integers(0, 1 << 30), st.integers(-(1 << 63), (1 << 63) - 1))
 UINT64 = st.integers(0, (1 << 64) - 1)
@@ -45,46 +45,18 @@ def test_a_key_value_is_as_the_codec_writes_it(
     )
 
 
-@given(cluster=UINT64, member=UINT64, revision=INT64, term=UINT64)
-def test_a_response_header_is_field_1_of_any_answer(
-    cluster: int, member: int, revision: int, term: int
-) -> None:
-    header = rpc_pb2.ResponseHeader(cluster_id=cluster, member_id=member, revision=revision, raft_term=term)
-    encoded = splice.response_header(cluster, member, revision, term)
-    assert encoded == rpc_pb2.PutResponse(header=header).SerializeToString()
-
-
 @given(
-    cluster=UINT64, member=UINT64, answers=st.lists(st.tuples(INT64 | st.integers(-1, 3), UINT64), max_size=5)
+    cluster=UINT64,
+    member=UINT64,
+    answers=st.lists(st.tuples(INT64 | st.integers(-1, 1), UINT64 | st.integers(0, 1)), max_size=8),
 )
-def test_headers_of_one_member_are_the_same_made_sooner(
+def test_a_response_header_is_field_1_of_any_answer(
     cluster: int, member: int, answers: list[tuple[int, int]]
 ) -> None:
     headers = splice.ResponseHeaders(cluster, member)
-    for revision, term in [*answers, *answers]:
-        assert headers(revision, term) == splice.response_header(cluster, member, revision, term)
-
-
-@given(deleted=st.booleans(), key=PAYLOAD, previous=st.one_of(st.none(), PAYLOAD))
-def test_an_event_is_as_the_codec_writes_it(deleted: bool, key: bytes, previous: bytes | None) -> None:
-    kv = kv_pb2.KeyValue(key=key, mod_revision=7)
-    message = kv_pb2.Event(type=kv_pb2.Event.DELETE if deleted else kv_pb2.Event.PUT, kv=kv)
-    prev_kv = None
-    if previous is not None:
-        message.prev_kv.CopyFrom(kv_pb2.KeyValue(key=key, value=previous))
-        prev_kv = message.prev_kv.SerializeToString()
-    assert splice.event(deleted, kv.SerializeToString(), prev_kv) == message.SerializeToString()
-
-
-@given(request_id=UINT64, key=PAYLOAD)
-def test_an_internal_request_is_as_the_codec_writes_it(request_id: int, key: bytes) -> None:
-    header = raft_internal_pb2.RequestHeader(ID=request_id)
-    put = rpc_pb2.PutRequest(key=key)
-    message = raft_internal_pb2.InternalRaftRequest(header=header, put=put)
-    assert splice.internal_request(request_id, 4, put.SerializeToString()) == message.SerializeToString()
-    role = rpc_pb2.AuthRoleRevokePermissionRequest(key=key)
-    message = raft_internal_pb2.InternalRaftRequest(header=header, auth_role_revoke_permission=role)
-    assert splice.internal_request(request_id, 1204, role.SerializeToString()) == message.SerializeToString()
+    for revision, term in answers:
+        header = {"cluster_id": cluster, "member_id": member, "revision": revision, "raft_term": term}
+        assert headers.encode(revision, term) == rpc_pb2.PutResponse(header=header).SerializeToString()
 
 
 @given(data=st.binary(max_size=60))

@@ -16,7 +16,6 @@ from pyetcd.raft import (
     ConfState,
     Entry,
     EntryType,
-    HardState,
     InvalidMessage,
     Message,
     MessageType,
@@ -38,7 +37,7 @@ def test_an_entry_is_written_as_protobuf_writes_it_and_its_size_is_known(entry: 
         generated.Type = pb.EntryType.Value(EntryType(entry.type).name)
     if entry.data:
         generated.Data = entry.data
-    encoded = codec.encode_entry(entry)
+    encoded = codec.entry_head(entry) + entry.data
     assert encoded == generated.SerializeToString()
     assert entry.size == len(encoded)
     assert codec.decode_entry(encoded) == entry
@@ -127,14 +126,9 @@ def test_what_cannot_be_read_is_refused() -> None:
         codec.decode_message(b"\x08\x63")
 
 
-def test_states_come_back_as_they_went() -> None:
-    hard = HardState(3, 2**64 - 1, 0)
-    assert codec.decode_hard_state(codec.encode_hard_state(hard)) == hard
-    assert codec.encode_hard_state(hard) == pb.HardState(term=3, vote=2**64 - 1, commit=0).SerializeToString()
+def test_a_configuration_comes_back_as_it_went() -> None:
     members = ConfState((3, 1, 2), (), (9,), (), False)
     assert codec.decode_conf_state(codec.encode_conf_state(members)) == members
-    snapshot = Snapshot(SnapshotMetadata(7, 6, members), b"data")
-    assert codec.decode_snapshot(codec.encode_snapshot(snapshot)) == snapshot
 
 
 @settings(max_examples=300, deadline=None, derandomize=True)

@@ -41,7 +41,7 @@ def test_a_snapshot_is_not_taken_beyond_the_log() -> None:
 
 def test_new_entries_know_their_size_where_its_own_length_grows() -> None:
     for entry in new_entries(1, 1, [bytes(size) for size in (0, 1, 127, 128, 16383, 16384)]):
-        assert entry.size == len(codec.encode_entry(entry))
+        assert entry.size == len(codec.entry_head(entry) + entry.data)
 
 
 @pytest.mark.parametrize("entry", [b"\x22", b"\x10\x80", b"\x10\x01\x18", b"\x10\x01\x18\x80"])
@@ -53,7 +53,9 @@ def test_a_message_with_an_entry_that_ends_within_a_number_is_refused(entry: byt
 
 def test_an_entry_may_have_a_term_of_ten_bytes() -> None:
     entry = Entry(1 << 63, 1, 0, b"")
-    assert codec.decode_message(b"\x08\x03" + field_bytes(7, codec.encode_entry(entry))).entries == [entry]
+    assert codec.decode_message(
+        b"\x08\x03" + field_bytes(7, codec.entry_head(entry) + entry.data)
+    ).entries == [entry]
 
 
 def test_a_local_message_from_a_peer_is_refused_in_etcds_words() -> None:

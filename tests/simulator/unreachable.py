@@ -182,7 +182,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
 
 # The modules of `member` that only configure, log or count. All others decide something.
 DECIDE_NOTHING: tuple[str, ...] = (
-    "member/apply_times.py",
     "member/config.py",
     "member/config_check.py",
     "member/config_log.py",

@@ -24,7 +24,6 @@ from pyetcd.member.member import Member
 from pyetcd.member.renewals import Renewals
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNKNOWN, EtcdError
-from pyetcd.proto.plain_put import plain_lease_id
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
 from pyetcd.proto.splice import field_varint
 
@@ -124,7 +123,7 @@ class KeepAlive:
         if self._end is not None or not self._is_open:
             return
         try:
-            lease_id = plain_lease_id(payload) or strict.parse(LeaseKeepAliveRequest, payload).ID
+            lease_id = strict.parse(LeaseKeepAliveRequest, payload).ID
         except DecodeError:
             self._end_behind(EtcdError(INTERNAL, MALFORMED))
             return

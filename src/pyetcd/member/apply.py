@@ -13,7 +13,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
@@ -21,7 +21,6 @@ from pyetcd import logs
 from pyetcd._native import FAILURES
 from pyetcd.logs import duration
 from pyetcd.member import old_entries
-from pyetcd.member.apply_times import Groups
 from pyetcd.member.inquiries import Inquiries
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.quota import Quota
@@ -39,7 +38,6 @@ from pyetcd.member.state import (
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.plain_put import Request
 from pyetcd.raft import Entry
 
 REFUSED: Final = (EtcdError, NoRequest)  # on every member alike
@@ -47,15 +45,16 @@ REFUSED: Final = (EtcdError, NoRequest)  # on every member alike
 _log = logs.get("member")
 
 
-class Running(NamedTuple):
-    """An entry that is timed on its own. `at` is its index, and `begun` is loop time."""
+class Running:
+    """An entry that is being applied, since the loop time `begun`."""
 
-    at: int
-    kind: int
-    request: Request
-    data: bytes
-    begun: float
-    waiter: Waiter[Any] | None
+    __slots__ = ("begun", "command", "index", "waiter")
+
+    def __init__(self, index: int, command: Command, waiter: Waiter[Any] | None, begun: float) -> None:
+        self.index = index
+        self.command = command
+        self.waiter = waiter
+        self.begun = begun
 
 
 class Applier:
@@ -84,12 +83,7 @@ class Applier:
         self._clock = times.clock
         self._slow_requests = times.slow_requests
         self._index = 0  # of the current entry
-        self._groups = Groups(times, lambda: self._index)
-        self._slow_before = 0.0  # a request of the current group is slow if it arrived before this
         self._unfinished: Running | None = None  # the entry that takes several turns
-        self._kind = 0  # of the entries that are timed as a group; 0 if no group is open
-        self._since = self._groups.since
-        self._group_mask = self._groups.mask
 
     def apply(self, entry: Entry) -> bool:
         """Apply the next entry. Return False if it takes more turns; `resume` follows then."""
@@ -126,40 +120,19 @@ class Applier:
         if running is not None and running.waiter is not None:
             running.waiter.done(running.waiter.token, None, errors.STOPPED())
 
-    def batch_done(self) -> None:
-        """Close the group of timed entries, because no entry follows at once."""
-        if self._kind:
-            self._groups.count()
-            self._kind = 0
-
     def _run(self, entry: Entry, command: Command, waiter: Waiter[Any] | None) -> bool:
-        if command.kind != self._kind:
-            self._groups.open(command.kind)
-            self._kind = command.kind
-            self._slow_before = self._groups.begun - SLOW_SECONDS
+        running = Running(entry.index, command, waiter, self._clock())
         if command.kind == TXN and self._inquiries.counts:
             self._inquiries.applied(command.request)
         try:
             fits = self._quota.fits(command.request)
             result = self._react(self._state.apply(entry, command), fits)
         except REFUSED as error:
-            self._failed(self._alone(command, waiter), error)
+            self._failed(running, error)
             return True
         except FAILURES as error:
             return self._end(waiter, error)
-        if not isinstance(result, Answer):
-            return self._later(self._alone(command, waiter), result)
-        if waiter is not None:
-            self._since.append(waiter.since)
-            waiter.done(waiter.token, result, None)
-            if waiter.since < self._slow_before:
-                self._was_slow(waiter, self._index, self._groups.begun, result)
-        else:
-            self._groups.unanswered += 1
-        if not self._index & self._group_mask:
-            self._groups.count((command.kind, command.request, command.data, result))
-            self._slow_before = self._groups.begun - SLOW_SECONDS
-        return True
+        return self._answer(running, result)
 
     def _react(self, outcome: Outcome, fits: bool) -> Applied:
         """Hand an effect to the member. Replace the answer by NO_SPACE unless the request `fits`."""
@@ -182,18 +155,8 @@ class Applier:
         self._quota.on_exceeded()
         return errors.NO_SPACE()
 
-    def _alone(self, command: Command, waiter: Waiter[Any] | None) -> Running:
-        """Take the current entry out of its group, to time it separately."""
-        self._kind = 0
-        return Running(self._index, command.kind, command.request, command.data, self._groups.leave(), waiter)
-
-    def _was_slow(self, waiter: Waiter[Any], index: int, begun: float, answer: object) -> None:
-        now = self._clock()
-        revision = response_revision(answer)
-        self._slow_requests.wrote(waiter.kind, waiter.request, index, waiter.since, begun, now, revision)
-
-    def _later(self, running: Running, result: Applied) -> bool:
-        """Start the job that finishes the entry or its answer. Return whether the next entry may follow."""
+    def _answer(self, running: Running, result: Applied) -> bool:
+        """Answer, or start a job for the rest of the work. Return whether the next entry may follow."""
         if isinstance(result, Unfinished):
             self._unfinished = running
             self._state.is_unfinished = True
@@ -229,36 +192,38 @@ class Applier:
             if isinstance(outcome, REFUSED):
                 self._failed(running, outcome)
             else:
-                self._later(running, outcome)
+                self._answer(running, outcome)
         finally:  # even if answering fails
             self.resume()
 
     def _done(self, running: Running, answer: Answer | None, error: Exception | None) -> None:
         """Record the times of an applied entry and answer its waiter."""
-        index, kind, request, data, begun, waiter = running
-        now = self._clock()
-        took = now - begun
-        self._times.applied(kind, error is None or isinstance(error, errors.COMPACTED)).observe(took)
+        command, waiter, now = running.command, running.waiter, self._clock()
+        kind, index, took = command.kind, running.index, now - running.begun
+        self._times.applied(kind, error is None or isinstance(error, errors.COMPACTED)).later.append(took)
         if took > self._times.warn_seconds:
             spent = self._slow_requests.phases.of(index, waiter.since if waiter is not None else 0.0, now)
-            self._times.slow_apply(took, kind, request, data, answer, error, spent)
+            self._times.slow_apply(took, kind, command.request, command.data, answer, error, spent)
         if waiter is not None:
-            self._times.answered(kind, True).observe(now - waiter.since)
+            self._times.answered(kind, True).later.append(now - waiter.since)
             waiter.done(waiter.token, answer, error)
             if now - waiter.since > SLOW_SECONDS:
-                self._was_slow(waiter, index, begun, answer)
+                revision = response_revision(answer)
+                self._slow_requests.wrote(
+                    kind, command.request, index, waiter.since, running.begun, now, revision
+                )
 
     def _failed(self, running: Running, error: EtcdError | NoRequest) -> None:
         took = self._clock() - running.begun
         self._done(running, None, error)
-        index = self._index
+        command, index = running.command, running.index
         if isinstance(error, errors.COMPACTED):
             pass  # etcd does not log this as a failure
         elif isinstance(error, EtcdError):
             fields = {
                 "index": index,
                 "took": duration(took),
-                "request": shown_proposal(running.kind, running.request, running.data),
+                "request": shown_proposal(command.kind, command.request, command.data),
                 "response": "",
                 "error": error,
             }

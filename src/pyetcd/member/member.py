@@ -477,7 +477,6 @@ class Member:
             self._waiters.drop(data, errors.TIMEOUT())
 
     def _applied(self) -> None:
-        self._applier.batch_done()
         self._has_applied.set()
         self._immediate_reads.applied()
         self.reads.applied()

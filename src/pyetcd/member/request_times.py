@@ -3,7 +3,7 @@
 As in etcd, entries are timed while they are applied, requests from proposal to response, and ranges while
 they are read (server/etcdserver/apply/uber_applier.go, v3_server.go). On the hot path a sample costs one list
 append (0.04 us). Once per turn, `settle` folds the lists into the histograms if one has reached a thousand
-samples. Entries are timed in groups; see `apply_times`.
+samples.
 """
 
 from __future__ import annotations
@@ -158,21 +158,6 @@ class RequestTimes:
         """Warn about an entry that was slow to apply. `data` is its payload, `answer` its result if any."""
         size = f"size:{_size(answer)}" if isinstance(answer, Answer) else ""
         self._warn(took, "", shown_proposal(kind, request, data), size, error, spent)
-
-    def slow_group(
-        self,
-        took: float,
-        kind: int,
-        last: tuple[int, Request, bytes, Answer] | None,
-        spent: Spent | None,
-    ) -> None:
-        """Warn about a slow group of entries. `last` describes its last entry, if that is known."""
-        if last is not None:
-            kind, request, data, answer = last
-            self.slow_apply(took, kind, request, data, answer, None, spent)
-        else:
-            text = Shown(lambda: f"entries of kind {operation_name(kind)}")
-            self._warn(took, "", text, "", None, spent)
 
     def _warn(
         self,

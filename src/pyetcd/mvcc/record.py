@@ -4,7 +4,8 @@ A record holds key (1), create_revision (2), mod_revision (3), version (4), valu
 order and without zero values. Successive records of a key therefore share their bytes up to mod_revision.
 Create revision and version are read from the bytes after the key, so the index need not hold them.
 
-No etcd writes another layout, but the slower `splice.view` handles one.
+No etcd writes another layout, but the slower `splice.view` handles one. Without the shortcut of
+`next_record`, transactions of 128 puts would take about a fifth more CPU.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd._native import delimited, delimited_without
-from pyetcd.proto.splice import View, key_value, varint, varint_end, varint_of, view
+from pyetcd.proto.splice import View, key_value, varint, varint_of, view
 
 JOINED_BYTES = 256 << 10
 COUNT_ONE: Final = b"\x20\x01"  # RangeResponse.count = 1
@@ -42,7 +43,7 @@ class Heads:
         return [part for record in records for part in (self(len(record)), record)]
 
     def pack_without_values(self, records: list[bytes]) -> list[bytes]:
-        """Like `pack`, for keys_only (0.05 us a record, against 0.4 us through `without_value`)."""
+        """Like `pack`, for keys_only (0.05 us a record, against 0.9 us through `without_value`)."""
         packed = delimited_without(self._tag, records, _TAGS, _VALUE_TAG)
         return [packed] if packed else self.pack([without_value(record) for record in records])
 
@@ -62,7 +63,7 @@ def tail(value: bytes, lease: int) -> bytes:
 
 
 def first_record(key: bytes, main: bytes, value: bytes, lease: int) -> bytes:
-    """The record of a key that did not exist; `main` is the varint of the revision (0.6 us)."""
+    """The record of a key that did not exist; `main` is the varint of the revision (0.3 us)."""
     return b"\x0a%b%b\x10%b\x18%b\x20\x01%b" % (varint(len(key)), key, main, main, tail(value, lease))
 
 
@@ -75,7 +76,7 @@ def key_end(key: bytes) -> int:
 
 
 def next_record(old: bytes, key: bytes, main: bytes, value: bytes, lease: int) -> bytes:
-    """The record that follows `old` of the same key (1.2 us)."""
+    """The record that follows `old` of the same key (0.3 us, against 1.4 us through `view`)."""
     at = key_end(key)
     if old[at] != 0x10:
         return _next_slowly(old, main, value, lease)
@@ -132,23 +133,13 @@ def value_of(record: bytes) -> bytes:
 
 def without_value(record: bytes) -> bytes:
     """A record for keys_only."""
-    at, end = 0, len(record)
-    while at < end and record[at] in (0x0A, 0x10, 0x18, 0x20, 0x2A):  # the fields up to the value
-        tag, behind = record[at], varint_end(record, at + 1, end)
-        if not behind:
-            break
-        if tag & 7:
-            behind += varint_of(record, at + 1, behind)
-        if tag == 0x2A and behind <= end:
-            return record[:at] + record[behind:]
-        at = behind
     seen = view(record)
     key = record[seen.key_start : seen.key_end]
     return key_value(key, seen.create_revision, seen.mod_revision, seen.version, b"", seen.lease)
 
 
 def key_of(record: bytes) -> bytes:
-    """The key of a stored record (0.2 us)."""
+    """The key of a stored record (0.1 us, against 0.5 us through `view`)."""
     if record and record[0] == 0x0A:
         length = record[1]
         if length < 0x80:

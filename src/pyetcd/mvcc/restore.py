@@ -101,8 +101,7 @@ def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes
     number = 0
     for at, number in enumerate(parse_bucket_keys([row[0] for row in rows])):
         record = rows[at][1]
-        length = record[1] if len(record) > 1 else 0x80
-        key = record[2 : 2 + length] if length < 0x80 and record[0] == 0x0A else key_of(record)
+        key = key_of(record)
         part = part_of(key)
         live = index.live.parts[part]
         old = live.get(key)

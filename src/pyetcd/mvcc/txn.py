@@ -91,9 +91,6 @@ class Transactions:
 
         If `answered` is false, no client is waiting and the ranges are skipped.
         """
-        path = self._plain_path(request, self._writer.bound)
-        if path is not None:
-            return self._write(path, answered)
         steps = self._write_steps(request, answered)
         applied = _at_once(steps)
         return Unfinished(steps) if applied is None else applied
@@ -180,32 +177,10 @@ class Transactions:
 
     # Compare
 
-    def _plain_path(self, request: TxnRequest, bound: int) -> Path | None:
-        """Return the path, or None if it has a range condition or a nested transaction.
-
-        Most transactions have neither, and a generator would cost them a tenth of their time.
-        """
-        succeeded = True
-        compared = 0
-        for compare in request.compare[:]:
-            if compare.range_end:
-                return None
-            compared += 1
-            if not self._holds(compare, bound):
-                succeeded = False
-                break
-        path = Path(succeeded, compared)
-        for operation in (request.success if succeeded else request.failure)[:]:
-            inner = _request_of(operation)
-            if isinstance(inner, TxnRequest):
-                return None
-            path.operations.append(inner)
-        return path
-
     def _path(self, request: TxnRequest, bound: int) -> Job[Path]:
         succeeded = True
         compared = 0
-        for compare in request.compare:
+        for compare in request.compare[:]:  # iterating the container itself ends in a costly IndexError
             compared += 1
             if compare.range_end:
                 succeeded = yield from self._range_holds(compare, bound)
@@ -214,7 +189,7 @@ class Transactions:
             if not succeeded:
                 break
         path = Path(succeeded, compared)
-        for operation in request.success if succeeded else request.failure:
+        for operation in (request.success if succeeded else request.failure)[:]:
             request_within = _request_of(operation)
             if isinstance(request_within, TxnRequest):
                 inner = yield from self._path(request_within, bound)

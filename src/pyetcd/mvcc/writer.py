@@ -20,7 +20,7 @@ from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import deleted_kv, first_record, next_record, tombstone_record
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bucket_key
 from pyetcd.mvcc.seams import Backend, LeaseBook
-from pyetcd.proto.splice import AscendingVarint
+from pyetcd.proto.splice import varint
 from pyetcd.storage.backend import Backend as DiskBackend
 
 AT_ONCE_KEYS = 384  # up to this many keys are deleted in one step of about 2 ms
@@ -47,7 +47,6 @@ class Writer:
         self._sub = 0
         self._changes: list[Change] = []
         self._spans: list[Span] = []
-        self._varint = AscendingVarint()
         self._index = index
         self._reader = reader
         self._cache = reader.cache
@@ -78,12 +77,12 @@ class Writer:
         number = main << SHIFT | self._sub << 1
         old = self._index.live.get(key)
         if old is None:
-            record = first_record(key, self._varint.encode(main), value, lease)
+            record = first_record(key, varint(main), value, lease)
             old = 0
             old_lease = 0
         else:
             before = self._reader.record(old)
-            record = next_record(before, key, self._varint.encode(main), value, lease)
+            record = next_record(before, key, varint(main), value, lease)
             old_lease = self._leases.lease_of(key)
         self._index.put(key, number, old, lease)
         self._backend.append(bucket_key(number), record)

@@ -8,8 +8,7 @@ Counts, lengths and the commit index are 8 bytes, big-endian. Both sides keep th
 last entry; a MsgApp that continues there, in the same term, is sent in the short form.
 
 The short form names neither sender nor receiver, so the same batch for several followers is the same bytes:
-`Batches` makes them once. Measured for 30 entries of 300 bytes: 0.6 us an entry to write, for all followers
-together, 1.4 us to read.
+`Batches` makes them once.
 """
 
 from __future__ import annotations
@@ -17,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from pyetcd.peer.entries import add_framed, read_entry
 from pyetcd.peer.frames import (
     LENGTH_BYTES,
     LIMIT_EXCEEDED,
@@ -30,6 +28,7 @@ from pyetcd.peer.frames import (
     read_message,
 )
 from pyetcd.raft import Entry, InvalidMessage, Message, MessageType
+from pyetcd.raft.codec import entry_head, read_entry
 
 # A leader puts at most 1 MiB of entries in a message, or one entry; the smallest is 4 bytes long.
 ENTRIES_MAX: Final = 1 << 20
@@ -57,7 +56,8 @@ class Batches:
             and (not known or (entries[0] is known[0] and entries[-1] is known[-1]))
         ):
             parts = [b"\x01" + len(entries).to_bytes(LENGTH_BYTES, "big")]
-            add_framed(parts, entries)
+            for entry in entries:
+                parts += (entry.size.to_bytes(LENGTH_BYTES, "big") + entry_head(entry), entry.data)
             parts.append(commit.to_bytes(LENGTH_BYTES, "big"))
             self._size = 1 + 2 * LENGTH_BYTES + sum([LENGTH_BYTES + e.size for e in entries])
             self._body = joined(parts, self._size)

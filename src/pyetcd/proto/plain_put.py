@@ -1,7 +1,9 @@
-"""Parses frequent requests without protobuf: puts, gets, simple transactions, keep-alives, watches.
+"""Parses frequent requests without protobuf: puts, gets, simple transactions and new watches.
 
-Compiled, this takes a quarter of the time of upb and its attributes, and every member parses every write. A
-function returns None for anything unusual: fields that are reordered, repeated, overlong or unknown, flags,
+With the matching paths in `mvcc`, this saves 11% of a member's CPU for puts, 20% for gets, 22% for guarded
+updates, 37% for transactions of 128 puts, and 15% for creating watchers (docs/performance.md).
+
+A function returns None for anything unusual: fields that are reordered, repeated, overlong or unknown, flags,
 negative numbers and malformed bytes. The caller then uses protobuf. A write is accepted only in its canonical
 encoding, which spells out no default value, because its bytes go into the log as they are (see `strict`).
 """
@@ -21,7 +23,7 @@ _VALUE: Final = 0x12  # field 2, bytes
 _LEASE: Final = 0x18  # field 3, varint
 _PUT: Final = 0x22  # InternalRaftRequest.put, field 4
 _HEADER: Final = b"\xa2\x06"  # InternalRaftRequest.header, field 100
-_ID: Final = 0x08  # RequestHeader.ID and LeaseKeepAliveRequest.ID, field 1
+_ID: Final = 0x08  # RequestHeader.ID, field 1
 _USERNAME: Final = 0x12  # RequestHeader.username, field 2
 _AUTH_REVISION: Final = 0x18  # RequestHeader.auth_revision, field 3
 _TXN: Final = 0x32  # InternalRaftRequest.txn, field 6
@@ -166,13 +168,6 @@ def plain_get(data: bytes) -> PlainGet | None:
     if start < 0 or start == end or (end != len(data) and data[end:] != _SERIALIZABLE):
         return None
     return PlainGet(data[start:end], end != len(data))
-
-
-def plain_lease_id(data: bytes) -> int | None:
-    """Return the ID in a LeaseKeepAliveRequest that has nothing else."""
-    if not data or data[0] != _ID or _shortest_end(data, 1, len(data)) != len(data):
-        return None
-    return varint_of(data, 1, len(data))
 
 
 def plain_watch(data: bytes) -> PlainWatch | None:

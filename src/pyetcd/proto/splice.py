@@ -5,8 +5,8 @@ The output matches Go's byte for byte, with fields in ascending order, zero valu
 numbers as ten-byte varints. Field numbers come from the `.proto` files, and the tests compare everything with
 the generated codec.
 
-Measured, everything included: `varint` 0.1 us (0.2 above 2**14), `key_value` 0.6, `event` 0.2, `view` 1.2,
-`internal_request` 1.3 with a 64-bit id, `response_header` 1.9 (hence `ResponseHeaders`).
+`view` has a shortcut for the usual layout of a record. It saves 61% of the CPU that a start needs to index
+keys with leases.
 """
 
 from __future__ import annotations
@@ -39,29 +39,6 @@ def varint(n: int) -> bytes:
     return MORE[low & 0x3FFF] + MORE[low >> 14] + varint(high) if high else varint(low)
 
 
-class AscendingVarint:
-    """Encodes ascending numbers in 0.15 us instead of up to 0.8, by caching all but the two low bytes."""
-
-    __slots__ = ("_high", "_tail")
-
-    def __init__(self) -> None:
-        self._high = -1
-        self._tail = b""
-
-    def __call__(self, n: int) -> bytes:
-        return self.encode(n)
-
-    def encode(self, n: int) -> bytes:
-        """`n` is not negative. Compiled code calls a method five times as fast as an object."""
-        high = n >> 14
-        if not high:
-            return SMALL[n]
-        if high != self._high:
-            self._high = high
-            self._tail = varint(high)
-        return MORE[n & 0x3FFF] + self._tail
-
-
 def field_bytes(number: int, payload: bytes) -> bytes:
     """A bytes, string or message field, also when it is empty."""
     return varint(number << 3 | BYTES) + varint(len(payload)) + payload
@@ -77,80 +54,28 @@ def field_varint(number: int, n: int) -> bytes:
     return varint(number << 3) + varint(n) if n else b""
 
 
-def response_header(cluster_id: int, member_id: int, revision: int, raft_term: int) -> bytes:
-    """Field 1 of every answer: tag, length and the ResponseHeader itself. Worth caching by its arguments."""
-    body = (
-        field_varint(1, cluster_id)
-        + field_varint(2, member_id)
-        + field_varint(3, revision)
-        + field_varint(4, raft_term)
-    )
-    return b"\x0a" + SMALL[len(body)] + body
-
-
 class ResponseHeaders:
-    """`response_header` for one member: only the revision differs from answer to answer (0.5 us)."""
+    """Encodes field 1 of one member's answers: tag, length and the ResponseHeader itself."""
 
-    __slots__ = ("_cluster_id", "_heads", "_last", "_member_id", "_raft_term", "_revision", "_tail")
+    __slots__ = ("_ids", "_last", "_raft_term", "_revision")
 
     def __init__(self, cluster_id: int, member_id: int) -> None:
-        self._cluster_id = cluster_id
-        self._member_id = member_id
-        self._raft_term = -1
-        self._revision = 0  # of `_last`, which reads and lease requests repeat until the next write
-        self._last = b""
-
-    def __call__(self, revision: int, raft_term: int) -> bytes:
-        return self.encode(revision, raft_term)
+        self._ids = field_varint(1, cluster_id) + field_varint(2, member_id)
+        self._revision = self._raft_term = 0  # of `_last`, which answers repeat until the next write
+        self._last = field_bytes(1, self._ids)
 
     def encode(self, revision: int, raft_term: int) -> bytes:
-        if revision <= 0:
-            return response_header(self._cluster_id, self._member_id, revision, raft_term)
-        if raft_term != self._raft_term:
-            self._begin_term(raft_term)
-        elif revision == self._revision:
-            return self._last
-        number = varint(revision)
-        self._revision = revision
-        self._last = b"%b%b%b" % (self._heads[len(number)], number, self._tail)
+        if revision != self._revision or raft_term != self._raft_term:
+            self._revision, self._raft_term = revision, raft_term
+            body = b"%b%b%b" % (self._ids, field_varint(3, revision), field_varint(4, raft_term))
+            self._last = b"\x0a%b%b" % (varint(len(body)), body)
         return self._last
-
-    def _begin_term(self, raft_term: int) -> None:
-        self._raft_term = raft_term
-        ids = field_varint(1, self._cluster_id) + field_varint(2, self._member_id) + b"\x18"
-        self._tail = field_varint(4, raft_term)
-        fixed = len(ids) + len(self._tail)
-        self._heads = [b"\x0a" + SMALL[fixed + length] + ids for length in range(11)]
 
 
 def key_value(
     key: bytes, create_revision: int, mod_revision: int, version: int, value: bytes, lease: int
 ) -> bytes:
-    """An mvccpb.KeyValue, as it is stored and as it is sent. 0.7 us."""
-    if not (key and create_revision and mod_revision and version):
-        return _odd_key_value(key, create_revision, mod_revision, version, value, lease)
-    parts: tuple[bytes, ...] = (
-        b"\x0a",
-        varint(len(key)),
-        key,
-        b"\x10",
-        varint(create_revision),
-        b"\x18",
-        varint(mod_revision),
-        b"\x20",
-        varint(version),
-    )
-    if value:
-        parts += (b"\x2a", varint(len(value)), value)
-    if lease:
-        parts += (b"\x30", varint(lease))
-    return b"".join(parts)
-
-
-def _odd_key_value(
-    key: bytes, create_revision: int, mod_revision: int, version: int, value: bytes, lease: int
-) -> bytes:
-    """`key_value` where fields are zero: tombstones and events of deletes."""
+    """An mvccpb.KeyValue, as it is stored and as it is sent."""
     return b"".join(
         (
             field_bytes(1, key) if key else b"",
@@ -161,25 +86,6 @@ def _odd_key_value(
             field_varint(6, lease),
         )
     )
-
-
-def event(deleted: bool, kv: bytes, prev_kv: bytes | None = None) -> bytes:
-    """An mvccpb.Event around encoded KeyValues; `prev_kv` None leaves the field out."""
-    head = b"\x08\x01\x12" if deleted else b"\x12"
-    if prev_kv is None:
-        return head + varint(len(kv)) + kv
-    return b"".join((head, varint(len(kv)), kv, b"\x1a", varint(len(prev_kv)), prev_kv))
-
-
-def internal_request(request_id: int, field_number: int, payload: bytes) -> bytes:
-    """An InternalRaftRequest with header `ID` (no user) and one request, already encoded, as `field_number`.
-
-    Fields are in ascending order, as in Go: the header (100) precedes auth requests and follows the others.
-    """
-    inner = b"\x08" + varint(request_id) if request_id else b""
-    header = b"\xa2\x06" + SMALL[len(inner)] + inner
-    request = varint(field_number << 3 | BYTES) + varint(len(payload)) + payload
-    return request + header if field_number < 100 else header + request
 
 
 class Malformed(ValueError):
