@@ -1,4 +1,4 @@
-"""Plain updates and batches have the effect, answer and counts of the transactions that they stand for."""
+"""Plain requests have the effect, answer and counts of the messages that they stand for."""
 
 import random
 from functools import partial
@@ -6,8 +6,28 @@ from functools import partial
 from mvcc_pair import LEASES, Pair, decode, outcome
 
 from pyetcd.mvcc.answer import Answer, finish
-from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate
-from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, TxnResponse
+from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeResponse, TxnResponse
+
+
+def test_both_forms_of_a_put_and_of_a_get_do_the_same() -> None:
+    chance = random.Random(1)
+    plain, ordinary = Pair().store, Pair().store
+    for _ in range(500):
+        key, other = chance.choices((b"a", b"b", b"c"), k=2)
+        put = PlainPut(key, chance.randbytes(chance.randrange(3)), chance.choice((0, 99, *LEASES)))
+        outcome(partial(plain.put, put))
+        outcome(partial(ordinary.put, put.message()))
+        if chance.random() < 0.3:
+            for store in (plain, ordinary):
+                store.delete_range(DeleteRangeRequest(key=other))
+        get = PlainGet(other, False)
+        general = get.message()
+        general.revision = ordinary.revision  # a message without it takes the plain path too
+        assert decode(RangeResponse, plain.range(get)) == decode(RangeResponse, ordinary.range(general))
+        assert plain.counts == ordinary.counts
+    assert 100 < plain.counts.puts < 500
+    assert finish(plain.hash_kv(0)) == finish(ordinary.hash_kv(0))
 
 
 def test_both_forms_of_an_update_do_the_same() -> None:

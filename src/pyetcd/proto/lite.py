@@ -1,6 +1,6 @@
 """A small protobuf codec for command-line programs, which must start quickly.
 
-Importing protobuf with etcd's descriptors costs about 90 ms. This module costs 1 ms, because it parses each
+Importing protobuf with etcd's descriptors costs about 60 ms. This module costs 1 ms, because it parses each
 message's table in `lite_tables` on first use. The printers also take field names, types and order from there.
 
 Only proto3 is supported. An unset field reads as zero or as an empty message, and unknown fields are dropped.

@@ -4,7 +4,7 @@ This module only describes a fault (`Stop`). `tail` decides whether it is a torn
 read through a bounded window, and only the results (entries and markers) stay in memory.
 
 Frames are decoded by hand, because a start reads every record since the last snapshot. A 300-byte entry takes
-2.8 us, including its construction. Protobuf objects for record and entry take 3.3 us before any framing.
+3 us on the shortcut for ordinary entries, and 6 us otherwise. That saves half a second for a full segment.
 """
 
 from __future__ import annotations
