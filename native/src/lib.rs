@@ -20,7 +20,6 @@ mod forks;
 #[cfg(any(test, fuzzing))]
 mod fuzz;
 mod grpc;
-mod heap;
 mod lookup;
 mod map;
 mod numbers;
@@ -29,6 +28,7 @@ mod pem;
 mod server;
 mod socket;
 mod system;
+mod untrack;
 mod variant_name;
 mod wake;
 mod x509;
@@ -77,8 +77,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::write_back, module)?)?;
-    module.add_function(wrap_pyfunction!(heap::untrack, module)?)?;
-    module.add_function(wrap_pyfunction!(heap::use_huge_pages, module)?)?;
+    module.add_function(wrap_pyfunction!(untrack::untrack, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sorted_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(numbers::joined_numbers, module)?)?;

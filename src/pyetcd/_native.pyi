@@ -371,9 +371,6 @@ class Appender:
 def untrack(items: list[Any]) -> None:
     """Hide a list from the cycle collector."""
 
-def use_huge_pages() -> None:
-    """Ask for huge pages for the memory that a start fills. It affects the whole process."""
-
 def plain_pem(file: bytes) -> bytes:
     """Normalize a PEM file for other libraries: UTF-8, no byte order mark, trimmed lines. The classes of this
     module do that themselves."""

@@ -9,7 +9,6 @@ import gc
 import os
 import sys
 
-from pyetcd._native import use_huge_pages
 from pyetcd.cli import start_cache
 
 CACHE = f"{os.path.dirname(__file__)}/__pycache__/start.{sys.implementation.cache_tag}.cache"
@@ -19,7 +18,6 @@ PURE_PROTOBUF = "google.protobuf.internal.python_message"
 
 def prepare() -> None:
     gc.set_threshold(100_000)  # `host` resets it once the member is loaded
-    use_huge_pages()
     if start_cache.use(CACHE):  # its writer has shown that these versions of the libraries need no `ssl`
         _import_loops_without_ssl()
     _postpone(PURE_PROTOBUF)

@@ -1,6 +1,6 @@
 """Hides lists from the cycle collector.
 
-A full collection visits every item of every list in one step, which takes half a second at three million
+A full collection visits every item of every list in one step, which takes about 60 ms for each million
 keys. A list of bytes cannot be part of a cycle, so untracking it leaks nothing. Python does the same for
 dictionaries and tuples of such values.
 """
