@@ -255,6 +255,29 @@ fn name_of(certificate: &Certificate) -> String {
     }
 }
 
+/// The methods that rustls requires alike of a client's and a server's verifier. Both have a field `algorithms`.
+macro_rules! handshake_checks {
+    () => {
+        handshake_checks!(verify_tls12_signature, false);
+        handshake_checks!(verify_tls13_signature, true);
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            self.algorithms.supported_schemes()
+        }
+    };
+    ($method:ident, $is_tls13:literal) => {
+        fn $method(
+            &self,
+            message: &[u8],
+            certificate: &rustls::pki_types::CertificateDer<'_>,
+            signed: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            $crate::x509::check_handshake(&self.algorithms, message, certificate, signed, $is_tls13)
+        }
+    };
+}
+pub(crate) use handshake_checks;
+
 /// Whether a handshake was signed with the certificate's key.
 pub fn check_handshake(
     algorithms: &WebPkiSupportedAlgorithms,

@@ -18,6 +18,7 @@ mod time;
 pub use allowed::Allowed;
 pub use authorities::authorities;
 pub use certificate::Certificate;
+pub(crate) use chains::handshake_checks;
 pub use chains::{certificate_words, check_handshake, Trusted, Usage};
 pub use hosts::is_host_name;
 pub use layout::EcPrivateKey;
