@@ -39,7 +39,7 @@ use super::outflow::{self, Answer};
 use super::queues::{Event, Payload, Queues, CANCEL, HALF_CLOSE, MESSAGE};
 use super::refusals::Refusals;
 use super::seats::{Charge, Seats};
-use super::{panics, turn};
+use super::{clock, panics};
 use crate::grpc::{self, Status, MESSAGE_HEADER_BYTES};
 
 /// How often a shutdown checks whether any client still waits for a response.
@@ -101,7 +101,7 @@ impl Call {
     }
 
     fn took(&self) -> Duration {
-        turn::now().saturating_duration_since(self.began)
+        clock::now().saturating_duration_since(self.began)
     }
 }
 
@@ -123,7 +123,7 @@ pub struct NewCall {
 
 impl NewCall {
     pub fn plain(connection: Rc<Connection>, stream_id: u32, backlog: Arc<Backlog>, sink: Sink, meta: &Slot) -> Self {
-        let (kind, backlog, began) = (Kind::Http, Some(backlog), turn::now());
+        let (kind, backlog, began) = (Kind::Http, Some(backlog), clock::now());
         let description = Some(meta.description.clone());
         Self {
             kind,
@@ -411,7 +411,7 @@ impl Wire {
     pub async fn end_late_calls(self: Rc<Self>) {
         loop {
             self.deadlines.next().await;
-            let now = turn::now();
+            let now = clock::now();
             let (mut late, mut left) = (Vec::new(), Vec::new());
             for (_, call) in self.calls.borrow().iter() {
                 match call.timeout.and_then(|timeout| call.began.checked_add(timeout)) {

@@ -7,6 +7,7 @@ mod accept;
 mod backlog;
 mod body;
 mod calls;
+mod clock;
 mod commands;
 mod connection;
 mod counts;
@@ -37,7 +38,6 @@ mod revocation_file;
 mod seats;
 mod thread;
 mod tls;
-mod turn;
 
 pub use limits::Limits;
 pub use meta::{HttpRequest, HttpResponse, Meta};

@@ -16,6 +16,7 @@ use http::{HeaderMap, Method, Request, StatusCode, Uri, Version};
 
 use super::backlog::Backlog;
 use super::calls::{Kind, NewCall, Sink, Wire};
+use super::clock;
 use super::connection::Connection;
 use super::door::Serves;
 use super::http1;
@@ -27,7 +28,6 @@ use super::io::FORGOTTEN_BYTES_MAX;
 use super::meta::{memory_of, Content, Received, Slot};
 use super::outflow;
 use super::queues::{Event, Payload, MESSAGE, OPEN, UNARY};
-use super::turn;
 use crate::grpc::{self, Messages, Status};
 
 /// Smaller messages are not charged to the seat, which spares most calls that work.
@@ -187,7 +187,7 @@ fn parts(head: &Head) -> Option<(Parts, String)> {
 impl Opening {
     /// Open the call and queue its first event.
     fn announce(self, place: &Place<'_>, kind: u8, payload: Payload, backlog: Option<Arc<Backlog>>) -> u64 {
-        let (wire, began, caller) = (place.wire, turn::now(), self.slot.caller.as_deref());
+        let (wire, began, caller) = (place.wire, clock::now(), self.slot.caller.as_deref());
         if kind == UNARY {
             wire.counts.unary(self.method, payload.len(), caller);
         } else {

@@ -18,8 +18,8 @@ use slab::Slab;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use super::clock;
 use super::limits::Limits;
-use super::turn;
 
 /// A connection keeps its seat for this long without a call, so that a burst of new ones does not displace itself.
 const IDLE_MIN: Duration = Duration::from_millis(500);
@@ -91,7 +91,7 @@ impl Seats {
 
     /// Nanoseconds since the server's start.
     fn now(&self) -> u64 {
-        turn::now().saturating_duration_since(self.opened).as_nanos() as u64
+        clock::now().saturating_duration_since(self.opened).as_nanos() as u64
     }
 
     /// Seat a new connection. This waits until one is free.

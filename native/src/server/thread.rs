@@ -20,9 +20,9 @@ use super::ids::is_dialled;
 use super::lanes::Lane;
 use super::limits::Limits;
 use super::methods::Methods;
+use super::panics;
 use super::refusals::Refusals;
 use super::seats::Seats;
-use super::{panics, turn};
 
 /// Start the thread. It ends with a Shutdown command.
 pub fn spawn(
@@ -38,7 +38,6 @@ pub fn spawn(
     let parked = Arc::downgrade(&lanes[lane].queues);
     let mut builder = Builder::new_current_thread();
     builder.enable_all().on_thread_park(move || {
-        turn::over();
         if let Some(queues) = parked.upgrade() {
             queues.ring_if_news();
         }

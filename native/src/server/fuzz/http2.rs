@@ -30,7 +30,7 @@ use crate::server::meta::Peer;
 use crate::server::methods::Methods;
 use crate::server::queues::Queues;
 use crate::server::seats::Seats;
-use crate::server::{accept, thread, turn, Limits};
+use crate::server::{accept, thread, Limits};
 use crate::wake::Bell;
 
 /// The constant covers what `limits` lets a client hold, and the buffers of one connection.
@@ -65,8 +65,7 @@ const SAY_GOODBYE: u8 = 9;
 
 fn run(input: &[u8]) {
     let mut builder = Builder::new_current_thread();
-    builder.enable_time().start_paused(true).on_thread_park(turn::over);
-    turn::over();
+    builder.enable_time().start_paused(true);
     builder.build_local(LocalOptions::default()).unwrap().block_on(play(Input(input)));
 }
 

@@ -20,7 +20,6 @@ use crate::server::backlog::Backlog;
 use crate::server::body::Body;
 use crate::server::queues::Queues;
 use crate::server::seats::Charge;
-use crate::server::turn;
 
 /// When the write buffer holds this much, responses wait in their flows.
 const WRITE_BYTES_MAX: usize = 256 << 10;
@@ -200,7 +199,7 @@ impl Session {
     fn put_data(&mut self, id: u32, data: &[u8]) {
         self.put(frames::DATA, 0, id, data);
         self.send_window -= data.len() as i64;
-        self.last_sent = turn::now().into();
+        self.last_sent = tokio::time::Instant::now();
         self.spoke = true;
         self.idle_frames.earn(UPDATES_PER_FRAME);
     }
