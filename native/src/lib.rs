@@ -77,6 +77,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(encode::log_frames, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::fallocate, module)?)?;
     module.add_function(wrap_pyfunction!(fallocate::write_back, module)?)?;
+    module.add_function(wrap_pyfunction!(server::usable_cores, module)?)?;
     module.add_function(wrap_pyfunction!(untrack::untrack, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sharded_values, module)?)?;
     module.add_function(wrap_pyfunction!(lookup::sorted_bytes, module)?)?;

@@ -368,6 +368,9 @@ class Appender:
     def close(self) -> None:
         """Finish what is queued and stop the thread."""
 
+def usable_cores() -> int:
+    """The cores that this process may use, by its affinity and its cgroup's quota (rounded down)."""
+
 def untrack(items: list[Any]) -> None:
     """Hide a list from the cycle collector."""
 

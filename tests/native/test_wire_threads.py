@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import select
 import ssl
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
@@ -28,7 +29,11 @@ from wire_harness import (
     serving,
 )
 
-from pyetcd._native import Limits, Server, Tls, Wake
+from pyetcd import embed, logs
+from pyetcd._native import Limits, Server, Tls, Wake, usable_cores
+from pyetcd.api import server as client_port
+from pyetcd.logs.sinks import Writer
+from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 
 THREADS, CONNECTIONS = 3, 24
 LANE_MASK = 3  # of a call's ID (`ids.rs`)
@@ -144,6 +149,45 @@ def test_the_limit_on_connections_holds_for_all_threads_together(connect: Connec
 def test_the_number_of_threads_is_checked(threads: int) -> None:
     with pytest.raises(ValueError, match="threads must be between 1 and 4"):
         Server(Wake(), [], Limits(), threads=threads)
+
+
+@pytest.mark.skipif(not hasattr(os, "sched_setaffinity"), reason="needs CPU affinity")
+def test_the_usable_cores_follow_the_affinity() -> None:
+    cores = os.sched_getaffinity(0)
+    assert 1 <= usable_cores() <= len(cores)
+    os.sched_setaffinity(0, [min(cores)])
+    try:
+        assert usable_cores() == 1
+    finally:
+        os.sched_setaffinity(0, cores)
+
+
+def wire_threads() -> set[Path]:
+    found = set()
+    for task in Path("/proc/self/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            if (task / "comm").read_text() == "pyetcd-wire\n":
+                found.add(task)
+    return found
+
+
+@pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="needs /proc")
+@pytest.mark.parametrize(("cores", "threads"), [(1, 1), (2, 1), (3, 2), (4, 3), (64, 3)])
+def test_a_member_serves_on_as_many_threads_as_its_cores_allow(
+    cores: int, threads: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(client_port, "usable_cores", lambda: cores)
+    others = wire_threads()
+    with ExitStack() as stack:
+        stack.callback(logs.setup, "info", "json", [Writer(2)])  # a member takes over the process's log
+        member = stack.enter_context(embed.Member(tmp_path / "data"))
+        port = int(member.endpoint.rpartition(":")[2])
+        raws = [stack.enter_context(closing(Raw(port))) for _ in range(CONNECTIONS)]
+        for raw in raws:
+            raw.request(1, "/etcdserverpb.KV/Put", PutRequest(key=b"k").SerializeToString())
+        answers = [PutResponse.FromString(raw.until(DATA, 1).payload[5:]) for raw in raws]
+        assert sorted(answer.header.revision for answer in answers) == list(range(2, 2 + CONNECTIONS))
+        assert len(wire_threads() - others) == threads + 1, "the peer port has one"
 
 
 def held_calls(harness: Harness, raws: list[Raw], each: int = 1) -> list[int]:

@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use pyo3::prelude::*;
+
 use super::commands::Command;
 use super::counts::Counts;
 use super::ids::lane_of;
@@ -18,6 +20,12 @@ use super::queues::Queues;
 
 /// Few connections carry large batches, for which one thread is enough and needs fewer wake-ups.
 const FIRST_LANE_CONNECTIONS: usize = 8;
+
+/// The cores that this process may use, by its affinity and its cgroup's quota. 1 if the system does not tell.
+#[pyfunction]
+pub fn usable_cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
 
 pub struct Lane {
     pub queues: Arc<Queues>,

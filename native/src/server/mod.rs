@@ -39,6 +39,7 @@ mod seats;
 mod thread;
 mod tls;
 
+pub use lanes::usable_cores;
 pub use limits::Limits;
 pub use meta::{HttpRequest, HttpResponse, Meta};
 pub use queues::{CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, OPEN, PANICKED, REJECTED, RESPONSE, UNARY, WRITABLE};

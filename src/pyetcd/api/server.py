@@ -10,7 +10,7 @@ from concurrent.futures import Executor
 from typing import TYPE_CHECKING
 
 from pyetcd import logs
-from pyetcd._native import Limits, Meta, Server, Wake
+from pyetcd._native import Limits, Meta, Server, Wake, usable_cores
 from pyetcd.api.auth import Auth
 from pyetcd.api.call_observers import CallObservers
 from pyetcd.api.certificates import describe
@@ -64,7 +64,7 @@ GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call 
 GOODBYE_INTERVAL_SECONDS = 0.01
 STREAM_BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which a stream counts as slow
 HTTP_BODY_BYTES = 4 << 20  # JSON is a third larger than the message, plus whitespace
-WIRE_THREADS = 3  # then each costs half as much per request as the loop, and none limits the member
+WIRE_THREADS = 3  # at most; then each costs half as much per request as the loop
 HEADER_BYTES = (1 << 20) + 4096  # limit on an HTTP request's headers, as in Go's server
 
 _log = logs.get("api")
@@ -103,7 +103,7 @@ class ClientServer:
             duration_bounds=HANDLING_BOUNDS if config.metrics == "extensive" else (),
             caller_header=CALLER_HEADER,
             streamed_paths=STREAMED if config.enable_grpc_gateway else (),
-            threads=WIRE_THREADS,
+            threads=min(max(usable_cores() - 1, 1), WIRE_THREADS),  # the loop needs a core too
         )
         self._outbox = outbox = Outbox(self._server, loop)
         outbox.on_slow = outbox.local.on_slow = observers.unary_ended
