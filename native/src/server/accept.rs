@@ -19,16 +19,16 @@ use tokio_rustls::LazyConfigAcceptor;
 use super::calls::Wire;
 use super::commands::Command;
 use super::connection::Connection;
-use super::door::{Door, Serves};
+use super::door::{Admission, Arrival, Door, Serves};
 use super::http2::{self, PREFACE};
 use super::io::{Core, Sniffed, Transport};
 use super::meta::Peer;
 use super::queues::{Event, Payload, REJECTED};
-use super::seats::{Seat, Ticket};
+use super::seats::Seat;
 use super::tls::{ip_of, serials, Current, Secured};
 use super::{hello, http1, lanes, panics};
 use crate::error_text::words;
-use crate::socket::{Detached, Socket};
+use crate::socket::Socket;
 use crate::x509::Certificate;
 
 /// The first byte of every TLS connection: a handshake record.
@@ -51,22 +51,6 @@ impl Listener {
             Self::Unix(listener) => Ok((Socket::Unix(listener.accept().await?.0), "@".to_owned())),
         }
     }
-}
-
-/// What serving an accepted connection needs besides its socket.
-struct Admission {
-    address: String,
-    tls: Option<Arc<Current>>,
-    also_plain: bool,
-    serves: Serves,
-    ticket: Ticket,
-    _occupancy: Arc<()>,
-}
-
-/// A connection on its way to another lane.
-pub struct Arrival {
-    socket: Detached,
-    admission: Admission,
 }
 
 /// Serve a connection that the first lane has accepted. If the system refuses to watch it, it is closed.

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use http::{HeaderMap, Method, StatusCode, Uri};
 
-use super::accept::Arrival;
 use super::backlog::Backlog;
 use super::body::Body;
-use super::door::Door;
+use super::door::{Arrival, Door};
 use crate::dial::{Proxy, Tls};
 
 pub enum Command {

@@ -5,12 +5,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Waker;
 
+use http::HeaderValue;
 use rustc_hash::FxHashMap;
 
+use super::counts::Counts;
 use super::http2::frames::Reason;
+use super::http2::head::Head;
 use super::http2::session::Session;
 use super::io::Core;
-use super::meta::{Peer, Slot};
+use super::meta::{Content, Description, Peer, Slot};
 use super::outflow::OutBody;
 use super::seats::Seat;
 
@@ -18,7 +21,7 @@ pub struct Connection {
     pub peer: Arc<Peer>,
     pub seat: Arc<Seat>,
     /// The metadata of the last call, which the next call can usually reuse.
-    pub slot: RefCell<Option<Arc<Slot>>>,
+    slot: RefCell<Option<Arc<Slot>>>,
     /// Calls Python knows of, by HTTP/2 stream.
     open: RefCell<FxHashMap<u32, u64>>,
     /// During a transfer: the bytes that the connection had read and written when we last looked.
@@ -53,6 +56,24 @@ impl Connection {
             session: OnceCell::new(),
             upgrade: RefCell::default(),
         })
+    }
+
+    /// The metadata of a request, or None if a header is invalid.
+    pub fn slot_for(&self, head: &Head, counts: &Counts) -> Option<Arc<Slot>> {
+        let mut last = self.slot.borrow_mut();
+        if let Some(slot) = &*last {
+            if slot.came_as.1 == head.common && slot.came_as.0 == head.authority {
+                return Some(slot.clone());
+            }
+        }
+        let headers = head.common_headers()?;
+        let host = headers.get(http::header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();
+        let authority = String::from_utf8_lossy(if head.authority.is_empty() { host } else { &head.authority });
+        let description = Description::new(&self.peer, &self.seat, &authority, &headers);
+        let came_as = (head.authority.clone(), head.common.clone());
+        let slot = Slot::new(description, counts.caller(&headers), Content::of(&headers), came_as);
+        *last = Some(slot.clone());
+        Some(slot)
     }
 
     pub fn add_call(&self, stream: u32, call: u64) {

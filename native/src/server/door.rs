@@ -1,4 +1,4 @@
-//! A listening socket with its settings, as Python hands it to the wire's thread.
+//! A listening socket with its settings, as Python hands it to the wire's thread, and the connections it lets in.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use socket2::Socket as RawSocket;
 
+use super::seats::Ticket;
 use super::tls::Current;
+use crate::socket::Detached;
 
 /// A bound socket, on its way to the wire's thread.
 pub struct Door {
@@ -25,6 +27,22 @@ pub struct Door {
 pub struct Serves {
     pub grpc: bool,
     pub http: bool,
+}
+
+/// What serving an accepted connection needs besides its socket.
+pub struct Admission {
+    pub address: String,
+    pub tls: Option<Arc<Current>>,
+    pub also_plain: bool,
+    pub serves: Serves,
+    pub ticket: Ticket,
+    pub _occupancy: Arc<()>,
+}
+
+/// A connection on its way to another lane.
+pub struct Arrival {
+    pub socket: Detached,
+    pub admission: Admission,
 }
 
 /// The file of a Unix socket, which is removed with this value, unless another socket has taken its place.

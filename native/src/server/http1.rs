@@ -24,7 +24,7 @@ use super::body::Body;
 use super::calls::{NewCall, Sink, Wire};
 use super::connection::Connection;
 use super::io::{linger, Core, Io};
-use super::meta::{listed, memory_of, Description, Received, Request, Slot};
+use super::meta::{listed, memory_of, Content, Description, Received, Request, Slot};
 use super::outflow::{response, whole, Answer, Broken, OutBody};
 use super::queues::{Event, Payload, HTTP};
 use super::raw;
@@ -44,7 +44,8 @@ pub fn announce(
     body: Received,
     sink: Sink,
 ) -> u64 {
-    let meta = Slot::new(Description::new(connection, authority, &head.headers), None);
+    let description = Description::new(&connection.peer, &connection.seat, authority, &head.headers);
+    let meta = Slot::new(description, None, Content::Other, Default::default());
     let target = head.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str).to_owned();
     let headers = listed(&head.headers);
     let backlog = Arc::new(Backlog::default());

@@ -11,10 +11,8 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use super::connection::Connection;
-use super::counts::{Caller, Counts};
-use super::http2::head::Head;
-use super::seats::Charge;
+use super::counts::Caller;
+use super::seats::{Charge, Seat};
 use crate::grpc::is_grpc;
 
 /// The memory that a header takes besides its name and value.
@@ -44,12 +42,12 @@ pub struct Description {
 }
 
 impl Description {
-    pub fn new(connection: &Connection, authority: &str, headers: &HeaderMap) -> Self {
+    pub fn new(peer: &Arc<Peer>, seat: &Arc<Seat>, authority: &str, headers: &HeaderMap) -> Self {
         // The slot or the request has a second copy.
-        let charge = Some(Charge::new(&connection.seat, 2 * (authority.len() + memory_of(headers))));
+        let charge = Some(Charge::new(seat, 2 * (authority.len() + memory_of(headers))));
         let kept = headers.iter().filter(|(name, _)| !is_per_call(name));
         let headers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-        Self { peer: connection.peer.clone(), authority: authority.to_owned(), headers, charge }
+        Self { peer: peer.clone(), authority: authority.to_owned(), headers, charge }
     }
 
     /// A stream with this metadata has had its first answer.
@@ -94,7 +92,7 @@ pub enum Content {
 }
 
 impl Content {
-    fn of(headers: &HeaderMap) -> Self {
+    pub fn of(headers: &HeaderMap) -> Self {
         let kind = headers.get(http::header::CONTENT_TYPE);
         if !kind.is_some_and(|kind| is_grpc(kind.as_bytes())) {
             return Self::Other;
@@ -107,42 +105,21 @@ impl Content {
     }
 }
 
+/// The raw authority and headers, for comparison with the next request.
+type RawHead = (Vec<u8>, Vec<u8>);
+
 /// A description with the Python object made from it the first time it is needed.
 pub struct Slot {
     pub description: Arc<Description>,
     pub caller: Option<Arc<Caller>>,
     pub content: Content,
-    /// The raw authority and headers, for comparison with the next request.
-    came_as: (Vec<u8>, Vec<u8>),
+    pub came_as: RawHead,
     object: OnceLock<Py<Meta>>,
 }
 
 impl Slot {
-    pub fn new(description: Description, caller: Option<Arc<Caller>>) -> Arc<Self> {
-        let (content, came_as) = (Content::Other, Default::default());
+    pub fn new(description: Description, caller: Option<Arc<Caller>>, content: Content, came_as: RawHead) -> Arc<Self> {
         Arc::new(Self { description: Arc::new(description), caller, content, came_as, object: OnceLock::new() })
-    }
-
-    /// The metadata of a request, or None if a header is invalid.
-    pub fn of(head: &Head, connection: &Connection, counts: &Counts) -> Option<Arc<Self>> {
-        let mut last = connection.slot.borrow_mut();
-        if let Some(slot) = &*last {
-            if slot.came_as.1 == head.common && slot.came_as.0 == head.authority {
-                return Some(slot.clone());
-            }
-        }
-        let headers = head.common_headers()?;
-        let host = headers.get(http::header::HOST).map(HeaderValue::as_bytes).unwrap_or_default();
-        let authority = String::from_utf8_lossy(if head.authority.is_empty() { host } else { &head.authority });
-        let slot = Arc::new(Self {
-            description: Arc::new(Description::new(connection, &authority, &headers)),
-            caller: counts.caller(&headers),
-            content: Content::of(&headers),
-            came_as: (head.authority.clone(), head.common.clone()),
-            object: OnceLock::new(),
-        });
-        *last = Some(slot.clone());
-        Some(slot)
     }
 
     /// The Python object for a call: the shared one unless the call has a timeout of its own.

@@ -90,7 +90,7 @@ pub fn begin(place: &Place<'_>, serves: Serves, follows_grpc_go: bool, head: &He
         return connection.answer(|session| session.answer(stream, status, headers, body, &wire.queues));
     }
     wire.limits.trip(&head.path);
-    let Some(slot) = Slot::of(head, connection, &wire.counts) else { return place.refuse_header() };
+    let Some(slot) = connection.slot_for(head, &wire.counts) else { return place.refuse_header() };
     // grpc-go's own server overlooks what net/http refuses, and gRPC clients rely on that.
     if !follows_grpc_go || matches!(slot.content, Content::Other) {
         if head.has_http1_header || ended && head.content_length.is_some_and(|length| length != 0) {
