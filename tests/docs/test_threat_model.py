@@ -10,7 +10,7 @@ from pyetcd.member.config import ServerConfig
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs" / "security.md").read_text()
 NAMED_TEST = re.compile(r"`(tests/[\w/]+\.py)::(test_\w+)`")
-PARSERS = ("server/http2/*.rs", "server/http1.rs", "server/requests.rs", "grpc.rs", "x509/*.rs", "pem.rs")
+PARSERS = ("server/http2/*.rs", "server/incoming/*.rs", "grpc.rs", "x509/*.rs", "pem.rs")
 
 
 def promises_without_a_test(page: str) -> list[str]:

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use pyo3::prelude::*;
 use rustc_hash::FxHashMap;
 
-use super::backlog::Backlog;
-use super::ids::{dialled_id, is_dialled, lane_of, slot_of, LANES_MAX};
+use super::handover::backlog::Backlog;
+use super::handover::ids::{dialled_id, is_dialled, lane_of, slot_of, LANES_MAX};
 
 /// The loop thread's record of one call.
 #[derive(Default)]

@@ -2,48 +2,30 @@
 //!
 //! The wire runs on its own threads (`lanes`). The methods here run on the loop's thread: they exchange events and
 //! commands through the `Queues`, and keep just enough state to return at once.
+//!
+//! The parts form layers. Each uses only those before it: `accounting`, `transport`, `handover`, `http2`, `calls`, and
+//! then `incoming` and `outgoing`. `thread` runs them on a lane.
 
-mod accept;
-mod backlog;
-mod body;
+mod accounting;
 mod calls;
 mod clock;
-mod commands;
-mod connection;
-mod counts;
-mod deadlines;
-mod dials;
-mod door;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
-mod hello;
-mod http1;
+mod handover;
 mod http2;
-mod ids;
-mod inflow;
-mod io;
+mod incoming;
 mod known;
-mod lanes;
-mod limits;
-mod links;
-mod meta;
-mod methods;
-mod outflow;
-mod panics;
-mod queues;
-mod raw;
-mod refusals;
-mod requests;
-mod revocation_file;
-mod seats;
+mod outgoing;
 mod thread;
-mod tls;
+mod transport;
 
-pub use lanes::usable_cores;
-pub use limits::Limits;
-pub use meta::{HttpRequest, HttpResponse, Meta};
-pub use queues::{CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, OPEN, PANICKED, REJECTED, RESPONSE, UNARY, WRITABLE};
-pub use tls::Tls;
+pub use accounting::limits::Limits;
+pub use handover::lanes::usable_cores;
+pub use handover::meta::{HttpRequest, HttpResponse, Meta};
+pub use handover::queues::{
+    CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, OPEN, PANICKED, REJECTED, RESPONSE, UNARY, WRITABLE,
+};
+pub use transport::tls::Tls;
 
 use std::net::IpAddr;
 use std::os::fd::{FromRawFd, OwnedFd};
@@ -60,19 +42,20 @@ use pyo3::types::{PyBytes, PyList, PyTuple};
 use crate::dial::{ClientTls, Proxies, Target};
 use crate::grpc::{self, MESSAGE_HEADER_BYTES};
 use crate::wake::Wake;
-use backlog::Backlog;
-use body::{Body, SEND_MESSAGE_BYTES_MAX};
-use commands::{Command, Dial, Route};
-use counts::Counts;
-use door::{Door, Serves, SocketFile};
-use ids::{is_dialled, LANES_MAX};
+use accounting::counts::{self, Counts};
+use accounting::limits;
+use accounting::refusals::Refusals;
+use accounting::seats::Seats;
+use calls::methods::Methods;
+use handover::backlog::Backlog;
+use handover::body::{Body, SEND_MESSAGE_BYTES_MAX};
+use handover::commands::{Command, Dial, Route};
+use handover::ids::{is_dialled, LANES_MAX};
+use handover::lanes::{Lane, Lanes};
+use handover::queues::{Event, Payload, Queues};
+use incoming::requests::header_map;
 use known::{Known, KnownCalls, Slow, SlowClock};
-use lanes::{Lane, Lanes};
-use methods::Methods;
-use queues::{Event, Payload, Queues};
-use refusals::Refusals;
-use requests::header_map;
-use seats::Seats;
+use transport::door::{Door, Serves, SocketFile};
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Server {

@@ -12,17 +12,17 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use super::accept;
+use super::accounting::limits::Limits;
+use super::accounting::refusals::Refusals;
+use super::accounting::seats::Seats;
+use super::calls::methods::Methods;
 use super::calls::Wire;
-use super::commands::Command;
-use super::dials::Dials;
-use super::ids::is_dialled;
-use super::lanes::Lane;
-use super::limits::Limits;
-use super::methods::Methods;
-use super::panics;
-use super::refusals::Refusals;
-use super::seats::Seats;
+use super::handover::commands::Command;
+use super::handover::ids::is_dialled;
+use super::handover::lanes::Lane;
+use super::handover::panics;
+use super::incoming::accept;
+use super::outgoing::dials::Dials;
 
 /// Start the thread. It ends with a Shutdown command.
 pub fn spawn(

@@ -8,11 +8,11 @@ use http::{HeaderMap, StatusCode};
 use super::client::settle;
 use crate::fuzz::Input;
 use crate::grpc::MESSAGE_HEADER_BYTES;
-use crate::server::backlog::Backlog;
-use crate::server::body::Body;
 use crate::server::calls::Wire;
-use crate::server::commands::Command;
-use crate::server::queues::{HTTP, OPEN, PANICKED, UNARY};
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::Body;
+use crate::server::handover::commands::Command;
+use crate::server::handover::queues::{HTTP, OPEN, PANICKED, UNARY};
 
 // The kinds of answers. The first four end their call.
 pub const REPLY: u8 = 0;

@@ -16,10 +16,10 @@ use super::frames::{self, Reason, END_HEADERS, END_STREAM, HEADER_BYTES, PAYLOAD
 use super::hpack::Encoder;
 use super::session::Session;
 use crate::grpc::{percent_encode, Status};
-use crate::server::backlog::Backlog;
-use crate::server::body::Body;
-use crate::server::queues::Queues;
-use crate::server::seats::Charge;
+use crate::server::accounting::seats::Charge;
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::Body;
+use crate::server::handover::queues::Queues;
 
 /// When the write buffer holds this much, responses wait in their flows.
 const WRITE_BYTES_MAX: usize = 256 << 10;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::grpc::Status;
-use crate::server::backlog::Backlog;
-use crate::server::body::Body;
-use crate::server::seats::Charge;
+use crate::server::accounting::seats::Charge;
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::Body;
 
 /// How an answer ends once all of it is sent.
 pub enum End {

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use http::request::Parts;
 
 use crate::grpc::Messages;
-use crate::server::meta::Slot;
+use crate::server::handover::meta::Slot;
 
 /// The state of reading one request body.
 pub enum Reader {

@@ -24,9 +24,9 @@ use super::head::Head;
 use super::hpack::{Decoder, Encoder};
 use super::pings::Pings;
 use super::reader::Reader;
-use crate::server::io::Core;
-use crate::server::limits::Limits;
-use crate::server::seats::{Charge, Seat};
+use crate::server::accounting::limits::Limits;
+use crate::server::accounting::seats::{Charge, Seat};
+use crate::server::transport::io::Core;
 
 /// Our receive windows for one stream and for the connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;

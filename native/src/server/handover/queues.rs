@@ -18,8 +18,8 @@ use rustc_hash::FxHashSet;
 
 use super::backlog::Backlog;
 use super::commands::Command;
-use super::limits::Limits;
 use super::meta::{Request, Response, Slot};
+use crate::server::accounting::limits::Limits;
 use crate::wake::Bell;
 
 pub const UNARY: u8 = 0;

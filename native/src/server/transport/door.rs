@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use socket2::Socket as RawSocket;
 
-use super::seats::Ticket;
 use super::tls::Current;
+use crate::server::accounting::seats::Ticket;
 use crate::socket::Detached;
 
 /// A bound socket, on its way to the wire's thread.

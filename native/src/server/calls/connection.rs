@@ -8,14 +8,14 @@ use std::task::Waker;
 use http::HeaderValue;
 use rustc_hash::FxHashMap;
 
-use super::counts::Counts;
-use super::http2::frames::Reason;
-use super::http2::head::Head;
-use super::http2::session::Session;
-use super::io::Core;
-use super::meta::{Content, Description, Peer, Slot};
 use super::outflow::OutBody;
-use super::seats::Seat;
+use crate::server::accounting::counts::Counts;
+use crate::server::accounting::seats::Seat;
+use crate::server::handover::meta::{Content, Description, Peer, Slot};
+use crate::server::http2::frames::Reason;
+use crate::server::http2::head::Head;
+use crate::server::http2::session::Session;
+use crate::server::transport::io::Core;
 
 pub struct Connection {
     pub peer: Arc<Peer>,

@@ -19,16 +19,16 @@ use hyper::service::service_fn;
 use tokio::sync::oneshot;
 use tokio::time::{sleep_until, Sleep};
 
-use super::backlog::Backlog;
-use super::body::Body;
-use super::calls::{NewCall, Sink, Wire};
-use super::connection::Connection;
-use super::io::{linger, Core, Io};
-use super::meta::{listed, memory_of, Content, Description, Received, Request, Slot};
-use super::outflow::{response, whole, Answer, Broken, OutBody};
-use super::queues::{Event, Payload, HTTP};
-use super::raw;
-use super::seats::Charge;
+use super::upgrade;
+use crate::server::accounting::seats::Charge;
+use crate::server::calls::connection::Connection;
+use crate::server::calls::outflow::{response, whole, Answer, Broken, OutBody};
+use crate::server::calls::{NewCall, Sink, Wire};
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::Body;
+use crate::server::handover::meta::{listed, memory_of, Content, Description, Received, Request, Slot};
+use crate::server::handover::queues::{Event, Payload, HTTP};
+use crate::server::transport::io::{linger, Core, Io};
 
 /// How long a GET or HEAD may take after the client has half-closed, which we cannot tell from a disconnect. Other
 /// requests are cancelled at once, as in etcd, because an abandoned request must not take effect later.
@@ -242,7 +242,7 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
     let upgrade = connection.upgrade.borrow_mut().take();
     if let Some((call, out)) = upgrade {
         let head = served.into_parts().read_buf;
-        raw::serve(&wire, &core, &connection, call, out, head).await;
+        upgrade::serve(&wire, &core, &connection, call, out, head).await;
     }
     if connection.unread.get() && !connection.hung_up.get() {
         linger(|cx| core.borrow_mut().poll_goodbye(cx)).await;

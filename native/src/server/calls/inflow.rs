@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use http_body::Body as _;
 use hyper::body::Incoming;
 
-use super::seats::Charge;
+use crate::server::accounting::seats::Charge;
 
 /// How far a request body is read ahead of Python.
 const AHEAD_BYTES_MAX: usize = 1 << 20;

@@ -6,6 +6,12 @@
 //! * A call Python knows of ends exactly once: by Python's own reply or finish, or by one CANCEL event.
 //! * Everything here runs on the wire's thread and never blocks.
 
+pub mod connection;
+mod deadlines;
+pub mod inflow;
+pub mod methods;
+pub mod outflow;
+
 use std::cell::{Cell, RefCell, RefMut};
 use std::future::poll_fn;
 use std::pin::pin;
@@ -22,25 +28,26 @@ use slab::Slab;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use super::backlog::Backlog;
-use super::body::{Body, SEND_MESSAGE_BYTES_MAX};
-use super::connection::Connection;
-use super::counts::Counts;
-use super::deadlines::Deadlines;
-use super::http2::flow::End;
-use super::http2::frames::Reason;
-use super::ids::{served_id, slot_of};
-use super::inflow::{Ahead, Inflow, Source};
-use super::lanes::Lane;
-use super::limits::Limits;
-use super::meta::{Description, Slot};
-use super::methods::Methods;
-use super::outflow::{self, Answer};
-use super::queues::{Event, Payload, Queues, CANCEL, HALF_CLOSE, MESSAGE};
-use super::refusals::Refusals;
-use super::seats::{Charge, Seats};
-use super::{clock, panics};
 use crate::grpc::{self, Status, MESSAGE_HEADER_BYTES};
+use crate::server::accounting::counts::Counts;
+use crate::server::accounting::limits::Limits;
+use crate::server::accounting::refusals::Refusals;
+use crate::server::accounting::seats::{Charge, Seats};
+use crate::server::clock;
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::{Body, SEND_MESSAGE_BYTES_MAX};
+use crate::server::handover::ids::{served_id, slot_of};
+use crate::server::handover::lanes::Lane;
+use crate::server::handover::meta::{Description, Slot};
+use crate::server::handover::panics;
+use crate::server::handover::queues::{Event, Payload, Queues, CANCEL, HALF_CLOSE, MESSAGE};
+use crate::server::http2::flow::End;
+use crate::server::http2::frames::Reason;
+use connection::Connection;
+use deadlines::Deadlines;
+use inflow::{Ahead, Inflow, Source};
+use methods::Methods;
+use outflow::Answer;
 
 /// How often a shutdown checks whether any client still waits for a response.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(10);

@@ -8,7 +8,9 @@
 //!   revokes. An unreadable list closes none.
 
 mod address;
+pub mod hello;
 mod reverse_names;
+mod revocation_file;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use rustls::{DistinguishedName, Error, ServerConfig};
 use tokio::sync::watch;
 
 use self::address::check_address;
-use super::revocation_file::{Listed, RevocationFile};
+use self::revocation_file::{Listed, RevocationFile};
 use crate::crypto::{identity, Choice};
 use crate::x509::{authorities, handshake_checks, hex, Allowed, Certificate, Trusted, Usage};
 

@@ -8,8 +8,8 @@ use http::{HeaderMap, Method, StatusCode, Uri};
 
 use super::backlog::Backlog;
 use super::body::Body;
-use super::door::{Arrival, Door};
 use crate::dial::{Proxy, Tls};
+use crate::server::transport::door::{Arrival, Door};
 
 pub enum Command {
     Reply { call: u64, body: Body },

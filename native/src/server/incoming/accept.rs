@@ -16,18 +16,20 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 
-use super::calls::Wire;
-use super::commands::Command;
-use super::connection::Connection;
-use super::door::{Admission, Arrival, Door, Serves};
-use super::http2::{self, PREFACE};
-use super::io::{Core, Sniffed, Transport};
-use super::meta::Peer;
-use super::queues::{Event, Payload, REJECTED};
-use super::seats::Seat;
-use super::tls::{ip_of, serials, Current, Secured};
-use super::{hello, http1, lanes, panics};
+use super::{driver, http1};
 use crate::error_text::words;
+use crate::server::accounting::seats::Seat;
+use crate::server::calls::connection::Connection;
+use crate::server::calls::Wire;
+use crate::server::handover::commands::Command;
+use crate::server::handover::lanes;
+use crate::server::handover::meta::Peer;
+use crate::server::handover::panics;
+use crate::server::handover::queues::{Event, Payload, REJECTED};
+use crate::server::http2::frames::PREFACE;
+use crate::server::transport::door::{Admission, Arrival, Door, Serves};
+use crate::server::transport::io::{Core, Sniffed, Transport};
+use crate::server::transport::tls::{hello, ip_of, serials, Current, Secured};
 use crate::socket::Socket;
 use crate::x509::Certificate;
 
@@ -155,7 +157,7 @@ pub async fn talk(wire: &Rc<Wire>, mut transport: Transport, connection: Rc<Conn
     let Ok(mut head) = within(wire.limits.header_timeout, first_bytes(&mut transport)).await else { return };
     if head.starts_with(PREFACE) {
         head.advance(PREFACE.len());
-        http2::serve(wire.clone(), Core::new(transport, head), connection, serves).await;
+        driver::serve(wire.clone(), Core::new(transport, head), connection, serves).await;
     } else if expects_http2(&transport) || is_foreign_text(&head, serves.grpc && !connection.peer.is_secure) {
         if !head.is_empty() {
             wire.refusals.note("neither HTTP/1.1 nor HTTP/2", &connection.peer.address);

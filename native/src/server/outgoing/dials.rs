@@ -21,17 +21,17 @@ use rustc_hash::FxHashMap;
 use tokio::task::{yield_now, AbortHandle};
 use tokio::time::{timeout, timeout_at, Instant};
 
-use super::backlog::Backlog;
-use super::body::Body;
-use super::calls::Wire;
-use super::commands::Dial;
-use super::inflow::Inflow;
 use super::links::{Kept, Link};
-use super::meta::{listed, Response};
-use super::outflow::{self, OutBody, SharedOut};
-use super::panics;
-use super::queues::{Payload, FAILED, HALF_CLOSE, MESSAGE, RESPONSE};
 use crate::dial::Target;
+use crate::server::calls::inflow::Inflow;
+use crate::server::calls::outflow::{self, OutBody, SharedOut};
+use crate::server::calls::Wire;
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::Body;
+use crate::server::handover::commands::Dial;
+use crate::server::handover::meta::{listed, Response};
+use crate::server::handover::panics;
+use crate::server::handover::queues::{Payload, FAILED, HALF_CLOSE, MESSAGE, RESPONSE};
 
 /// A dialled call under way.
 struct Dialled {

@@ -14,9 +14,9 @@ use std::time::Duration;
 use pyo3::prelude::*;
 
 use super::commands::Command;
-use super::counts::Counts;
 use super::ids::lane_of;
 use super::queues::Queues;
+use crate::server::accounting::counts::Counts;
 
 /// Few connections carry large batches, for which one thread is enough and needs fewer wake-ups.
 const FIRST_LANE_CONNECTIONS: usize = 8;

@@ -20,11 +20,11 @@ use rustc_hash::FxHashMap;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout, Instant};
 
-use super::commands::Route;
-use super::io::{Core, Io, Sniffed, Transport};
-use super::outflow::OutBody;
 use crate::dial::Target;
 use crate::error_text::{tls_words, words};
+use crate::server::calls::outflow::OutBody;
+use crate::server::handover::commands::Route;
+use crate::server::transport::io::{Core, Io, Sniffed, Transport};
 
 const KEPT_MAX: usize = 4;
 const KEPT_TIME: Duration = Duration::from_secs(30);

@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 use http_body::Body as _;
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::calls::Wire;
-use super::connection::Connection;
-use super::inflow::Source;
-use super::io::{Core, Io};
-use super::outflow::OutBody;
+use crate::server::calls::connection::Connection;
+use crate::server::calls::inflow::Source;
+use crate::server::calls::outflow::OutBody;
+use crate::server::calls::Wire;
+use crate::server::transport::io::{Core, Io};
 
 /// One read, at most.
 const READ_BYTES: usize = 16 << 10;

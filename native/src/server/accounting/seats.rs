@@ -18,8 +18,8 @@ use slab::Slab;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::clock;
 use super::limits::Limits;
+use crate::server::clock;
 
 /// A connection keeps its seat for this long without a call, so that a burst of new ones does not displace itself.
 const IDLE_MIN: Duration = Duration::from_millis(500);

@@ -12,10 +12,10 @@ use http::header::{HeaderMap, HeaderValue, CONTENT_TYPE};
 use http::{Response, StatusCode};
 use http_body::{Frame, SizeHint};
 
-use super::backlog::Backlog;
-use super::body::Body;
-use super::io::Core;
-use super::queues::Queues;
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::Body;
+use crate::server::handover::queues::Queues;
+use crate::server::transport::io::Core;
 
 /// A response with a complete or streamed body.
 pub struct Answer {

@@ -14,21 +14,21 @@ use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, StatusCode, Uri, Version};
 
-use super::backlog::Backlog;
-use super::calls::{Kind, NewCall, Sink, Wire};
-use super::clock;
-use super::connection::Connection;
-use super::door::Serves;
 use super::http1;
-use super::http2::frames::Reason;
-use super::http2::head::Head;
-use super::http2::reader::{Opening, Plain, Reader, SharedBody};
-use super::inflow::Source;
-use super::io::FORGOTTEN_BYTES_MAX;
-use super::meta::{memory_of, Content, Received, Slot};
-use super::outflow;
-use super::queues::{Event, Payload, MESSAGE, OPEN, UNARY};
 use crate::grpc::{self, Messages, Status};
+use crate::server::calls::connection::Connection;
+use crate::server::calls::inflow::Source;
+use crate::server::calls::outflow;
+use crate::server::calls::{Kind, NewCall, Sink, Wire};
+use crate::server::clock;
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::meta::{memory_of, Content, Received, Slot};
+use crate::server::handover::queues::{Event, Payload, MESSAGE, OPEN, UNARY};
+use crate::server::http2::frames::Reason;
+use crate::server::http2::head::Head;
+use crate::server::http2::reader::{Opening, Plain, Reader, SharedBody};
+use crate::server::transport::door::Serves;
+use crate::server::transport::io::FORGOTTEN_BYTES_MAX;
 
 /// Smaller messages are not charged to the seat, which spares most calls that work.
 const CHARGED_BYTES_MIN: usize = 4 << 10;

@@ -11,9 +11,9 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use super::counts::Caller;
-use super::seats::{Charge, Seat};
 use crate::grpc::is_grpc;
+use crate::server::accounting::counts::Caller;
+use crate::server::accounting::seats::{Charge, Seat};
 
 /// The memory that a header takes besides its name and value.
 const HEADER_BYTES: usize = 96;

@@ -1,0 +1,6 @@
+//! Bounds and counts what clients take.
+
+pub mod counts;
+pub mod limits;
+pub mod refusals;
+pub mod seats;

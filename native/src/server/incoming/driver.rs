@@ -1,0 +1,333 @@
+//! Drives one HTTP/2 connection: its reads, writes, timers and keepalive policy.
+//!
+//! Each poll reads from the socket, handles every complete frame, and sends all output in one write. Responses from
+//! Python go into the same buffer between polls, and wake the task.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::future::{poll_fn, Future};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::time::{sleep_until, Instant, Sleep};
+
+use super::requests::{self, Place};
+use crate::server::calls::connection::Connection;
+use crate::server::calls::Wire;
+use crate::server::handover::panics;
+use crate::server::http2::frames::{Fault, Frame, Reason, HEADER_BYTES, PAYLOAD_BYTES_MAX};
+use crate::server::http2::head::Head;
+use crate::server::http2::session::{News, Session};
+use crate::server::transport::door::Serves;
+use crate::server::transport::io::{linger, Core, READ_BYTES};
+
+/// The bytes one connection may read before it yields to the others, and the bytes that it may make us decompress.
+const READ_BYTES_PER_TURN: usize = 256 << 10;
+const WORK_BYTES_PER_TURN: usize = 2 << 20;
+/// Reading stops at this many unwritten bytes, because the client is not reading its responses.
+const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
+/// The excess pings we tolerate, and how often a client without calls may ping. Both values are grpc-go's.
+const PING_STRIKES_MAX: u32 = 2;
+const IDLE_PING_INTERVAL: Duration = Duration::from_secs(2 * 3600);
+/// A graceful shutdown sends GOAWAY and a PING. We wait this long for the acknowledgement, or up to `FAREWELL_MAX` if
+/// the client has open calls.
+const FAREWELL: Duration = Duration::from_millis(500);
+const FAREWELL_MAX: Duration = Duration::from_secs(3);
+
+/// Scratch space for reading, shared by all connections of the thread.
+struct Desk {
+    /// The rest of the previous read, followed by the new one.
+    input: Vec<u8>,
+    head: Head,
+}
+
+thread_local! {
+    static DESK: RefCell<Option<Box<Desk>>> = const { RefCell::new(None) };
+}
+
+impl Desk {
+    fn take() -> Box<Self> {
+        let desk = DESK.take();
+        desk.unwrap_or_else(|| {
+            Box::new(Self { input: vec![0; READ_BYTES + HEADER_BYTES + PAYLOAD_BYTES_MAX], head: Head::default() })
+        })
+    }
+}
+
+struct Driver {
+    wire: Rc<Wire>,
+    connection: Rc<Connection>,
+    serves: Serves,
+    /// Go would serve this connection with grpc-go's own server. Its net/http has no keepalive rules, and is stricter.
+    follows_grpc_go: bool,
+    /// The bytes of headers and messages that were decompressed in this turn.
+    work: Cell<usize>,
+    ping_sent: Option<Instant>,
+    started: Instant,
+    timer: Pin<Box<Sleep>>,
+    /// During shutdown: when to check again for open calls, and when to stop waiting for the client.
+    farewell: Option<Instant>,
+    farewell_ends: Instant,
+    ping_strikes: u32,
+    last_ping: Option<Instant>,
+}
+
+/// Serve one connection whose first bytes were the HTTP/2 preface, to its end.
+pub async fn serve(wire: Rc<Wire>, core: Core, connection: Rc<Connection>, serves: Serves) {
+    let now = Instant::now();
+    connection.begin_session(Session::new(core, &wire.limits, &connection.seat));
+    let follows_grpc_go = serves.grpc && !(wire.limits.http_rules_over_tls && serves.http && connection.peer.is_secure);
+    let mut driver = Driver {
+        wire,
+        connection: connection.clone(),
+        serves,
+        follows_grpc_go,
+        work: Cell::new(0),
+        ping_sent: None,
+        started: now,
+        timer: Box::pin(sleep_until(now)),
+        farewell: None,
+        farewell_ends: now,
+        ping_strikes: 0,
+        last_ping: None,
+    };
+    poll_fn(|cx| driver.poll(cx)).await;
+    drop(driver);
+    if !connection.hung_up.get() {
+        linger(|cx| connection.session().core.poll_goodbye(cx)).await;
+    }
+}
+
+impl Driver {
+    fn session(&self) -> RefMut<'_, Session> {
+        self.connection.session()
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.connection.hung_up.get() {
+            return Poll::Ready(());
+        }
+        if self.connection.stopping.get() && self.farewell.is_none() {
+            let now = Instant::now();
+            (self.farewell, self.farewell_ends) = (Some(now + FAREWELL), now + FAREWELL_MAX);
+            self.session().say_goodbye();
+        }
+        let mut over = self.read(cx);
+        if let Err(fault) = &over {
+            self.wire.refusals.note(fault.1, &self.connection.peer.address);
+            self.session().give_up(fault);
+        }
+        over = over.map(|over| over | (self.connection.hung_up.get() || self.write(cx)));
+        let mut session = self.session();
+        session.account();
+        self.connection.note_transfer(&session.core, !session.streams.is_empty());
+        drop(session);
+        if over != Ok(false) || self.poll_timer(cx) {
+            // `poll_goodbye` flushes the remaining output.
+            return Poll::Ready(());
+        }
+        // Register last: the responses above are already written and need no wake-up.
+        self.connection.wakes(cx.waker());
+        Poll::Pending
+    }
+
+    /// Read and handle frames. Returns true when the connection has ended.
+    fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, Fault> {
+        let mut desk = Desk::take();
+        let read = self.read_at(&mut desk, cx);
+        DESK.set(Some(desk));
+        read
+    }
+
+    fn read_at(&mut self, desk: &mut Desk, cx: &mut Context<'_>) -> Result<bool, Fault> {
+        let mut turn_bytes = 0;
+        self.work.set(0);
+        while turn_bytes < READ_BYTES_PER_TURN && self.work.get() < WORK_BYTES_PER_TURN {
+            if !self.wire.has_room(cx.waker()) || self.session().core.unwritten_bytes() >= UNWRITTEN_BYTES_MAX {
+                return Ok(false);
+            }
+            let filled = match self.session().core.poll_more(cx, &mut desk.input) {
+                Poll::Pending => return Ok(false),
+                Poll::Ready(Ok(0) | Err(_)) => return Ok(true),
+                Poll::Ready(Ok(filled)) => filled,
+            };
+            let used = self.frames(&desk.input[..filled], &mut desk.head, cx)?;
+            turn_bytes += used;
+            self.session().core.keep(&desk.input[used..filled]);
+        }
+        cx.waker().wake_by_ref();
+        Ok(false)
+    }
+
+    /// Handle complete frames while the turn lasts and the event queue has room. Returns the number of bytes consumed.
+    fn frames(&mut self, input: &[u8], head: &mut Head, cx: &mut Context<'_>) -> Result<usize, Fault> {
+        let mut at = 0;
+        while let Some(frame) = Frame::cut(&input[at..])? {
+            if self.work.get() >= WORK_BYTES_PER_TURN || !self.wire.has_room(cx.waker()) {
+                self.session().core.has_whole = true;
+                break;
+            }
+            at += HEADER_BYTES + frame.payload.len();
+            let news = self.session().frame(&frame, head)?;
+            match news {
+                News::Nothing => {}
+                News::Request { stream, ended } => {
+                    self.note_decoded(head);
+                    self.serve(stream, |place| requests::begin(place, self.serves, self.follows_grpc_go, head, ended));
+                }
+                News::Body { stream, reader: Some(reader), data, ended } => {
+                    self.serve(stream, |place| reader.read(place, data, ended));
+                }
+                News::Body { .. } => {}
+                News::Gone { stream, refused } => {
+                    if let Some(why) = refused {
+                        self.wire.refusals.note(why, &self.connection.peer.address);
+                    }
+                    if let Some(call) = self.connection.call_of(stream) {
+                        self.wire.cancel(call);
+                    }
+                }
+                News::TurnedAway(why) => {
+                    self.note_decoded(head);
+                    self.wire.refusals.note(why, &self.connection.peer.address);
+                }
+                News::Ping => self.note_ping()?,
+            }
+        }
+        Ok(at)
+    }
+
+    fn note_decoded(&self, head: &Head) {
+        self.work.set(self.work.get() + head.size.min(self.wire.limits.header_bytes as usize));
+    }
+
+    /// Work on one request. A panic ends only that.
+    fn serve(&self, stream: u32, work: impl FnOnce(&Place<'_>)) {
+        let place = Place { wire: &self.wire, connection: &self.connection, stream, work: &self.work };
+        if panics::contain(&self.wire.queues, || work(&place)).is_none() {
+            if let Some(call) = self.connection.call_of(stream) {
+                self.wire.cancel(call);
+            }
+            self.connection.abort(stream);
+        }
+    }
+
+    /// Flush the output and the waiting streams. Returns true if the connection has failed or finished shutting down.
+    fn write(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut session = self.session();
+        let now = session.core.last_read;
+        loop {
+            session.acknowledge_ping(now);
+            let was_full = session.core.unwritten_bytes() >= UNWRITTEN_BYTES_MAX;
+            if session.core.flush(cx).is_err() {
+                return true;
+            }
+            if was_full && session.core.unwritten_bytes() < UNWRITTEN_BYTES_MAX {
+                // Reading had stopped only because the buffer was full.
+                cx.waker().wake_by_ref();
+            }
+            if session.core.has_unwritten() || !session.pump(&self.wire.queues) {
+                return session.has_left() && !session.core.has_unwritten();
+            }
+        }
+    }
+
+    /// grpc-go's keepalive enforcement.
+    fn note_ping(&mut self) -> Result<(), Fault> {
+        let Some(min_time) = self.wire.limits.keepalive_min_time.filter(|_| self.follows_grpc_go) else {
+            return Ok(());
+        };
+        let now = self.session().core.last_read;
+        let last = self.last_ping.replace(now);
+        if std::mem::take(&mut self.session().spoke) {
+            self.ping_strikes = 0;
+            return Ok(());
+        }
+        let allowed = if self.connection.open_calls() == 0 { IDLE_PING_INTERVAL } else { min_time };
+        if last.is_some_and(|last| last + allowed > now) {
+            self.ping_strikes += 1;
+        }
+        if self.ping_strikes > PING_STRIKES_MAX {
+            return Err(Fault(Reason::EnhanceYourCalm, "too_many_pings"));
+        }
+        Ok(())
+    }
+
+    /// Handle due deadlines and arm the timer. Returns true if the connection must close.
+    ///
+    /// Deadlines usually move later, because every read postpones the next ping. The timer is therefore reset only for
+    /// an earlier deadline, and we check again when it fires.
+    fn poll_timer(&mut self, cx: &mut Context<'_>) -> bool {
+        while let Some(deadline) = self.deadline() {
+            if deadline < self.timer.deadline() || self.timer.is_elapsed() {
+                self.timer.as_mut().reset(deadline);
+            }
+            if self.timer.as_mut().poll(cx).is_pending() {
+                return false;
+            }
+            let now = Instant::now();
+            if now < deadline {
+                continue;
+            }
+            if self.session().pings.deadline() == Some(deadline) {
+                self.session().acknowledge_ping(now);
+                if self.write(cx) {
+                    return true;
+                }
+                continue;
+            }
+            if self.session().patience().is_some_and(|end| now >= end) {
+                self.wire.refusals.note("answers that nobody takes", &self.connection.peer.address);
+                return true;
+            }
+            match self.farewell {
+                Some(farewell) if now >= farewell => {
+                    let mut session = self.session();
+                    if session.streams.is_empty() || now >= self.farewell_ends {
+                        session.leave();
+                    }
+                    drop(session);
+                    if self.write(cx) {
+                        return true;
+                    }
+                    self.farewell = Some(now + FAREWELL);
+                }
+                _ if self.ping_sent.is_none() && self.is_quiet_too_long(now) => {
+                    self.ping_sent = Some(now);
+                    self.session().ask_for_life();
+                    if self.write(cx) {
+                        return true;
+                    }
+                }
+                _ => return true,
+            }
+        }
+        false
+    }
+
+    /// The time of the next timeout or keepalive ping.
+    fn deadline(&mut self) -> Option<Instant> {
+        let session = self.connection.session();
+        let last_read = session.core.last_read;
+        if self.ping_sent.is_some_and(|sent| last_read > sent) {
+            // Any received byte shows that the client is alive.
+            self.ping_sent = None;
+        }
+        let limits = &self.wire.limits;
+        let headers = session.unfinished_since(self.started).and_then(|since| Some(since + limits.header_timeout?));
+        let ping = match self.ping_sent {
+            Some(sent) => Some(sent + limits.keepalive_timeout),
+            None => self.keepalive_interval().map(|interval| last_read + interval),
+        };
+        [headers, ping, self.farewell, session.patience(), session.pings.deadline()].into_iter().flatten().min()
+    }
+
+    fn keepalive_interval(&self) -> Option<Duration> {
+        self.wire.limits.keepalive_interval.filter(|_| self.follows_grpc_go)
+    }
+
+    fn is_quiet_too_long(&self, now: Instant) -> bool {
+        self.keepalive_interval().is_some_and(|interval| now >= self.session().core.last_read + interval)
+    }
+}
