@@ -40,18 +40,18 @@ struct Queue {
     bytes: usize,
     sequence: u64,
     closing: bool,
-    failure: Option<Failure>,
+    failure: Option<WriteFailure>,
     sync_seconds: VecDeque<f64>,
     write_seconds: VecDeque<f64>,
 }
 
 #[derive(Clone)]
-struct Failure {
+struct WriteFailure {
     number: i32,
     what: String,
 }
 
-impl Failure {
+impl WriteFailure {
     fn of(what: &str, error: &std::io::Error) -> Self {
         Self { number: error.raw_os_error().unwrap_or(libc::EIO), what: format!("{what}: {error}") }
     }
@@ -243,7 +243,7 @@ fn remember(kept: &mut VecDeque<f64>, seconds: Vec<f64>) {
 }
 
 /// Write one batch in order, then sync each file that asked for it once.
-fn carry_out(writes: &[Write], times: &mut Times) -> Result<(), Failure> {
+fn carry_out(writes: &[Write], times: &mut Times) -> Result<(), WriteFailure> {
     let mut rest = writes;
     while let Some(first) = rest.first() {
         let run = adjacent(rest);
@@ -285,10 +285,10 @@ fn adjacent(writes: &[Write]) -> usize {
     count
 }
 
-fn write_all(descriptor: RawFd, mut offset: u64, mut data: &[u8]) -> Result<(), Failure> {
+fn write_all(descriptor: RawFd, mut offset: u64, mut data: &[u8]) -> Result<(), WriteFailure> {
     while !data.is_empty() {
         let position = libc::off_t::try_from(offset)
-            .map_err(|_| Failure { number: libc::EFBIG, what: "pwrite: the offset is too large".into() })?;
+            .map_err(|_| WriteFailure { number: libc::EFBIG, what: "pwrite: the offset is too large".into() })?;
         // SAFETY: the bytes are valid for the length given; a closed descriptor is an error of the call, not of memory.
         let written = unsafe { libc::pwrite(descriptor, data.as_ptr().cast(), data.len(), position) };
         if written > 0 {
@@ -299,12 +299,12 @@ fn write_all(descriptor: RawFd, mut offset: u64, mut data: &[u8]) -> Result<(), 
         }
         let error = if written == 0 { std::io::ErrorKind::WriteZero.into() } else { std::io::Error::last_os_error() };
         if error.kind() != std::io::ErrorKind::Interrupted {
-            return Err(Failure::of("pwrite", &error));
+            return Err(WriteFailure::of("pwrite", &error));
         }
     }
     Ok(())
 }
 
-fn sync(descriptor: RawFd) -> Result<(), Failure> {
-    crate::system::sync_data(descriptor).map_err(|error| Failure::of("fdatasync", &error))
+fn sync(descriptor: RawFd) -> Result<(), WriteFailure> {
+    crate::system::sync_data(descriptor).map_err(|error| WriteFailure::of("fdatasync", &error))
 }

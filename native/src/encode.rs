@@ -5,9 +5,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::decode::take_field;
-use crate::pages::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF};
-
-type Items<'py> = Vec<Bound<'py, PyBytes>>;
+use crate::pages::{Items, BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF};
 
 const VARINT_BYTES_MAX: usize = 10;
 const WORD_BYTES: usize = 8;

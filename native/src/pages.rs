@@ -29,7 +29,7 @@ const TOUCHED_BYTES: usize = 6 * LINE_BYTES;
 /// page, so that one bad element does not hide the others.
 const OVERLAP_MAX: usize = 2;
 
-type Items<'py> = Vec<Bound<'py, PyBytes>>;
+pub type Items<'py> = Vec<Bound<'py, PyBytes>>;
 
 /// Copies items out of a page. Those that reach beyond it, or exceed `OVERLAP_MAX`, are cut off.
 fn cutter<'a, 'py: 'a>(py: Python<'py>, page: &'a [u8]) -> impl FnMut(Range<usize>) -> Bound<'py, PyBytes> + 'a {
@@ -137,7 +137,7 @@ struct Page<'a> {
 }
 
 /// A binary search for the key number `at` among the elements `first..last` of a leaf.
-struct Search<'a> {
+struct LeafSearch<'a> {
     at: usize,
     leaf: Page<'a>,
     first: usize,
@@ -192,7 +192,7 @@ impl<'a> Tree<'a> {
     }
 
     /// Descend one level at a time, and start a search for each key on the leaf that would hold it.
-    fn leaves(&self, root: u64, keys: &[&[u8]]) -> Option<Vec<Search<'a>>> {
+    fn leaves(&self, root: u64, keys: &[&[u8]]) -> Option<Vec<LeafSearch<'a>>> {
         let mut order: Vec<usize> = (0..keys.len()).collect();
         order.sort_unstable_by(|&ours, &theirs| compare(keys[ours], keys[theirs]));
         let mut searches = Vec::with_capacity(keys.len());
@@ -205,7 +205,7 @@ impl<'a> Tree<'a> {
             for (id, mut rest) in level.drain(..) {
                 let page = self.page(id)?;
                 if page.kind == LEAF {
-                    searches.extend(rest.iter().map(|&at| Search { at, leaf: page, first: 0, last: page.count }));
+                    searches.extend(rest.iter().map(|&at| LeafSearch { at, leaf: page, first: 0, last: page.count }));
                     continue;
                 }
                 while let [first, others @ ..] = rest {

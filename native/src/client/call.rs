@@ -11,7 +11,7 @@ use http::{Method, StatusCode, Uri, Version};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::link::{unavailable, Link, UNAVAILABLE};
+use super::link::{unavailable, ChannelLink, UNAVAILABLE};
 use crate::grpc::{percent_decode, Messages, Status};
 
 const CANCELLED: u32 = 1;
@@ -40,16 +40,16 @@ impl From<Status> for Failure {
 }
 
 /// The headers and deadline of a call.
-pub struct Request {
+pub struct RequestHead {
     head: http::Request<()>,
     deadline: Option<Instant>,
     /// Marks the connection as in use, for keepalive.
     _use: Arc<()>,
 }
 
-impl Request {
+impl RequestHead {
     pub fn new(
-        link: &Link,
+        link: &ChannelLink,
         path: &str,
         metadata: &[(String, String)],
         timeout: Option<Duration>,
@@ -117,7 +117,7 @@ async fn until<T>(
 }
 
 /// Run a unary call.
-pub async fn unary(link: Arc<Link>, request: Request, message: Bytes) -> Result<Bytes, Failure> {
+pub async fn unary(link: Arc<ChannelLink>, request: RequestHead, message: Bytes) -> Result<Bytes, Failure> {
     let ready = until(request.deadline, link.ready()).await;
     let mut connection = ready.map_err(|status| Failure { status, unsent: true })?;
     let answer = until(request.deadline, async {
@@ -125,7 +125,7 @@ pub async fn unary(link: Arc<Link>, request: Request, message: Bytes) -> Result<
             connection.send_request(request.head, false).map_err(|error| status_of(&error))?;
         // A server may respond with an error before it has read everything. Its status then outranks our send error.
         let sent = send(&mut sending, message, true).await;
-        let mut incoming = Incoming::begin(response).await.map_err(|status| better(status, sent.err()))?;
+        let mut incoming = ResponseReader::begin(response).await.map_err(|status| better(status, sent.err()))?;
         let first = incoming.next().await?;
         match first {
             None => Err(Status::new(
@@ -154,8 +154,8 @@ fn better(answer: Status, sending: Option<Status>) -> Status {
 
 /// Run a streaming call. Requests come from `to_send`. Responses, and a final error if any, go to `received`.
 pub async fn stream(
-    link: Arc<Link>,
-    request: Request,
+    link: Arc<ChannelLink>,
+    request: RequestHead,
     to_send: mpsc::Receiver<Outgoing>,
     received: mpsc::Sender<Result<Bytes, Status>>,
 ) {
@@ -189,7 +189,7 @@ async fn send_all(mut sending: SendStream<Bytes>, mut to_send: mpsc::Receiver<Ou
 }
 
 async fn receive(response: ResponseFuture, received: &mpsc::Sender<Result<Bytes, Status>>) -> Result<(), Status> {
-    let mut incoming = Incoming::begin(response).await?;
+    let mut incoming = ResponseReader::begin(response).await?;
     while let Some(message) = incoming.next().await? {
         if received.send(Ok(message)).await.is_err() {
             return Ok(());
@@ -218,7 +218,7 @@ async fn send(sending: &mut SendStream<Bytes>, mut message: Bytes, end: bool) ->
 }
 
 /// A response being received.
-struct Incoming {
+struct ResponseReader {
     body: RecvStream,
     messages: Messages,
     unreleased: usize,
@@ -226,7 +226,7 @@ struct Incoming {
     has_status: bool,
 }
 
-impl Incoming {
+impl ResponseReader {
     async fn begin(response: ResponseFuture) -> Result<Self, Status> {
         let (head, body) = response.await.map_err(|error| status_of(&error))?.into_parts();
         if head.status != StatusCode::OK {

@@ -33,12 +33,12 @@ enum News {
     End(Failure),
 }
 
-struct Queue {
+struct NewsQueue {
     bell: Arc<Bell>,
     news: Mutex<VecDeque<(u64, News)>>,
 }
 
-impl Queue {
+impl NewsQueue {
     fn push(&self, call: u64, news: News) {
         self.news.lock().expect("nobody panics while holding it").push_back((call, news));
         self.bell.ring();
@@ -60,7 +60,7 @@ struct Table {
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Calls {
-    queue: Arc<Queue>,
+    queue: Arc<NewsQueue>,
     table: Local<Mutex<Table>>,
 }
 
@@ -71,7 +71,7 @@ type Told<'py> = (u64, Option<Bound<'py, PyBytes>>, u32, String, bool);
 impl Calls {
     #[new]
     fn new(wake: &Wake) -> Self {
-        let queue = Queue { bell: wake.bell.clone(), news: Mutex::default() };
+        let queue = NewsQueue { bell: wake.bell.clone(), news: Mutex::default() };
         Self { queue: Arc::new(queue), table: Local::new(Mutex::default()) }
     }
 
@@ -213,7 +213,7 @@ impl Calls {
 }
 
 /// Queue each message of a stream as Python makes room for it, then queue the final status.
-async fn hand_over(queue: &Queue, call: u64, mut incoming: Receiver<Result<Bytes, Status>>, credits: &Semaphore) {
+async fn hand_over(queue: &NewsQueue, call: u64, mut incoming: Receiver<Result<Bytes, Status>>, credits: &Semaphore) {
     loop {
         match incoming.recv().await {
             Some(Ok(message)) => {

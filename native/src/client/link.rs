@@ -12,7 +12,7 @@ use http::uri::{Authority, Scheme};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{sleep, timeout};
 
-use crate::dial::{Proxies, Proxy, Target, Tls};
+use crate::dial::{DialTls, Proxies, Proxy, Target};
 use crate::error_text::words;
 use crate::grpc::Status;
 use crate::socket::Socket;
@@ -24,8 +24,8 @@ const WINDOW_BYTES: u32 = 8 << 20;
 /// The connection's window holds many stream windows, so a few unread streams do not block the others.
 const CONNECTION_WINDOW_BYTES: u32 = 512 << 20;
 
-trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
+trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// The settings for keepalive pings.
 #[derive(Clone, Copy)]
@@ -45,7 +45,7 @@ struct Present {
 }
 
 /// Where and how a channel connects.
-pub struct Route {
+pub struct ChannelRoute {
     target: Target,
     proxy: Option<Proxy>,
     connect_timeout: Duration,
@@ -53,7 +53,7 @@ pub struct Route {
     pub authority: Authority,
 }
 
-impl Route {
+impl ChannelRoute {
     pub fn new(
         target: Target,
         authority: Option<String>,
@@ -69,9 +69,9 @@ impl Route {
 }
 
 /// A channel's connection, present or to be made.
-pub struct Link {
-    pub route: Arc<Route>,
-    tls: Option<Mutex<Arc<Tls>>>,
+pub struct ChannelLink {
+    pub route: Arc<ChannelRoute>,
+    tls: Option<Mutex<Arc<DialTls>>>,
     /// Held by each call, and by the link.
     pub users: Arc<()>,
     /// Held while dialling, so that calls at the same time share one connection, or its failure.
@@ -81,8 +81,8 @@ pub struct Link {
     driver: Mutex<Option<tokio::task::AbortHandle>>,
 }
 
-impl Link {
-    pub fn new(route: Arc<Route>, tls: Option<Arc<Tls>>) -> Self {
+impl ChannelLink {
+    pub fn new(route: Arc<ChannelRoute>, tls: Option<Arc<DialTls>>) -> Self {
         let (users, present, dialled, driver) = Default::default();
         Self { route, tls: tls.map(Mutex::new), users, present, dialled, driver }
     }
@@ -95,12 +95,12 @@ impl Link {
         }
     }
 
-    fn certificates(&self) -> Option<Arc<Tls>> {
+    fn certificates(&self) -> Option<Arc<DialTls>> {
         self.tls.as_ref().map(|tls| tls.lock().expect("nobody panics while holding it").clone())
     }
 
     /// Use these certificates for future connections. A plaintext link stays plaintext.
-    pub fn adopt(&self, fresh: Arc<Tls>) {
+    pub fn adopt(&self, fresh: Arc<DialTls>) {
         if let Some(own) = &self.tls {
             *own.lock().expect("nobody panics while holding it") = fresh;
         }
@@ -136,7 +136,7 @@ impl Link {
             Socket::Tcp(socket) => socket.as_raw_fd(),
             Socket::Unix(socket) => socket.as_raw_fd(),
         };
-        let wire: Box<dyn Wire> = match self.certificates() {
+        let wire: Box<dyn Duplex> = match self.certificates() {
             None => Box::new(socket),
             Some(tls) => Box::new(tls.shake_hands(&self.route.target, socket).await.map_err(|what| {
                 let text = format!("connection error: desc = \"transport: authentication handshake failed: {what}\"");
@@ -174,7 +174,7 @@ impl Link {
     }
 }
 
-impl Drop for Link {
+impl Drop for ChannelLink {
     fn drop(&mut self) {
         self.close();
     }

@@ -21,12 +21,12 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinError};
 
 use crate::crypto::Choice;
-use crate::dial::{Target, Tls, TlsOptions};
+use crate::dial::{DialTls, Target, TlsOptions};
 use crate::grpc::Status;
 use crate::x509::Allowed;
-use call::{Failure, Outgoing, Request};
+use call::{Failure, Outgoing, RequestHead};
 pub use calls::Calls;
-use link::{KeepAlive, Link, Route, UNAVAILABLE};
+use link::{ChannelLink, ChannelRoute, KeepAlive, UNAVAILABLE};
 use process::{runtime, Local};
 
 create_exception!(pyetcd._native, RpcError, PyException, "A gRPC status other than OK.");
@@ -114,10 +114,10 @@ fn duration(name: &str, seconds: Option<f64>) -> PyResult<Option<Duration>> {
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Channel {
-    route: Arc<Route>,
+    route: Arc<ChannelRoute>,
     /// The link's certificates, kept here for the link of a forked child.
-    tls: Option<Mutex<Arc<Tls>>>,
-    link: Mutex<Option<Local<Arc<Link>>>>,
+    tls: Option<Mutex<Arc<DialTls>>>,
+    link: Mutex<Option<Local<Arc<ChannelLink>>>>,
 }
 
 #[pymethods]
@@ -162,7 +162,7 @@ impl Channel {
         let every = duration("keepalive_time", Some(keepalive_time))?.filter(|every| !every.is_zero());
         let patience = duration("keepalive_timeout", Some(keepalive_timeout))?.unwrap_or(Duration::MAX);
         let keep_alive = every.map(|every| KeepAlive { every, patience, idle: keepalive_idle });
-        let route = Route::new(target, authority, connect_timeout, keep_alive).map_err(PyValueError::new_err)?;
+        let route = ChannelRoute::new(target, authority, connect_timeout, keep_alive).map_err(PyValueError::new_err)?;
         Ok(Self { route: Arc::new(route), tls: tls.map(|tls| Mutex::new(Arc::new(tls))), link: Mutex::default() })
     }
 
@@ -199,7 +199,7 @@ impl Channel {
         let task = runtime()?.spawn(call::stream(link, request, to_send, received));
         let task = Abort(task.abort_handle());
         let incoming = tokio::sync::Mutex::new(incoming);
-        let stream = Stream { outgoing: Mutex::new(Some(outgoing)), incoming, end: Mutex::new(None), task };
+        let stream = BlockingStream { outgoing: Mutex::new(Some(outgoing)), incoming, end: Mutex::new(None), task };
         Ok(ClientStream(Local::new(stream)))
     }
 
@@ -217,17 +217,17 @@ impl Channel {
 }
 
 impl Channel {
-    fn certificates(&self) -> Option<Arc<Tls>> {
+    fn certificates(&self) -> Option<Arc<DialTls>> {
         self.tls.as_ref().map(|tls| tls.lock().expect("nobody panics while holding it").clone())
     }
 
     /// This process's link, made on first use.
-    fn link(&self) -> Arc<Link> {
+    fn link(&self) -> Arc<ChannelLink> {
         let mut made = self.link.lock().expect("nobody panics while holding it");
         if let Some(link) = made.as_ref().and_then(Local::get) {
             return link.clone();
         }
-        let link = Arc::new(Link::new(self.route.clone(), self.certificates()));
+        let link = Arc::new(ChannelLink::new(self.route.clone(), self.certificates()));
         *made = Some(Local::new(link.clone()));
         link
     }
@@ -237,9 +237,9 @@ impl Channel {
         path: &str,
         metadata: &[(String, String)],
         timeout: Option<f64>,
-    ) -> PyResult<(Arc<Link>, Request)> {
+    ) -> PyResult<(Arc<ChannelLink>, RequestHead)> {
         let link = self.link();
-        let request = Request::new(&link, path, metadata, duration("timeout", timeout)?);
+        let request = RequestHead::new(&link, path, metadata, duration("timeout", timeout)?);
         Ok((link, request.map_err(PyValueError::new_err)?))
     }
 }
@@ -254,9 +254,9 @@ impl Drop for Abort {
 }
 
 #[pyclass(frozen, module = "pyetcd._native")]
-pub struct ClientStream(Local<Stream>);
+pub struct ClientStream(Local<BlockingStream>);
 
-struct Stream {
+struct BlockingStream {
     outgoing: Mutex<Option<mpsc::Sender<Outgoing>>>,
     incoming: tokio::sync::Mutex<mpsc::Receiver<Result<Bytes, Status>>>,
     /// How the stream ended, once it is known: every later `recv` says the same.

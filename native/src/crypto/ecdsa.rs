@@ -24,24 +24,24 @@ enum Hash {
 #[derive(Debug)]
 struct Pair(Curve, Hash);
 
-type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+type Verification = &'static dyn SignatureVerificationAlgorithm;
 
-const P256_SHA512: Algorithm = &Pair(Curve::P256, Hash::Sha512);
-const P384_SHA512: Algorithm = &Pair(Curve::P384, Hash::Sha512);
-const P521_SHA256: Algorithm = &Pair(Curve::P521, Hash::Sha256);
-const P521_SHA384: Algorithm = &Pair(Curve::P521, Hash::Sha384);
-const P521_SHA512: Algorithm = &Pair(Curve::P521, Hash::Sha512);
+const P256_SHA512: Verification = &Pair(Curve::P256, Hash::Sha512);
+const P384_SHA512: Verification = &Pair(Curve::P384, Hash::Sha512);
+const P521_SHA256: Verification = &Pair(Curve::P521, Hash::Sha256);
+const P521_SHA384: Verification = &Pair(Curve::P521, Hash::Sha384);
+const P521_SHA512: Verification = &Pair(Curve::P521, Hash::Sha512);
 
 /// Add our algorithms to ring's. This leaks its slices, so call it only once.
 pub fn added_to(known: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
     // TLS 1.3 takes the first of each list, whose curve belongs to the hash.
-    let added: [(SignatureScheme, &[Algorithm]); 3] = [
+    let added: [(SignatureScheme, &[Verification]); 3] = [
         (SignatureScheme::ECDSA_NISTP256_SHA256, &[P521_SHA256]),
         (SignatureScheme::ECDSA_NISTP384_SHA384, &[P521_SHA384]),
         (SignatureScheme::ECDSA_NISTP521_SHA512, &[P521_SHA512, P384_SHA512, P256_SHA512]),
     ];
     let all = known.all.iter().chain(added.iter().flat_map(|(_, algorithms)| *algorithms)).copied().collect();
-    let mut mapping: Vec<(SignatureScheme, &'static [Algorithm])> = known.mapping.to_vec();
+    let mut mapping: Vec<(SignatureScheme, &'static [Verification])> = known.mapping.to_vec();
     for (scheme, algorithms) in added {
         match mapping.iter_mut().find(|(known, _)| *known == scheme) {
             Some((_, known)) => *known = Vec::leak([known, algorithms].concat()),

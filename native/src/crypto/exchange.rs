@@ -16,7 +16,7 @@ impl SupportedKxGroup for P521 {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let secret = EphemeralSecret::random(&mut OsRng);
         let public = secret.public_key().to_sec1_bytes();
-        Ok(Box::new(Exchange { secret, public }))
+        Ok(Box::new(KeyExchange { secret, public }))
     }
 
     fn name(&self) -> NamedGroup {
@@ -24,12 +24,12 @@ impl SupportedKxGroup for P521 {
     }
 }
 
-struct Exchange {
+struct KeyExchange {
     secret: EphemeralSecret,
     public: Box<[u8]>,
 }
 
-impl ActiveKeyExchange for Exchange {
+impl ActiveKeyExchange for KeyExchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
         let peer = PublicKey::from_sec1_bytes(peer).ok().filter(|_| peer.first() == Some(&UNCOMPRESSED));
         let peer = peer.ok_or(PeerMisbehaved::InvalidKeyShare)?;

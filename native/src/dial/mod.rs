@@ -4,7 +4,7 @@ mod proxies;
 mod tls;
 
 pub use proxies::{Proxies, Proxy};
-pub use tls::{ClientTls, Tls, TlsOptions};
+pub use tls::{ClientTls, DialTls, TlsOptions};
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -19,7 +19,7 @@ use crate::crypto::{identity, Choice};
 use crate::error_text::words;
 use crate::x509::{authorities, handshake_checks, Allowed, Trusted, Usage};
 
-pub struct Tls {
+pub struct DialTls {
     config: Arc<ClientConfig>,
     /// For names with a final dot. rustls drops it, but a certificate that has it is valid only for such a name.
     dotted_config: Arc<ClientConfig>,
@@ -41,7 +41,7 @@ pub struct TlsOptions<'a> {
 }
 
 impl TlsOptions<'_> {
-    pub fn build(&self) -> Result<Tls, String> {
+    pub fn build(&self) -> Result<DialTls, String> {
         let provider = self.choice.provider();
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.choice.versions())
@@ -66,11 +66,11 @@ impl TlsOptions<'_> {
         let mut dotted = config.clone();
         dotted.dangerous().set_certificate_verifier(Arc::new(dotted_verifier));
         let server_name = self.server_name.map(str::to_owned);
-        Ok(Tls { config: Arc::new(config), dotted_config: Arc::new(dotted), server_name })
+        Ok(DialTls { config: Arc::new(config), dotted_config: Arc::new(dotted), server_name })
     }
 }
 
-impl Tls {
+impl DialTls {
     fn host<'a>(&'a self, target: &'a Target) -> &'a str {
         self.server_name.as_deref().unwrap_or_else(|| target.host())
     }
@@ -98,7 +98,7 @@ impl Tls {
 /// Certificates for dialling members, PEM bytes. No protocol is offered by ALPN, as Go's etcd does among members.
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct ClientTls {
-    pub tls: Arc<Tls>,
+    pub tls: Arc<DialTls>,
 }
 
 #[pymethods]

@@ -10,13 +10,13 @@ use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, UnixTime,
 };
 
-use super::{certificate_seeds, der, Cost, Input, Target};
+use super::{certificate_seeds, der, Cost, FuzzTarget, Input};
 use crate::crypto::{identity, provider};
 use crate::pem;
 use crate::x509::{authorities, certificate_words, revoked, Allowed, Certificate, Trusted, Usage};
 
 /// The constant time covers the arithmetic for one private key, or for the signatures of one chain.
-pub const TARGET: Target = Target {
+pub const TARGET: FuzzTarget = FuzzTarget {
     name: "certificates",
     run,
     seeds: certificate_seeds::all,

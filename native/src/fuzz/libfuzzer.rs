@@ -8,12 +8,12 @@ use std::sync::LazyLock;
 use std::time::Instant;
 use std::{env, fs};
 
-use super::{Target, TARGETS};
+use super::{FuzzTarget, TARGETS};
 
 /// An input is too slow only if it is so this many times in a row, because other programs share the processor.
 const ATTEMPTS: usize = 5;
 
-static TARGET: LazyLock<Target> = LazyLock::new(|| {
+static TARGET: LazyLock<FuzzTarget> = LazyLock::new(|| {
     let name = env::var("FUZZ_TARGET").expect("FUZZ_TARGET");
     TARGETS.into_iter().find(|target| target.name == name).expect("a target's name")
 });

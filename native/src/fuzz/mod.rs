@@ -14,9 +14,9 @@ mod records;
 
 use crate::server::fuzz::{hpack, http2};
 
-const TARGETS: [Target; 4] = [hpack::TARGET, http2::TARGET, certificates::TARGET, pages::TARGET];
+const TARGETS: [FuzzTarget; 4] = [hpack::TARGET, http2::TARGET, certificates::TARGET, pages::TARGET];
 
-pub struct Target {
+pub struct FuzzTarget {
     pub name: &'static str,
     pub run: fn(&[u8]),
     pub seeds: fn() -> Vec<Vec<u8>>,
@@ -39,7 +39,7 @@ impl Cost {
     }
 }
 
-impl Target {
+impl FuzzTarget {
     /// Run an input, and return the memory that it took.
     fn check(&self, input: &[u8]) -> usize {
         let bytes = allocator::peak_bytes(|| (self.run)(input));
@@ -111,6 +111,6 @@ mod tests {
     #[should_panic(expected = "3 bytes of input took 3000 bytes of memory")]
     fn memory_out_of_proportion_fails() {
         let run = |input: &[u8]| drop(std::hint::black_box(input.repeat(1000)));
-        Target { run, bytes: Cost { constant: 2000, per_byte: 333 }, ..hpack::TARGET }.check(b"abc");
+        FuzzTarget { run, bytes: Cost { constant: 2000, per_byte: 333 }, ..hpack::TARGET }.check(b"abc");
     }
 }

@@ -10,12 +10,12 @@ use std::{env, process, thread};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyMemoryView};
 
-use super::{records, Cost, Target};
+use super::{records, Cost, FuzzTarget};
 use crate::encode::{branch_page, leaf_page};
 use crate::map::Map;
 use crate::pages::{branch_items, find_many, is_plain_leaf, leaf_items, overflow_of, BRANCH, LEAF};
 
-pub const TARGET: Target = Target {
+pub const TARGET: FuzzTarget = FuzzTarget {
     name: "pages",
     run,
     seeds,

@@ -70,7 +70,7 @@ pub struct Trusted {
 }
 
 /// The search for a chain.
-struct Search<'a> {
+struct ChainSearch<'a> {
     trusted: &'a Trusted,
     sent: &'a [Certificate],
     usage: Usage,
@@ -112,7 +112,8 @@ impl Trusted {
             check_host(&leaf, host).map_err(carrying)?;
         }
         let (signatures, sent_signatures, hint, against) = Default::default();
-        let mut search = Search { trusted: self, sent: &sent, usage, now, signatures, sent_signatures, hint, against };
+        let mut search =
+            ChainSearch { trusted: self, sent: &sent, usage, now, signatures, sent_signatures, hint, against };
         let is_named = self.authorities.iter().any(|authority| authority.der == leaf.der);
         if is_named && search.accepts(&[&leaf]) || !is_named && search.climb(&mut vec![&leaf]) {
             return Ok(leaf);
@@ -121,7 +122,7 @@ impl Trusted {
     }
 }
 
-impl<'a> Search<'a> {
+impl<'a> ChainSearch<'a> {
     /// Whether `chain` can be extended to a trusted authority.
     fn climb(&mut self, chain: &mut Vec<&'a Certificate>) -> bool {
         let last = chain[chain.len() - 1];

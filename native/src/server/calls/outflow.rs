@@ -58,15 +58,15 @@ pub struct OutBody {
 
 /// The handler aborted a streamed body. hyper closes the connection, so the receiver sees that it is incomplete.
 #[derive(Debug)]
-pub struct Broken;
+pub struct Aborted;
 
-impl std::fmt::Display for Broken {
+impl std::fmt::Display for Aborted {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str("the answer was given up")
     }
 }
 
-impl std::error::Error for Broken {}
+impl std::error::Error for Aborted {}
 
 /// A whole body.
 pub fn whole(body: Body) -> OutBody {
@@ -111,9 +111,9 @@ impl Out {
 
 impl http_body::Body for OutBody {
     type Data = Bytes;
-    type Error = Broken;
+    type Error = Aborted;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Aborted>>> {
         let mut out = self.out.borrow_mut();
         while let Some(body) = out.queue.front_mut() {
             let Some(chunk) = body.next_chunk() else {
@@ -127,7 +127,7 @@ impl http_body::Body for OutBody {
         }
         match out.ended {
             Some(true) => Poll::Ready(None),
-            Some(false) => Poll::Ready(Some(Err(Broken))),
+            Some(false) => Poll::Ready(Some(Err(Aborted))),
             None => {
                 out.waker = Some(cx.waker().clone());
                 Poll::Pending

@@ -4,10 +4,10 @@
 
 use bytes::BytesMut;
 
-use crate::fuzz::{Cost, Input, Target, END};
+use crate::fuzz::{Cost, FuzzTarget, Input, END};
 use crate::server::http2::hpack::{Decoder, Encoder, DYNAMIC, ENTRY_BYTES, TABLE_BYTES_MAX};
 
-pub const TARGET: Target = Target {
+pub const TARGET: FuzzTarget = FuzzTarget {
     name: "hpack",
     run,
     seeds,

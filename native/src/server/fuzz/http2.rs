@@ -16,7 +16,7 @@ use tokio::time::advance;
 
 use super::application::{self, Application};
 use super::client::{settle, Client};
-use crate::fuzz::{Cost, Input, Target, END};
+use crate::fuzz::{Cost, FuzzTarget, Input, END};
 use crate::server::accounting::counts::Counts;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::seats::Seats;
@@ -36,7 +36,7 @@ use crate::server::transport::io::Transport;
 use crate::wake::Bell;
 
 /// The constant covers what `limits` lets a client hold, and the buffers of one connection.
-pub const TARGET: Target = Target {
+pub const TARGET: FuzzTarget = FuzzTarget {
     name: "http2",
     run,
     seeds,

@@ -42,12 +42,12 @@ impl Owner {
 }
 
 /// One part, as the owner of a `Bytes`.
-struct Shared {
+struct SharedPart {
     owner: Arc<Owner>,
     part: usize,
 }
 
-impl AsRef<[u8]> for Shared {
+impl AsRef<[u8]> for SharedPart {
     fn as_ref(&self) -> &[u8] {
         self.owner.part(self.part)
     }
@@ -73,7 +73,7 @@ impl Parts {
         if self.header.is_none() {
             let part = self.owner.part(self.part);
             if part.len() - self.offset >= SHARE_BYTES_MIN {
-                let shared = Bytes::from_owner(Shared { owner: self.owner.clone(), part: self.part });
+                let shared = Bytes::from_owner(SharedPart { owner: self.owner.clone(), part: self.part });
                 let chunk = shared.slice(self.offset..);
                 self.offset = part.len();
                 self.skip_finished();

@@ -8,7 +8,7 @@ use http::{HeaderMap, Method, StatusCode, Uri};
 
 use super::backlog::Backlog;
 use super::body::Body;
-use crate::dial::{Proxy, Tls};
+use crate::dial::{DialTls, Proxy};
 use crate::server::transport::door::{Arrival, Door};
 
 pub enum Command {
@@ -65,7 +65,7 @@ pub struct Dial {
 #[derive(Clone)]
 pub struct Route {
     pub target: String,
-    pub tls: Option<Arc<Tls>>,
+    pub tls: Option<Arc<DialTls>>,
     /// The source address. If None, the system chooses.
     pub local: Option<IpAddr>,
     pub proxy: Option<Proxy>,

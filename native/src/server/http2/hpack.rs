@@ -34,7 +34,7 @@ const STATIC: [(&str, &str); 61] = [
 
 /// A header block cannot be decoded. The table is then out of sync, so the connection must end.
 #[derive(Debug)]
-pub struct Broken;
+pub struct Undecodable;
 
 struct Entry {
     /// Name and value.
@@ -66,7 +66,7 @@ impl Decoder {
     }
 
     /// Decode one block and call `emit` with each name and value.
-    pub fn decode(&mut self, mut block: &[u8], mut emit: impl FnMut(&[u8], &[u8])) -> Result<(), Broken> {
+    pub fn decode(&mut self, mut block: &[u8], mut emit: impl FnMut(&[u8], &[u8])) -> Result<(), Undecodable> {
         let mut begins = true;
         while let Some(first) = block.first().copied() {
             match first {
@@ -77,7 +77,7 @@ impl Decoder {
                 0x20..=0x3f => {
                     let size = number(&mut block, 5)?;
                     if !begins || size > TABLE_BYTES_MAX {
-                        return Err(Broken);
+                        return Err(Undecodable);
                     }
                     self.size_max = size;
                     self.evict();
@@ -111,24 +111,24 @@ impl Decoder {
         }
     }
 
-    fn field(&self, index: usize) -> Result<(&[u8], &[u8]), Broken> {
-        let at = index.checked_sub(1).ok_or(Broken)?;
+    fn field(&self, index: usize) -> Result<(&[u8], &[u8]), Undecodable> {
+        let at = index.checked_sub(1).ok_or(Undecodable)?;
         if let Some((name, value)) = STATIC.get(at) {
             return Ok((name.as_bytes(), value.as_bytes()));
         }
-        let entry = self.entries.get(at - STATIC.len()).ok_or(Broken)?;
+        let entry = self.entries.get(at - STATIC.len()).ok_or(Undecodable)?;
         Ok(entry.text.split_at(entry.name_bytes))
     }
 }
 
 /// Decode an integer with a prefix of `bits` bits.
-fn number(block: &mut &[u8], bits: u32) -> Result<usize, Broken> {
-    let (first, mut rest) = block.split_first().ok_or(Broken)?;
+fn number(block: &mut &[u8], bits: u32) -> Result<usize, Undecodable> {
+    let (first, mut rest) = block.split_first().ok_or(Undecodable)?;
     let most = (1 << bits) - 1;
     let mut value = usize::from(*first) & most;
     if value == most {
         for shift in (0..).step_by(7) {
-            let (byte, behind) = rest.split_first().filter(|_| shift <= 21).ok_or(Broken)?;
+            let (byte, behind) = rest.split_first().filter(|_| shift <= 21).ok_or(Undecodable)?;
             rest = behind;
             value += usize::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
@@ -140,13 +140,13 @@ fn number(block: &mut &[u8], bits: u32) -> Result<usize, Broken> {
     Ok(value)
 }
 
-fn text<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, Broken> {
-    let is_coded = block.first().ok_or(Broken)? & 0x80 != 0;
+fn text<'a>(block: &mut &'a [u8]) -> Result<Cow<'a, [u8]>, Undecodable> {
+    let is_coded = block.first().ok_or(Undecodable)? & 0x80 != 0;
     let length = number(block, 7)?;
-    let (bytes, rest) = block.split_at_checked(length).ok_or(Broken)?;
+    let (bytes, rest) = block.split_at_checked(length).ok_or(Undecodable)?;
     *block = rest;
     if is_coded {
-        huffman::decode(bytes).map(Cow::Owned).ok_or(Broken)
+        huffman::decode(bytes).map(Cow::Owned).ok_or(Undecodable)
     } else {
         Ok(Cow::Borrowed(bytes))
     }
@@ -248,7 +248,7 @@ fn put_text(out: &mut BytesMut, text: &[u8]) {
 mod tests {
     use super::*;
 
-    fn read(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<String>, Broken> {
+    fn read(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<String>, Undecodable> {
         let mut found = Vec::new();
         let mut note = |name: &[u8], value: &[u8]| {
             found.push(format!("{}: {}", String::from_utf8_lossy(name), String::from_utf8_lossy(value)));

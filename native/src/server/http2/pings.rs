@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub type Payload = [u8; 8];
+pub type PingData = [u8; 8];
 
 /// Far below any keepalive timeout.
 const HOLD: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ const SMALL_BYTES: u64 = 32 << 10;
 
 #[derive(Default)]
 pub struct Pings {
-    held: Option<(Payload, Instant)>,
+    held: Option<(PingData, Instant)>,
     /// The bytes sent on the connection up to the last acknowledgement.
     acknowledged_at: u64,
 }
@@ -28,7 +28,7 @@ pub struct Pings {
 impl Pings {
     /// Take a ping, and return the earlier one that must now be acknowledged. `answered` is the time of our last
     /// response, if there was one since the previous ping.
-    pub fn arrived(&mut self, payload: Payload, now: Instant, answered: Option<Instant>) -> Option<Payload> {
+    pub fn arrived(&mut self, payload: PingData, now: Instant, answered: Option<Instant>) -> Option<PingData> {
         let measures = self.held.is_none() && answered.is_some_and(|at| now < at + HOLD);
         let due = if measures { now + HOLD } else { now };
         self.held.replace((payload, due)).map(|(earlier, _)| earlier)
@@ -39,7 +39,7 @@ impl Pings {
     }
 
     /// Return the ping that must be acknowledged now. `sent_bytes` counts over the life of the connection.
-    pub fn due(&mut self, now: Instant, sent_bytes: u64) -> Option<Payload> {
+    pub fn due(&mut self, now: Instant, sent_bytes: u64) -> Option<PingData> {
         let is_busy = sent_bytes >= self.acknowledged_at + SMALL_BYTES;
         let (payload, _) = self.held.take_if(|(_, due)| now >= *due || is_busy)?;
         self.acknowledged_at = sent_bytes;
@@ -51,8 +51,8 @@ impl Pings {
 mod tests {
     use super::*;
 
-    const FIRST: Payload = *b"first...";
-    const SECOND: Payload = *b"second..";
+    const FIRST: PingData = *b"first...";
+    const SECOND: PingData = *b"second..";
 
     fn holding(now: Instant) -> Pings {
         let mut pings = Pings::default();

@@ -66,15 +66,15 @@ pub struct Plain {
 
 /// Received bytes of a streamed body that `inflow` has not taken yet.
 #[derive(Default)]
-pub struct Body {
+pub struct BodyBuffer {
     pub data: BytesMut,
     pub ended: bool,
     pub waker: Option<Waker>,
 }
 
-pub type SharedBody = Rc<RefCell<Body>>;
+pub type SharedBody = Rc<RefCell<BodyBuffer>>;
 
-impl Body {
+impl BodyBuffer {
     pub fn add(&mut self, data: &[u8], ended: bool) {
         self.data.extend_from_slice(data);
         self.ended |= ended;

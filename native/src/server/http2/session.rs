@@ -79,7 +79,7 @@ mod setting {
 }
 
 /// What the driver must do about a frame.
-pub enum News<'a> {
+pub enum Step<'a> {
     Nothing,
     /// A request has begun. `ended` means that it has no body.
     Request {
@@ -136,7 +136,7 @@ impl Stream {
 }
 
 /// An incomplete header block.
-struct Block {
+struct HeaderBlock {
     stream: u32,
     ended: bool,
     bytes: Vec<u8>,
@@ -167,7 +167,7 @@ pub struct Session {
     pub spoke: bool,
     pub pings: Pings,
     decoder: Decoder,
-    block: Option<Block>,
+    block: Option<HeaderBlock>,
     began: bool,
     /// The highest stream ID that the client has used, and the highest that we have processed.
     last_stream: u32,
@@ -288,7 +288,7 @@ impl Session {
         self.put(frames::GOAWAY, 0, 0, &payload);
     }
 
-    pub fn frame<'a>(&mut self, frame: &Frame<'a>, head: &mut Head) -> Result<News<'a>, Fault> {
+    pub fn frame<'a>(&mut self, frame: &Frame<'a>, head: &mut Head) -> Result<Step<'a>, Fault> {
         if self.block.is_some() != (frame.kind == frames::CONTINUATION) {
             return Err(Fault(Reason::Protocol, "a header block must not be interrupted"));
         }
@@ -316,25 +316,25 @@ impl Session {
     }
 
     /// Charge one unproductive frame to the budget.
-    fn idle<'a>(&mut self) -> Result<News<'a>, Fault> {
+    fn idle<'a>(&mut self) -> Result<Step<'a>, Fault> {
         if self.idle_frames.spend(self.core.last_read) {
-            Ok(News::Nothing)
+            Ok(Step::Nothing)
         } else {
             Err(Fault(Reason::EnhanceYourCalm, "too many frames that do nothing"))
         }
     }
 
     /// Ignore a frame on a closed stream.
-    fn late<'a>(&mut self) -> Result<News<'a>, Fault> {
+    fn late<'a>(&mut self) -> Result<Step<'a>, Fault> {
         let Some(left) = self.excused_frames.checked_sub(1) else { return self.idle() };
         self.excused_frames = left;
-        Ok(News::Nothing)
+        Ok(Step::Nothing)
     }
 
     /// Refuse a request for lack of room. The client cannot foresee that, so it must not cost it the connection.
-    fn turn_away<'a>(&mut self, stream: u32, why: &'static str) -> News<'a> {
+    fn turn_away<'a>(&mut self, stream: u32, why: &'static str) -> Step<'a> {
         self.cut_short(stream, Reason::RefusedStream);
-        News::TurnedAway(why)
+        Step::TurnedAway(why)
     }
 
     /// Tell a client that has done no wrong to stop sending on a stream.
@@ -344,11 +344,11 @@ impl Session {
     }
 
     /// Reset a stream for a stream error.
-    fn refuse<'a>(&mut self, stream: u32, Fault(reason, text): Fault) -> Result<News<'a>, Fault> {
+    fn refuse<'a>(&mut self, stream: u32, Fault(reason, text): Fault) -> Result<Step<'a>, Fault> {
         self.put(frames::RST_STREAM, 0, stream, &(reason as u32).to_be_bytes());
         self.forget(stream);
         self.idle()?;
-        Ok(News::Gone { stream, refused: Some(text) })
+        Ok(Step::Gone { stream, refused: Some(text) })
     }
 
     /// Reset a stream and drop its unsent data.
@@ -423,7 +423,7 @@ impl Session {
         Ok(())
     }
 
-    fn data<'a>(&mut self, frame: &Frame<'a>) -> Result<News<'a>, Fault> {
+    fn data<'a>(&mut self, frame: &Frame<'a>) -> Result<Step<'a>, Fault> {
         self.is_known(frame.stream)?;
         let data = frame.content()?;
         let length = u32::try_from(frame.payload.len()).expect("a frame is short");
@@ -438,7 +438,7 @@ impl Session {
             if frame.stream <= self.last_taken {
                 self.put(frames::RST_STREAM, 0, frame.stream, &(Reason::StreamClosed as u32).to_be_bytes());
             }
-            return if data.len() < UPLOAD_BYTES_MIN { self.late() } else { Ok(News::Nothing) };
+            return if data.len() < UPLOAD_BYTES_MIN { self.late() } else { Ok(Step::Nothing) };
         };
         if !stream.is_read {
             return self.refuse(frame.stream, Fault(Reason::StreamClosed, "data behind the end of a request"));
@@ -464,7 +464,7 @@ impl Session {
             let later = if reader.as_ref().is_some_and(Reader::returns) { data.len() } else { 0 };
             self.give_back(frame.stream, frame.payload.len() - later);
         }
-        Ok(News::Body { stream: frame.stream, reader, data, ended })
+        Ok(Step::Body { stream: frame.stream, reader, data, ended })
     }
 
     /// Return consumed bytes to a stream's receive window.
@@ -478,7 +478,7 @@ impl Session {
         }
     }
 
-    fn headers<'a>(&mut self, frame: &Frame<'a>, head: &mut Head) -> Result<News<'a>, Fault> {
+    fn headers<'a>(&mut self, frame: &Frame<'a>, head: &mut Head) -> Result<Step<'a>, Fault> {
         if frame.stream % 2 == 0 {
             return Err(Fault(Reason::Protocol, "a client's streams have odd numbers"));
         }
@@ -490,11 +490,11 @@ impl Session {
             return self.block(frame.stream, ended, content, head);
         }
         let since = self.core.last_read;
-        self.block = Some(Block { stream: frame.stream, ended, bytes: content.to_vec(), frames: 1, since });
-        Ok(News::Nothing)
+        self.block = Some(HeaderBlock { stream: frame.stream, ended, bytes: content.to_vec(), frames: 1, since });
+        Ok(Step::Nothing)
     }
 
-    fn continuation<'a>(&mut self, frame: &Frame<'a>, head: &mut Head) -> Result<News<'a>, Fault> {
+    fn continuation<'a>(&mut self, frame: &Frame<'a>, head: &mut Head) -> Result<Step<'a>, Fault> {
         let Some(mut block) = self.block.take().filter(|block| block.stream == frame.stream) else {
             return Err(Fault(Reason::Protocol, "CONTINUATION of another stream"));
         };
@@ -507,11 +507,11 @@ impl Session {
             return self.block(block.stream, block.ended, &block.bytes, head);
         }
         self.block = Some(block);
-        Ok(News::Nothing)
+        Ok(Step::Nothing)
     }
 
     /// Handle a complete header block: either a new request or the trailers of an open one.
-    fn block<'a>(&mut self, id: u32, ended: bool, bytes: &[u8], head: &mut Head) -> Result<News<'a>, Fault> {
+    fn block<'a>(&mut self, id: u32, ended: bool, bytes: &[u8], head: &mut Head) -> Result<Step<'a>, Fault> {
         head.clear(self.header_bytes_max.min(DECODED_BYTES.0 + DECODED_BYTES.1 * bytes.len()));
         let read = self.decoder.decode(bytes, |name, value| head.add(name, value));
         read.map_err(|_| Fault(Reason::Compression, "headers that cannot be read"))?;
@@ -527,7 +527,7 @@ impl Session {
             }
             stream.is_read = false;
             self.held_bytes -= std::mem::take(&mut stream.held_bytes);
-            return Ok(News::Body { stream: id, reader: stream.reader.take(), data: &[], ended });
+            return Ok(Step::Body { stream: id, reader: stream.reader.take(), data: &[], ended });
         }
         if id <= self.last_stream {
             // Trailers may have been in flight when we closed the stream.
@@ -569,10 +569,10 @@ impl Session {
             flow: None,
         };
         self.streams.insert(id, stream);
-        Ok(News::Request { stream: id, ended })
+        Ok(Step::Request { stream: id, ended })
     }
 
-    fn reset_by_client<'a>(&mut self, frame: &Frame<'a>) -> Result<News<'a>, Fault> {
+    fn reset_by_client<'a>(&mut self, frame: &Frame<'a>) -> Result<Step<'a>, Fault> {
         frame.number()?;
         self.is_known(frame.stream)?;
         let now = self.core.last_read;
@@ -581,10 +581,10 @@ impl Session {
         if is_hasty && !self.hasty_resets.spend(now) {
             return Err(Fault(Reason::EnhanceYourCalm, "too many requests taken back at once"));
         }
-        Ok(News::Gone { stream: frame.stream, refused: None })
+        Ok(Step::Gone { stream: frame.stream, refused: None })
     }
 
-    fn ping<'a>(&mut self, frame: &Frame<'a>) -> Result<News<'a>, Fault> {
+    fn ping<'a>(&mut self, frame: &Frame<'a>) -> Result<Step<'a>, Fault> {
         if frame.stream != 0 {
             return Err(Fault(Reason::Protocol, "PING on a stream"));
         }
@@ -596,12 +596,12 @@ impl Session {
                 self.put(frames::PING, ACK, 0, &earlier);
             }
             self.acknowledge_ping(now);
-            return Ok(News::Ping);
+            return Ok(Step::Ping);
         }
         if frame.payload == PING_GOODBYE {
             self.leave();
         }
-        Ok(News::Nothing)
+        Ok(Step::Nothing)
     }
 
     /// Acknowledge the client's ping if that is due.
@@ -612,7 +612,7 @@ impl Session {
         }
     }
 
-    fn window_update<'a>(&mut self, frame: &Frame<'a>) -> Result<News<'a>, Fault> {
+    fn window_update<'a>(&mut self, frame: &Frame<'a>) -> Result<Step<'a>, Fault> {
         let more = i64::from(frame.number()?);
         if frame.stream == 0 {
             self.send_window += more;

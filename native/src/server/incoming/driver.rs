@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use tokio::time::{sleep_until, Instant, Sleep};
 
-use super::requests::{self, Place};
+use super::requests::{self, Origin};
 use crate::server::calls::connection::Connection;
 use crate::server::calls::Wire;
 use crate::server::handover::panics;
 use crate::server::http2::frames::{Fault, Frame, Reason, HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use crate::server::http2::head::Head;
-use crate::server::http2::session::{News, Session};
+use crate::server::http2::session::{Session, Step};
 use crate::server::transport::door::Serves;
 use crate::server::transport::io::{linger, Core, READ_BYTES};
 
 /// The bytes one connection may read before it yields to the others, and the bytes that it may make us decompress.
-const READ_BYTES_PER_TURN: usize = 256 << 10;
-const WORK_BYTES_PER_TURN: usize = 2 << 20;
+const READ_BYTES_PER_POLL: usize = 256 << 10;
+const WORK_BYTES_PER_POLL: usize = 2 << 20;
 /// Reading stops at this many unwritten bytes, because the client is not reading its responses.
 const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
 /// The excess pings we tolerate, and how often a client without calls may ping. Both values are grpc-go's.
@@ -61,7 +61,7 @@ struct Driver {
     serves: Serves,
     /// Go would serve this connection with grpc-go's own server. Its net/http has no keepalive rules, and is stricter.
     follows_grpc_go: bool,
-    /// The bytes of headers and messages that were decompressed in this turn.
+    /// The bytes of headers and messages that were decompressed in this poll.
     work: Cell<usize>,
     ping_sent: Option<Instant>,
     started: Instant,
@@ -141,9 +141,9 @@ impl Driver {
     }
 
     fn read_at(&mut self, desk: &mut Desk, cx: &mut Context<'_>) -> Result<bool, Fault> {
-        let mut turn_bytes = 0;
+        let mut read_bytes = 0;
         self.work.set(0);
-        while turn_bytes < READ_BYTES_PER_TURN && self.work.get() < WORK_BYTES_PER_TURN {
+        while read_bytes < READ_BYTES_PER_POLL && self.work.get() < WORK_BYTES_PER_POLL {
             if !self.wire.has_room(cx.waker()) || self.session().core.unwritten_bytes() >= UNWRITTEN_BYTES_MAX {
                 return Ok(false);
             }
@@ -153,34 +153,36 @@ impl Driver {
                 Poll::Ready(Ok(filled)) => filled,
             };
             let used = self.frames(&desk.input[..filled], &mut desk.head, cx)?;
-            turn_bytes += used;
+            read_bytes += used;
             self.session().core.keep(&desk.input[used..filled]);
         }
         cx.waker().wake_by_ref();
         Ok(false)
     }
 
-    /// Handle complete frames while the turn lasts and the event queue has room. Returns the number of bytes consumed.
+    /// Handle complete frames while the poll's budget lasts and the event queue has room. Returns the bytes consumed.
     fn frames(&mut self, input: &[u8], head: &mut Head, cx: &mut Context<'_>) -> Result<usize, Fault> {
         let mut at = 0;
         while let Some(frame) = Frame::cut(&input[at..])? {
-            if self.work.get() >= WORK_BYTES_PER_TURN || !self.wire.has_room(cx.waker()) {
+            if self.work.get() >= WORK_BYTES_PER_POLL || !self.wire.has_room(cx.waker()) {
                 self.session().core.has_whole = true;
                 break;
             }
             at += HEADER_BYTES + frame.payload.len();
-            let news = self.session().frame(&frame, head)?;
-            match news {
-                News::Nothing => {}
-                News::Request { stream, ended } => {
+            let step = self.session().frame(&frame, head)?;
+            match step {
+                Step::Nothing => {}
+                Step::Request { stream, ended } => {
                     self.note_decoded(head);
-                    self.serve(stream, |place| requests::begin(place, self.serves, self.follows_grpc_go, head, ended));
+                    self.serve(stream, |origin| {
+                        requests::begin(origin, self.serves, self.follows_grpc_go, head, ended)
+                    });
                 }
-                News::Body { stream, reader: Some(reader), data, ended } => {
-                    self.serve(stream, |place| reader.read(place, data, ended));
+                Step::Body { stream, reader: Some(reader), data, ended } => {
+                    self.serve(stream, |origin| reader.read(origin, data, ended));
                 }
-                News::Body { .. } => {}
-                News::Gone { stream, refused } => {
+                Step::Body { .. } => {}
+                Step::Gone { stream, refused } => {
                     if let Some(why) = refused {
                         self.wire.refusals.note(why, &self.connection.peer.address);
                     }
@@ -188,11 +190,11 @@ impl Driver {
                         self.wire.cancel(call);
                     }
                 }
-                News::TurnedAway(why) => {
+                Step::TurnedAway(why) => {
                     self.note_decoded(head);
                     self.wire.refusals.note(why, &self.connection.peer.address);
                 }
-                News::Ping => self.note_ping()?,
+                Step::Ping => self.note_ping()?,
             }
         }
         Ok(at)
@@ -203,9 +205,9 @@ impl Driver {
     }
 
     /// Work on one request. A panic ends only that.
-    fn serve(&self, stream: u32, work: impl FnOnce(&Place<'_>)) {
-        let place = Place { wire: &self.wire, connection: &self.connection, stream, work: &self.work };
-        if panics::contain(&self.wire.queues, || work(&place)).is_none() {
+    fn serve(&self, stream: u32, work: impl FnOnce(&Origin<'_>)) {
+        let origin = Origin { wire: &self.wire, connection: &self.connection, stream, work: &self.work };
+        if panics::contain(&self.wire.queues, || work(&origin)).is_none() {
             if let Some(call) = self.connection.call_of(stream) {
                 self.wire.cancel(call);
             }

@@ -22,7 +22,7 @@ use tokio::time::{sleep_until, Sleep};
 use super::upgrade;
 use crate::server::accounting::seats::Charge;
 use crate::server::calls::connection::Connection;
-use crate::server::calls::outflow::{response, whole, Answer, Broken, OutBody};
+use crate::server::calls::outflow::{response, whole, Aborted, Answer, OutBody};
 use crate::server::calls::{NewCall, Sink, Wire};
 use crate::server::handover::backlog::Backlog;
 use crate::server::handover::body::Body;
@@ -70,12 +70,12 @@ impl Drop for Pending<'_> {
     }
 }
 
-async fn collect(mut body: Incoming, limit: usize, charge: &mut Charge) -> Result<Received, Broken> {
+async fn collect(mut body: Incoming, limit: usize, charge: &mut Charge) -> Result<Received, Aborted> {
     let mut whole = BytesMut::new();
     loop {
         match poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
             None => return Ok(Received::Whole(whole.freeze())),
-            Some(Err(_)) => return Err(Broken),
+            Some(Err(_)) => return Err(Aborted),
             Some(Ok(frame)) => {
                 if let Ok(data) = frame.into_data() {
                     if whole.len() + data.len() > limit {
@@ -94,7 +94,7 @@ async fn handle(
     core: Rc<RefCell<Core>>,
     connection: Rc<Connection>,
     request: http::Request<Incoming>,
-) -> Result<Response<OutBody>, Broken> {
+) -> Result<Response<OutBody>, Aborted> {
     core.borrow_mut().between_requests = false;
     core.borrow_mut().request_began = None;
     core.borrow_mut().ends_with_half = !matches!(*request.method(), Method::GET | Method::HEAD);
@@ -163,7 +163,7 @@ async fn ask(
     head: Parts,
     body: Received,
     rest: Option<Incoming>,
-) -> Result<Answer, Broken> {
+) -> Result<Answer, Aborted> {
     wire.room().await;
     let (respond, answer) = oneshot::channel();
     let host = head.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
@@ -173,7 +173,7 @@ async fn ask(
         wire.receive(call, rest);
     }
     let pending = Pending { wire, call };
-    let mut answer = answer.await.map_err(|_| Broken)?;
+    let mut answer = answer.await.map_err(|_| Aborted)?;
     // From here on the body cancels the call, if it is still open.
     std::mem::forget(pending);
     *connection.upgrade.borrow_mut() = answer.upgrade.take().map(|out| (call, out));

@@ -35,15 +35,15 @@ const CHARGED_BYTES_MIN: usize = 4 << 10;
 const TOO_MUCH: &str = "the requests of this connection hold too much memory";
 
 /// Where a request came in.
-pub struct Place<'a> {
+pub struct Origin<'a> {
     pub wire: &'a Rc<Wire>,
     pub connection: &'a Rc<Connection>,
     pub stream: u32,
-    /// The bytes that the connection has made us process in this turn.
+    /// The bytes that the connection has made us process in this poll.
     pub work: &'a Cell<usize>,
 }
 
-impl Place<'_> {
+impl Origin<'_> {
     fn note_work(&self, bytes: usize) {
         self.work.set(self.work.get() + bytes);
     }
@@ -82,67 +82,67 @@ impl Place<'_> {
 }
 
 /// Handle the headers of a new request. `ended` means that it has no body.
-pub fn begin(place: &Place<'_>, serves: Serves, follows_grpc_go: bool, head: &Head, ended: bool) {
-    let Place { wire, connection, stream, .. } = *place;
+pub fn begin(origin: &Origin<'_>, serves: Serves, follows_grpc_go: bool, head: &Head, ended: bool) {
+    let Origin { wire, connection, stream, .. } = *origin;
     if head.is_too_large() {
         let (status, text) = (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "request header fields too large");
         let (status, headers, body) = outflow::plain(status, text);
         return connection.answer(|session| session.answer(stream, status, headers, body, &wire.queues));
     }
     wire.limits.trip(&head.path);
-    let Some(slot) = connection.slot_for(head, &wire.counts) else { return place.refuse_header() };
+    let Some(slot) = connection.slot_for(head, &wire.counts) else { return origin.refuse_header() };
     // grpc-go's own server overlooks what net/http refuses, and gRPC clients rely on that.
     if !follows_grpc_go || matches!(slot.content, Content::Other) {
         if head.has_http1_header || ended && head.content_length.is_some_and(|length| length != 0) {
-            return place.refuse_header();
+            return origin.refuse_header();
         }
         connection.session().expect_bytes(stream, head.content_length);
     }
     let reader = match &slot.content {
-        Content::Grpc { gzip } if serves.grpc => begin_grpc(place, head, *gzip, slot.clone()),
+        Content::Grpc { gzip } if serves.grpc => begin_grpc(origin, head, *gzip, slot.clone()),
         Content::UnknownCoding(coding) if serves.grpc => {
             let text = format!("grpc: Decompressor is not installed for grpc-encoding {coding:?}");
-            return place.fail(StatusCode::OK, grpc::UNIMPLEMENTED, text);
+            return origin.fail(StatusCode::OK, grpc::UNIMPLEMENTED, text);
         }
-        _ if serves.http => begin_plain(place, head),
+        _ if serves.http => begin_plain(origin, head),
         _ => {
             let kind = head.common_headers().and_then(|headers| headers.get(http::header::CONTENT_TYPE).cloned());
             let kind = kind.as_ref().map(http::HeaderValue::as_bytes).unwrap_or_default();
             let text = format!("invalid gRPC request content-type {:?}", String::from_utf8_lossy(kind));
             // Like grpc-go, use a matching HTTP status for an error before the call has begun.
-            return place.fail(StatusCode::UNSUPPORTED_MEDIA_TYPE, grpc::INVALID_ARGUMENT, text);
+            return origin.fail(StatusCode::UNSUPPORTED_MEDIA_TYPE, grpc::INVALID_ARGUMENT, text);
         }
     };
     match reader {
-        Some(reader) if ended => reader.read(place, &[], true),
-        Some(reader) => place.go_on(reader),
+        Some(reader) if ended => reader.read(origin, &[], true),
+        Some(reader) => origin.go_on(reader),
         None => {}
     }
 }
 
-fn begin_grpc(place: &Place<'_>, head: &Head, gzip: bool, slot: Arc<Slot>) -> Option<Reader> {
-    let wire = place.wire;
+fn begin_grpc(origin: &Origin<'_>, head: &Head, gzip: bool, slot: Arc<Slot>) -> Option<Reader> {
+    let wire = origin.wire;
     if head.method != b"POST" {
         let method = String::from_utf8_lossy(&head.method);
         let text = format!("Received a HEADERS frame with :method {method:?} which should be POST");
-        place.fail(StatusCode::METHOD_NOT_ALLOWED, grpc::INTERNAL, text);
+        origin.fail(StatusCode::METHOD_NOT_ALLOWED, grpc::INTERNAL, text);
         return None;
     }
     let timeout = match head.timeout.as_deref().map(grpc::parse_timeout).transpose() {
         Ok(timeout) => timeout,
         Err(text) => {
-            place.fail(StatusCode::BAD_REQUEST, grpc::INTERNAL, format!("malformed grpc-timeout: {text}"));
+            origin.fail(StatusCode::BAD_REQUEST, grpc::INTERNAL, format!("malformed grpc-timeout: {text}"));
             return None;
         }
     };
     if timeout == Some(Duration::ZERO) {
-        place.fail(StatusCode::OK, grpc::DEADLINE_EXCEEDED, grpc::TOO_LATE);
+        origin.fail(StatusCode::OK, grpc::DEADLINE_EXCEEDED, grpc::TOO_LATE);
         return None;
     }
     let (method, is_streaming) = match wire.methods.find(&String::from_utf8_lossy(&head.path)) {
         Ok(found) => found,
         Err(status) => {
-            place.fail(StatusCode::OK, status.code, status.message);
+            origin.fail(StatusCode::OK, status.code, status.message);
             return None;
         }
     };
@@ -151,25 +151,25 @@ fn begin_grpc(place: &Place<'_>, head: &Head, gzip: bool, slot: Arc<Slot>) -> Op
     if !is_streaming {
         return Some(Reader::Unary { opening, messages });
     }
-    let call = opening.announce(place, OPEN, Payload::None, Some(Arc::default()));
+    let call = opening.announce(origin, OPEN, Payload::None, Some(Arc::default()));
     Some(Reader::Stream { call, method, messages })
 }
 
-fn begin_plain(place: &Place<'_>, head: &Head) -> Option<Reader> {
+fn begin_plain(origin: &Origin<'_>, head: &Head) -> Option<Reader> {
     let Some((parts, authority)) = parts(head) else {
         let (status, headers, body) = outflow::plain(StatusCode::BAD_REQUEST, "400 Bad Request");
-        place.connection.answer(|session| session.answer(place.stream, status, headers, body, &place.wire.queues));
+        origin.connection.answer(|session| session.answer(origin.stream, status, headers, body, &origin.wire.queues));
         return None;
     };
     let head_bytes = head.path.len() + authority.len() + memory_of(&parts.headers);
     let plain = Plain { parts, authority, head_bytes, whole: BytesMut::new(), length: 0 };
-    if !place.wire.streams_body(&plain.parts) {
+    if !origin.wire.streams_body(&plain.parts) {
         return Some(Reader::Plain(Box::new(plain)));
     }
-    let call = plain.announce(place, Received::Whole(Bytes::new()));
+    let call = plain.announce(origin, Received::Whole(Bytes::new()));
     let body = SharedBody::default();
-    let incoming = Incoming { body: body.clone(), connection: place.connection.clone(), stream: place.stream };
-    place.wire.receive(call, incoming);
+    let incoming = BodySource { body: body.clone(), connection: origin.connection.clone(), stream: origin.stream };
+    origin.wire.receive(call, incoming);
     Some(Reader::Parts(body))
 }
 
@@ -186,8 +186,8 @@ fn parts(head: &Head) -> Option<(Parts, String)> {
 
 impl Opening {
     /// Open the call and queue its first event.
-    fn announce(self, place: &Place<'_>, kind: u8, payload: Payload, backlog: Option<Arc<Backlog>>) -> u64 {
-        let (wire, began, caller) = (place.wire, clock::now(), self.slot.caller.as_deref());
+    fn announce(self, origin: &Origin<'_>, kind: u8, payload: Payload, backlog: Option<Arc<Backlog>>) -> u64 {
+        let (wire, began, caller) = (origin.wire, clock::now(), self.slot.caller.as_deref());
         if kind == UNARY {
             wire.counts.unary(self.method, payload.len(), caller);
         } else {
@@ -199,13 +199,13 @@ impl Opening {
             is_unary: kind == UNARY,
             began,
             timeout: self.timeout,
-            connection: place.connection.clone(),
-            stream_id: place.stream,
+            connection: origin.connection.clone(),
+            stream_id: origin.stream,
             backlog: backlog.clone(),
             sink: Sink::H2,
             description: (kind != UNARY).then(|| self.slot.description.clone()),
         });
-        place.charge(call, payload.len());
+        origin.charge(call, payload.len());
         wire.queues.push(Event {
             kind,
             call,
@@ -222,66 +222,66 @@ impl Opening {
 }
 
 impl Plain {
-    fn announce(&self, place: &Place<'_>, body: Received) -> u64 {
-        http1::announce(place.wire, place.connection, place.stream, &self.parts, &self.authority, body, Sink::H2)
+    fn announce(&self, origin: &Origin<'_>, body: Received) -> u64 {
+        http1::announce(origin.wire, origin.connection, origin.stream, &self.parts, &self.authority, body, Sink::H2)
     }
 }
 
 impl Reader {
     /// Consume the next piece of a body. `ended` marks the last one.
-    pub fn read(mut self, place: &Place<'_>, data: &[u8], ended: bool) {
+    pub fn read(mut self, origin: &Origin<'_>, data: &[u8], ended: bool) {
         let goes_on = match &mut self {
             Self::Unary { messages, .. } => {
                 messages.feed_some(data);
                 let message = messages.next_message();
-                place.note_work(messages.take_inflated());
+                origin.note_work(messages.take_inflated());
                 match message {
                     Ok(None) if ended => {
                         // These are grpc-go's texts for a truncated and a missing message.
                         let text = if messages.is_torn() { "unexpected EOF" } else { "EOF" };
-                        return place.fail(StatusCode::OK, grpc::UNKNOWN, text);
+                        return origin.fail(StatusCode::OK, grpc::UNKNOWN, text);
                     }
                     Ok(None) => true,
-                    Ok(Some(message)) if place.lacks_room_for(&message) => {
-                        return place.fail(StatusCode::OK, grpc::RESOURCE_EXHAUSTED, TOO_MUCH);
+                    Ok(Some(message)) if origin.lacks_room_for(&message) => {
+                        return origin.fail(StatusCode::OK, grpc::RESOURCE_EXHAUSTED, TOO_MUCH);
                     }
                     Ok(Some(message)) => {
                         let Self::Unary { opening, .. } = self else { unreachable!("matched above") };
-                        opening.announce(place, UNARY, Payload::Bytes(message), None);
+                        opening.announce(origin, UNARY, Payload::Bytes(message), None);
                         return;
                     }
-                    Err(Status { code, message }) => return place.fail(StatusCode::OK, code, message),
+                    Err(Status { code, message }) => return origin.fail(StatusCode::OK, code, message),
                 }
             }
             Self::Stream { call, method, messages } => {
-                let goes_on = read_stream(place, *call, *method, messages, data, ended);
-                place.note_work(messages.take_inflated());
+                let goes_on = read_stream(origin, *call, *method, messages, data, ended);
+                origin.note_work(messages.take_inflated());
                 goes_on
             }
-            Self::Plain(plain) => read_plain(place, plain, data, ended),
+            Self::Plain(plain) => read_plain(origin, plain, data, ended),
             Self::Parts(body) => {
                 body.borrow_mut().add(data, ended);
                 true
             }
         };
         if goes_on && !ended {
-            place.go_on(self);
+            origin.go_on(self);
         }
     }
 }
 
 /// Returns false if the stream was refused.
-fn read_stream(place: &Place<'_>, call: u64, method: u32, messages: &mut Messages, data: &[u8], ended: bool) -> bool {
-    let wire = place.wire;
+fn read_stream(origin: &Origin<'_>, call: u64, method: u32, messages: &mut Messages, data: &[u8], ended: bool) -> bool {
+    let wire = origin.wire;
     messages.feed_some(data);
     loop {
         match messages.next_message() {
-            Ok(Some(message)) if place.lacks_room_for(&message) => {
+            Ok(Some(message)) if origin.lacks_room_for(&message) => {
                 wire.refuse(call, Status::new(grpc::RESOURCE_EXHAUSTED, TOO_MUCH));
                 return false;
             }
             Ok(Some(message)) => {
-                place.charge(call, message.len());
+                origin.charge(call, message.len());
                 wire.counts.message(method, message.len());
                 wire.tell(MESSAGE, call, Payload::Bytes(message));
             }
@@ -303,9 +303,9 @@ fn read_stream(place: &Place<'_>, call: u64, method: u32, messages: &mut Message
 }
 
 /// Returns false once a body is refused as too large.
-fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) -> bool {
+fn read_plain(origin: &Origin<'_>, plain: &mut Plain, data: &[u8], ended: bool) -> bool {
     plain.length += data.len();
-    let (limits, length) = (&place.wire.limits, plain.length);
+    let (limits, length) = (&origin.wire.limits, plain.length);
     if length > limits.http_body_bytes {
         plain.whole = BytesMut::new();
         // curl and Java lose a response that comes with a reset while they still send, so we wait for the end.
@@ -313,29 +313,29 @@ fn read_plain(place: &Place<'_>, plain: &mut Plain, data: &[u8], ended: bool) ->
             return true;
         }
         if limits.cuts_body(plain.parts.uri.path()) {
-            plain.announce(place, Received::Cut(length));
+            plain.announce(origin, Received::Cut(length));
             return false;
         }
         let (status, headers, body) = outflow::plain(StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large");
-        place.connection.answer(|session| session.answer(place.stream, status, headers, body, &place.wire.queues));
+        origin.connection.answer(|session| session.answer(origin.stream, status, headers, body, &origin.wire.queues));
         return false;
     }
     plain.whole.extend_from_slice(data);
     if ended {
         let body = std::mem::take(&mut plain.whole).freeze();
-        plain.announce(place, Received::Whole(body));
+        plain.announce(origin, Received::Whole(body));
     }
     true
 }
 
 /// The other end of a `SharedBody`. When its client resets the stream, the call is cancelled, and the reading with it.
-struct Incoming {
+struct BodySource {
     body: SharedBody,
     connection: Rc<Connection>,
     stream: u32,
 }
 
-impl Source for Incoming {
+impl Source for BodySource {
     type Error = std::convert::Infallible;
 
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Self::Error>>> {

@@ -23,12 +23,12 @@ const READ_BYTES: usize = 16 << 10;
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// The bytes that the client sends after its request.
-struct Incoming {
+struct UpgradedSource {
     head: Bytes,
     core: Rc<RefCell<Core>>,
 }
 
-impl Source for Incoming {
+impl Source for UpgradedSource {
     type Error = io::Error;
 
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
@@ -54,7 +54,7 @@ pub async fn serve(
     mut out: OutBody,
     head: Bytes,
 ) {
-    wire.receive(call, Incoming { head, core: core.clone() });
+    wire.receive(call, UpgradedSource { head, core: core.clone() });
     poll_fn(|cx| {
         connection.wakes(cx.waker());
         if connection.hung_up.get() {

@@ -29,11 +29,11 @@ use crate::server::transport::io::{Core, Io, Sniffed, Transport};
 const KEPT_MAX: usize = 4;
 const KEPT_TIME: Duration = Duration::from_secs(30);
 
-type Key = (String, usize);
+type PoolKey = (String, usize);
 
 impl Route {
     /// A TLS configuration is identified by its address, which stays valid because the pooled link holds a reference.
-    fn key(&self) -> Key {
+    fn key(&self) -> PoolKey {
         (self.target.clone(), self.tls.as_ref().map_or(0, |tls| Arc::as_ptr(tls) as usize))
     }
 }
@@ -165,7 +165,7 @@ async fn drive(core: Rc<RefCell<Core>>, connection: Connection<Io, OutBody>, idl
 /// The pool of idle links.
 #[derive(Default)]
 pub struct Kept {
-    links: RefCell<FxHashMap<Key, Vec<Link>>>,
+    links: RefCell<FxHashMap<PoolKey, Vec<Link>>>,
 }
 
 impl Kept {
@@ -193,7 +193,7 @@ impl Kept {
         drop(self.links.take());
     }
 
-    fn forget(&self, key: &Key, core: &Rc<RefCell<Core>>) {
+    fn forget(&self, key: &PoolKey, core: &Rc<RefCell<Core>>) {
         let mut links = self.links.borrow_mut();
         if let Some(kept) = links.get_mut(key) {
             kept.retain(|link| !Rc::ptr_eq(&link.core, core));

@@ -103,7 +103,7 @@ pub struct Core {
     pub has_whole: bool,
     unwritten: BytesMut,
     turn_bytes: usize,
-    /// The socket had nothing more to read this turn; its waker is registered.
+    /// The socket had nothing more to read in this poll; its waker is registered.
     dry: bool,
     pub ended: bool,
     pub last_read: Instant,
