@@ -368,11 +368,11 @@ class Appender:
     def close(self) -> None:
         """Finish what is queued and stop the thread."""
 
+def usable_cores() -> int:
+    """The cores that this process may use, by its affinity and its cgroup's quota (rounded down)."""
+
 def untrack(items: list[Any]) -> None:
     """Hide a list from the cycle collector."""
-
-def use_huge_pages() -> None:
-    """Ask for huge pages for the memory that a start fills. It affects the whole process."""
 
 def plain_pem(file: bytes) -> bytes:
     """Normalize a PEM file for other libraries: UTF-8, no byte order mark, trimmed lines. The classes of this

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{ClientConfig, Error};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::TlsConnector;
@@ -17,9 +17,9 @@ use tokio_rustls::TlsConnector;
 use super::Target;
 use crate::crypto::{identity, Choice};
 use crate::error_text::words;
-use crate::x509::{authorities, check_handshake, Allowed, Trusted, Usage};
+use crate::x509::{authorities, handshake_checks, Allowed, Trusted, Usage};
 
-pub struct Tls {
+pub struct DialTls {
     config: Arc<ClientConfig>,
     /// For names with a final dot. rustls drops it, but a certificate that has it is valid only for such a name.
     dotted_config: Arc<ClientConfig>,
@@ -41,7 +41,7 @@ pub struct TlsOptions<'a> {
 }
 
 impl TlsOptions<'_> {
-    pub fn build(&self) -> Result<Tls, String> {
+    pub fn build(&self) -> Result<DialTls, String> {
         let provider = self.choice.provider();
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.choice.versions())
@@ -66,11 +66,11 @@ impl TlsOptions<'_> {
         let mut dotted = config.clone();
         dotted.dangerous().set_certificate_verifier(Arc::new(dotted_verifier));
         let server_name = self.server_name.map(str::to_owned);
-        Ok(Tls { config: Arc::new(config), dotted_config: Arc::new(dotted), server_name })
+        Ok(DialTls { config: Arc::new(config), dotted_config: Arc::new(dotted), server_name })
     }
 }
 
-impl Tls {
+impl DialTls {
     fn host<'a>(&'a self, target: &'a Target) -> &'a str {
         self.server_name.as_deref().unwrap_or_else(|| target.host())
     }
@@ -98,7 +98,7 @@ impl Tls {
 /// Certificates for dialling members, PEM bytes. No protocol is offered by ALPN, as Go's etcd does among members.
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct ClientTls {
-    pub tls: Arc<Tls>,
+    pub tls: Arc<DialTls>,
 }
 
 #[pymethods]
@@ -157,25 +157,5 @@ impl ServerCertVerifier for ServerVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        check_handshake(&self.algorithms, message, cert, signature, false)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        check_handshake(&self.algorithms, message, cert, signature, true)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    handshake_checks!();
 }

@@ -16,25 +16,27 @@ use tokio::time::advance;
 
 use super::application::{self, Application};
 use super::client::{settle, Client};
-use crate::fuzz::{Cost, Input, Target, END};
+use crate::fuzz::{Cost, FuzzTarget, Input, END};
+use crate::server::accounting::counts::Counts;
+use crate::server::accounting::limits::Limits;
+use crate::server::accounting::seats::Seats;
+use crate::server::calls::connection::Connection;
+use crate::server::calls::methods::Methods;
 use crate::server::calls::Wire;
-use crate::server::commands::Command;
-use crate::server::connection::Connection;
-use crate::server::counts::Counts;
-use crate::server::door::Serves;
+use crate::server::handover::commands::Command;
+use crate::server::handover::lanes::Lane;
+use crate::server::handover::meta::Peer;
+use crate::server::handover::queues::Queues;
 use crate::server::http2::frames::{self, ACK, END_HEADERS, END_STREAM, PAYLOAD_BYTES_MAX};
 use crate::server::http2::hpack::Encoder;
-use crate::server::io::Transport;
-use crate::server::lanes::Lane;
-use crate::server::meta::Peer;
-use crate::server::methods::Methods;
-use crate::server::queues::Queues;
-use crate::server::seats::Seats;
-use crate::server::{accept, thread, turn, Limits};
+use crate::server::incoming::accept;
+use crate::server::thread;
+use crate::server::transport::door::Serves;
+use crate::server::transport::io::Transport;
 use crate::wake::Bell;
 
 /// The constant covers what `limits` lets a client hold, and the buffers of one connection.
-pub const TARGET: Target = Target {
+pub const TARGET: FuzzTarget = FuzzTarget {
     name: "http2",
     run,
     seeds,
@@ -65,8 +67,7 @@ const SAY_GOODBYE: u8 = 9;
 
 fn run(input: &[u8]) {
     let mut builder = Builder::new_current_thread();
-    builder.enable_time().start_paused(true).on_thread_park(turn::over);
-    turn::over();
+    builder.enable_time().start_paused(true);
     builder.build_local(LocalOptions::default()).unwrap().block_on(play(Input(input)));
 }
 

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use http::{HeaderMap, Method, StatusCode, Uri};
 
-use super::accept::Arrival;
 use super::backlog::Backlog;
 use super::body::Body;
-use super::door::Door;
-use crate::dial::{Proxy, Tls};
+use crate::dial::{DialTls, Proxy};
+use crate::server::transport::door::{Arrival, Door};
 
 pub enum Command {
     Reply { call: u64, body: Body },
@@ -66,7 +65,7 @@ pub struct Dial {
 #[derive(Clone)]
 pub struct Route {
     pub target: String,
-    pub tls: Option<Arc<Tls>>,
+    pub tls: Option<Arc<DialTls>>,
     /// The source address. If None, the system chooses.
     pub local: Option<IpAddr>,
     pub proxy: Option<Proxy>,

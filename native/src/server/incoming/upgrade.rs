@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 use http_body::Body as _;
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::calls::Wire;
-use super::connection::Connection;
-use super::inflow::Source;
-use super::io::{Core, Io};
-use super::outflow::OutBody;
+use crate::server::calls::connection::Connection;
+use crate::server::calls::inflow::Source;
+use crate::server::calls::outflow::OutBody;
+use crate::server::calls::Wire;
+use crate::server::transport::io::{Core, Io};
 
 /// One read, at most.
 const READ_BYTES: usize = 16 << 10;
@@ -23,12 +23,12 @@ const READ_BYTES: usize = 16 << 10;
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// The bytes that the client sends after its request.
-struct Incoming {
+struct UpgradedSource {
     head: Bytes,
     core: Rc<RefCell<Core>>,
 }
 
-impl Source for Incoming {
+impl Source for UpgradedSource {
     type Error = io::Error;
 
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
@@ -54,7 +54,7 @@ pub async fn serve(
     mut out: OutBody,
     head: Bytes,
 ) {
-    wire.receive(call, Incoming { head, core: core.clone() });
+    wire.receive(call, UpgradedSource { head, core: core.clone() });
     poll_fn(|cx| {
         connection.wakes(cx.waker());
         if connection.hung_up.get() {

@@ -19,16 +19,16 @@ use hyper::service::service_fn;
 use tokio::sync::oneshot;
 use tokio::time::{sleep_until, Sleep};
 
-use super::backlog::Backlog;
-use super::body::Body;
-use super::calls::{NewCall, Sink, Wire};
-use super::connection::Connection;
-use super::io::{linger, Core, Io};
-use super::meta::{listed, memory_of, Description, Received, Request, Slot};
-use super::outflow::{response, whole, Answer, Broken, OutBody};
-use super::queues::{Event, Payload, HTTP};
-use super::raw;
-use super::seats::Charge;
+use super::upgrade;
+use crate::server::accounting::seats::Charge;
+use crate::server::calls::connection::Connection;
+use crate::server::calls::outflow::{response, whole, Aborted, Answer, OutBody};
+use crate::server::calls::{NewCall, Sink, Wire};
+use crate::server::handover::backlog::Backlog;
+use crate::server::handover::body::Body;
+use crate::server::handover::meta::{listed, memory_of, Content, Description, Received, Request, Slot};
+use crate::server::handover::queues::{Event, Payload, HTTP};
+use crate::server::transport::io::{linger, Core, Io};
 
 /// How long a GET or HEAD may take after the client has half-closed, which we cannot tell from a disconnect. Other
 /// requests are cancelled at once, as in etcd, because an abandoned request must not take effect later.
@@ -44,7 +44,8 @@ pub fn announce(
     body: Received,
     sink: Sink,
 ) -> u64 {
-    let meta = Slot::new(Description::new(connection, authority, &head.headers), None);
+    let description = Description::new(&connection.peer, &connection.seat, authority, &head.headers);
+    let meta = Slot::new(description, None, Content::Other, Default::default());
     let target = head.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str).to_owned();
     let headers = listed(&head.headers);
     let backlog = Arc::new(Backlog::default());
@@ -69,12 +70,12 @@ impl Drop for Pending<'_> {
     }
 }
 
-async fn collect(mut body: Incoming, limit: usize, charge: &mut Charge) -> Result<Received, Broken> {
+async fn collect(mut body: Incoming, limit: usize, charge: &mut Charge) -> Result<Received, Aborted> {
     let mut whole = BytesMut::new();
     loop {
         match poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
             None => return Ok(Received::Whole(whole.freeze())),
-            Some(Err(_)) => return Err(Broken),
+            Some(Err(_)) => return Err(Aborted),
             Some(Ok(frame)) => {
                 if let Ok(data) = frame.into_data() {
                     if whole.len() + data.len() > limit {
@@ -93,7 +94,7 @@ async fn handle(
     core: Rc<RefCell<Core>>,
     connection: Rc<Connection>,
     request: http::Request<Incoming>,
-) -> Result<Response<OutBody>, Broken> {
+) -> Result<Response<OutBody>, Aborted> {
     core.borrow_mut().between_requests = false;
     core.borrow_mut().request_began = None;
     core.borrow_mut().ends_with_half = !matches!(*request.method(), Method::GET | Method::HEAD);
@@ -162,7 +163,7 @@ async fn ask(
     head: Parts,
     body: Received,
     rest: Option<Incoming>,
-) -> Result<Answer, Broken> {
+) -> Result<Answer, Aborted> {
     wire.room().await;
     let (respond, answer) = oneshot::channel();
     let host = head.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
@@ -172,7 +173,7 @@ async fn ask(
         wire.receive(call, rest);
     }
     let pending = Pending { wire, call };
-    let mut answer = answer.await.map_err(|_| Broken)?;
+    let mut answer = answer.await.map_err(|_| Aborted)?;
     // From here on the body cancels the call, if it is still open.
     std::mem::forget(pending);
     *connection.upgrade.borrow_mut() = answer.upgrade.take().map(|out| (call, out));
@@ -241,7 +242,7 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
     let upgrade = connection.upgrade.borrow_mut().take();
     if let Some((call, out)) = upgrade {
         let head = served.into_parts().read_buf;
-        raw::serve(&wire, &core, &connection, call, out, head).await;
+        upgrade::serve(&wire, &core, &connection, call, out, head).await;
     }
     if connection.unread.get() && !connection.hung_up.get() {
         linger(|cx| core.borrow_mut().poll_goodbye(cx)).await;
