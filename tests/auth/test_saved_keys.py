@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from pyetcd import logs
 from pyetcd.auth.signed_tokens import BadTokenOptions, signed_tokens
-from pyetcd.auth.signing import Secret, signer
+from pyetcd.auth.signing import signer
 from pyetcd.auth.token_form import decoded
 from pyetcd.logs.sinks import Writer
 from pyetcd.storage.files import OsFiles
@@ -39,7 +39,7 @@ def test_a_shared_secret_is_used_unchanged_and_marks_of_an_editor_are_reported(
     logs.setup("info", "json", [Writer(2)])
     tokens = signed_tokens({"sign-method": "HS256", "priv-key": "file"}, lambda path: secret, lambda: 0.0)
     token = tokens.assign("alice", 1, "", 1, True)
-    assert decoded(token, "HS256", Secret("256", secret), 0.0).fields["username"] == "alice"
+    assert decoded(token, "HS256", signer("HS256", secret, b""), 0.0).fields["username"] == "alice"
     logs.flush()
     assert ("counts as part of the secret" in capfd.readouterr().err) == warned
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-import jwt
+import base64
+import hmac
+import json
+
 import pytest
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
 from pyetcd.auth.signed_tokens import SignedTokens, signed_tokens
 from pyetcd.auth.signing import KEY_MISMATCH, MISSING_KEY
@@ -98,17 +101,56 @@ def test_a_token_ends_at_its_time_even_if_it_was_verified_before(clock: Clock) -
     assert tokens.caller(token, 1) is None
 
 
-@pytest.mark.parametrize("method", [*KEYS, "HS256"])
-def test_another_library_reads_our_tokens_and_we_read_its(method: str, clock: Clock) -> None:
-    secret = b"s" * 64
-    key, its = (secret, secret) if method == "HS256" else (private(KEYS[method]), public(KEYS[method]))
-    tokens = made({"priv": key}, clock, sign_method=method, priv_key="priv")
-    token = tokens.assign("\u00fc", 2**40, "", 1, True)
-    ours = jwt.decode(token, its, [method], options={"verify_exp": False})
-    assert ours == {"username": "\u00fc", "revision": 2**40, "exp": int(clock.now + 300)}
-    caller = tokens.caller(jwt.encode({"username": "\u00fc", "revision": 2**40}, key, method), 1)
+def packed(data: bytes) -> str:
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+def by_hand(claims: object, key: object, method: str, salt_bytes: int | None = None) -> str:
+    """Make a token as RFC 7518 says, without the library that the member uses."""
+    text = ".".join(packed(json.dumps(part).encode()) for part in ({"alg": method}, claims))
+    data, signature = text.encode(), b""
+    digest = {"384": hashes.SHA384(), "512": hashes.SHA512()}.get(method[2:], hashes.SHA256())
+    if isinstance(key, bytes):
+        signature = hmac.digest(key, data, digest.name)
+    elif isinstance(key, rsa.RSAPrivateKey):
+        salted = padding.PSS(padding.MGF1(digest), digest.digest_size if salt_bytes is None else salt_bytes)
+        signature = key.sign(data, salted if method.startswith("PS") else padding.PKCS1v15(), digest)
+    elif isinstance(key, ec.EllipticCurvePrivateKey):
+        numbers = utils.decode_dss_signature(key.sign(data, ec.ECDSA(digest)))
+        signature = b"".join(number.to_bytes((key.key_size + 7) // 8) for number in numbers)
+    elif isinstance(key, ed25519.Ed25519PrivateKey):
+        signature = key.sign(data)
+    return f"{text}.{packed(signature)}"
+
+
+@pytest.mark.parametrize("method", [*KEYS, "HS256", "HS384", "HS512"])
+def test_a_token_that_was_made_elsewhere_is_accepted(method: str, clock: Clock) -> None:
+    key = KEYS.get(method, b"secret")
+    file = key if isinstance(key, bytes) else private(key)
+    tokens = made({"priv": file}, clock, sign_method=method, priv_key="priv")
+    caller = tokens.caller(by_hand({"username": "\u00fc", "revision": 2**40}, key, method), 1)
     assert caller is not None
     assert (caller.name, caller.revision) == ("\u00fc", 2**40)
+
+
+@pytest.mark.parametrize("salt_bytes", [0, 100])
+def test_a_salt_may_have_any_length(salt_bytes: int, clock: Clock) -> None:
+    tokens = made({"pub": public(RSA)}, clock, sign_method="PS256", pub_key="pub")
+    assert tokens.caller(by_hand({"username": "a", "revision": 1}, RSA, "PS256", salt_bytes), 1) is not None
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("secret", [b"s", public(RSA), b'{"kty": "oct"}'], ids=["short", "PEM", "JWK"])
+def test_any_bytes_are_a_secret_without_a_warning(secret: bytes, clock: Clock) -> None:
+    tokens = made({"priv": secret}, clock, sign_method="HS512", priv_key="priv")
+    assert tokens.caller(tokens.assign("a", 1, "", 1, True), 1) is not None
+
+
+def test_a_key_on_the_wrong_curve_neither_signs_nor_verifies(clock: Clock) -> None:
+    tokens = made({"priv": private(KEYS["ES384"])}, clock, sign_method="ES256", priv_key="priv")
+    assert tokens.caller(by_hand({"username": "a", "revision": 1}, KEYS["ES384"], "ES256"), 1) is None
+    with pytest.raises(EtcdError, match="key is invalid"):
+        tokens.assign("a", 1, "", 1, True)
 
 
 def test_what_is_no_token_of_ours_stands_for_nobody(clock: Clock) -> None:
@@ -120,13 +162,13 @@ def test_what_is_no_token_of_ours_stands_for_nobody(clock: Clock) -> None:
         {"username": "a"},
         {"username": "a", "revision": "1"},
     ):
-        assert tokens.caller(jwt.encode(claims, RSA, "RS256"), 1) is None
+        assert tokens.caller(by_hand(claims, RSA, "RS256"), 1) is None
     good = {"username": "a", "revision": 1}
-    assert tokens.caller(jwt.encode(good, RSA, "RS256"), 1) is not None
-    assert tokens.caller(jwt.encode(good, RSA, "RS512"), 1) is None, "another method"
-    assert tokens.caller(jwt.encode(good, RSA, "PS256"), 1) is None
-    assert tokens.caller(jwt.encode(good, public(RSA)[:20], "HS256"), 1) is None
-    assert tokens.caller(jwt.encode(good, "", "none"), 1) is None
+    assert tokens.caller(by_hand(good, RSA, "RS256"), 1) is not None
+    assert tokens.caller(by_hand(good, RSA, "RS512"), 1) is None, "another method"
+    assert tokens.caller(by_hand(good, RSA, "PS256"), 1) is None
+    assert tokens.caller(by_hand(good, public(RSA)[:20], "HS256"), 1) is None
+    assert tokens.caller(by_hand(good, "", "none"), 1) is None
     for text in ("", ".", "..", "a.b.c", "é", "abcdefghijklmnop.12"):
         assert tokens.caller(text, 1) is None
 

@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd import logs
 from pyetcd.auth.provider import make_tokens
-from pyetcd.auth.signing import Secret
+from pyetcd.auth.signing import signer
 from pyetcd.auth.token_form import encoded
 from pyetcd.auth.tokens import INVALID_OPTIONS, BadTokenOptions, Tokens
 from pyetcd.logs.sinks import Writer
@@ -59,5 +59,5 @@ def test_only_the_options_that_are_unknown_draw_a_warning(capfd: pytest.CaptureF
 
 
 def test_a_time_of_zero_in_a_signed_token_counts_as_none() -> None:
-    token = encoded("HS256", {"username": "alice", "revision": 1, "exp": 0}, Secret("256", b"secret"))
+    token = encoded("HS256", {"username": "alice", "revision": 1, "exp": 0}, signer("HS256", b"secret", b""))
     assert made(SIGNED).caller(token, 1) is not None

@@ -1,7 +1,10 @@
-"""How resolv.conf decides which names are queried."""
+"""How resolv.conf decides which names are queried, and what a failing name server leads to."""
 
 from __future__ import annotations
 
+import socket
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -44,3 +47,45 @@ def test_names_are_completed_as_the_system_says(
         path.write_text(text)
     monkeypatch.setattr(dns, "RESOLV_CONF", str(path))
     assert dns.full_names(name) == asked
+
+
+def response(question: bytes, code: int = 0, port: int = 2379) -> bytes:
+    """Return a response with one SRV record, whose target is `a.`."""
+    record = bytes.fromhex(f"c00c 0021 0001 0000003c 0009 0000 0000 {port:04x} 016100")
+    return question[:2] + bytes.fromhex(f"818{code} 0001 0001 0000 0000") + question[12:] + record
+
+
+def look_up(respond: Callable[[bytes], list[bytes]]) -> list[dns.Record]:
+    """Ask a name server that sends the datagrams which `respond` makes of the question."""
+    with socket.socket(type=socket.SOCK_DGRAM) as server, ThreadPoolExecutor() as pool:
+        server.bind(("127.0.0.1", 0))
+        server.settimeout(30)
+        found = pool.submit(dns.lookup, "example.", [server.getsockname()])
+        question, asker = server.recvfrom(512)
+        for datagram in respond(question):
+            server.sendto(datagram, asker)
+        return found.result()
+
+
+def test_the_response_to_another_question_is_ignored() -> None:
+    def respond(question: bytes) -> list[bytes]:
+        return [response(bytes([question[0] ^ 1]) + question[1:], port=1), response(question)]
+
+    assert [(record.target, record.port) for record in look_up(respond)] == [("a.", 2379)]
+
+
+@pytest.mark.parametrize(
+    ("respond", "why"),
+    [
+        (lambda question: [response(question, code=2)], "server misbehaving"),
+        (lambda question: [response(question)[:-4]], "cannot unmarshal DNS message"),
+        (lambda question: [], "i/o timeout"),
+    ],
+)
+def test_a_failure_is_told_in_the_words_of_go(
+    monkeypatch: pytest.MonkeyPatch, respond: Callable[[bytes], list[bytes]], why: str
+) -> None:
+    monkeypatch.setattr(dns, "ATTEMPTS", 1)
+    monkeypatch.setattr(dns, "TIMEOUT_SECONDS", 0.1 if why == "i/o timeout" else 30)
+    with pytest.raises(dns.LookupFailed, match=rf"^lookup example\. on 127\.0\.0\.1:\d+: {why}$"):
+        look_up(respond)

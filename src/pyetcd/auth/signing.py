@@ -1,27 +1,23 @@
 """Signs and verifies tokens with the RFC 7518 algorithms that etcd supports, using PEM keys.
 
-It is as lenient as etcd. PS accepts a salt of any length. ES accepts a key on the wrong curve until it has to
-sign. HS accepts any bytes as the shared secret.
+PyJWT's algorithms make and check the signatures. Its rules for keys are not used, because it refuses or warns
+about keys that etcd accepts: HS takes any bytes as the shared secret, and ES takes a key on the wrong curve
+until it is used.
 """
 
 from __future__ import annotations
 
-import hmac
 from collections.abc import Mapping
-from typing import Final, Protocol, TypeAlias
+from typing import Final, TypeAlias
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric.ec import (
-    ECDSA,
-    EllipticCurvePrivateKey,
-    EllipticCurvePublicKey,
-)
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey, EllipticCurvePublicKey
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
-from cryptography.hazmat.primitives.asymmetric.padding import MGF1, PSS, AsymmetricPadding, PKCS1v15
+from cryptography.hazmat.primitives.asymmetric.padding import MGF1, PSS
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, RSAPublicKey
-from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 from cryptography.x509 import load_pem_x509_certificate
+from jwt.algorithms import RSAPSSAlgorithm, get_default_algorithms
 
 from pyetcd.auth.tokens import BadTokenOptions
 from pyetcd.storage.pem import plain_pem
@@ -31,10 +27,18 @@ KEY_MISMATCH: Final = "auth: public and private keys don't match"
 NOT_PEM: Final = "invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key"
 PEM: Final = b"-----BEGIN "
 
-Hash: TypeAlias = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
-_HASHES: Final[Mapping[str, Hash]] = {"256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512()}
-_CURVE_BITS: Final = {"256": 256, "384": 384, "512": 521}
-METHODS: Final = ("EdDSA", *(kind + size for kind in ("RS", "PS", "ES", "HS") for size in _HASHES))
+METHODS: Final = (
+    "EdDSA",
+    *(f"{kind}{size}" for kind in ("RS", "PS", "ES", "HS") for size in (256, 384, 512)),
+)
+_CURVE_BITS: Final = {"ES256": 256, "ES384": 384, "ES512": 521}
+_MISMATCHES: Final = {
+    "RS": "crypto/rsa: verification error",
+    "PS": "crypto/rsa: verification error",
+    "ES": "crypto/ecdsa: verification error",
+    "Ed": "ed25519: verification error",
+    "HS": "signature is invalid",
+}
 
 PrivateKey: TypeAlias = RSAPrivateKey | EllipticCurvePrivateKey | Ed25519PrivateKey
 PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
@@ -50,124 +54,38 @@ class CannotSign(Exception):
     """The key cannot sign with this method. The message is that of etcd's JWT library."""
 
 
-class Signer(Protocol):
-    """One method with its keys."""
+class Signer:
+    """One method with its keys. `mismatch` is the message of etcd's JWT library for a wrong signature."""
 
-    mismatch: str
-    """The message of etcd's JWT library for a wrong signature."""
-    verifies_only: bool
-
-    def sign(self, data: bytes) -> bytes:
-        """Return the signature, or raise CannotSign. Must not be called if `verifies_only` is set."""
-
-    def verify(self, data: bytes, signature: bytes) -> bool: ...
-
-
-class Secret:
-    """HS: one secret on both sides."""
-
-    mismatch = "signature is invalid"
-    verifies_only = False
-
-    def __init__(self, size: str, secret: bytes) -> None:
-        self._digest = f"sha{size}"
-        self._secret = secret
-
-    def sign(self, data: bytes) -> bytes:
-        return hmac.digest(self._secret, data, self._digest)
-
-    def verify(self, data: bytes, signature: bytes) -> bool:
-        return hmac.compare_digest(self.sign(data), signature)
-
-
-class Rsa:
-    """RS and PS, which differ in their padding."""
-
-    mismatch = "crypto/rsa: verification error"
-
-    def __init__(
-        self, public: RSAPublicKey, private: RSAPrivateKey | None, size: str, *, probabilistic: bool
-    ) -> None:
-        self._public = public
-        self._private = private
+    def __init__(self, method: str, private: PrivateKey | bytes | None, public: PublicKey | bytes) -> None:
+        self.mismatch = _MISMATCHES[method[:2]]
         self.verifies_only = private is None
-        self._hash = _HASHES[size]
-        self._signed_with: AsymmetricPadding = PKCS1v15()
-        self._verified_with: AsymmetricPadding = self._signed_with
-        if probabilistic:
-            self._signed_with = PSS(MGF1(self._hash), PSS.DIGEST_LENGTH)
-            self._verified_with = PSS(MGF1(self._hash), PSS.AUTO)
+        self._algorithm = get_default_algorithms()[method]
+        self._private = private
+        self._public = public
+        self._wrong_curve = (
+            isinstance(public, EllipticCurvePublicKey) and public.key_size != _CURVE_BITS[method]
+        )
 
     def sign(self, data: bytes) -> bytes:
+        """Return the signature, or raise CannotSign."""
         assert self._private is not None, "asked of one that verifies only"
+        if self._wrong_curve:
+            raise CannotSign("key is invalid")
         try:
-            return self._private.sign(data, self._signed_with, self._hash)
-        except ValueError as error:  # a key too short for the digest
+            return self._algorithm.sign(data, self._private)
+        except ValueError as error:  # an RSA key too short for the digest
             raise CannotSign(str(error)) from None
 
     def verify(self, data: bytes, signature: bytes) -> bool:
-        try:
-            self._public.verify(signature, data, self._verified_with, self._hash)
-        except InvalidSignature:
-            return False
-        return True
-
-
-class Ecdsa:
-    """ES: the signature is two concatenated numbers of the curve's size."""
-
-    mismatch = "crypto/ecdsa: verification error"
-
-    def __init__(
-        self, public: EllipticCurvePublicKey, private: EllipticCurvePrivateKey | None, size: str
-    ) -> None:
-        self._public = public
-        self._private = private
-        self.verifies_only = private is None
-        self._scheme = ECDSA(_HASHES[size])
-        self._bits = _CURVE_BITS[size]
-        self._bytes = (self._bits + 7) // 8
-
-    def sign(self, data: bytes) -> bytes:
-        assert self._private is not None, "asked of one that verifies only"
-        if self._private.key_size != self._bits:
-            raise CannotSign("key is invalid")
-        numbers = decode_dss_signature(self._private.sign(data, self._scheme))
-        return b"".join(number.to_bytes(self._bytes, "big") for number in numbers)
-
-    def verify(self, data: bytes, signature: bytes) -> bool:
-        if len(signature) != 2 * self._bytes:
-            return False
-        first, second = (
-            int.from_bytes(part, "big") for part in (signature[: self._bytes], signature[self._bytes :])
-        )
-        try:
-            self._public.verify(encode_dss_signature(first, second), data, self._scheme)
-        except InvalidSignature:
-            return False
-        return True
-
-
-class Ed25519:
-    """EdDSA."""
-
-    mismatch = "ed25519: verification error"
-
-    def __init__(self, public: Ed25519PublicKey, private: Ed25519PrivateKey | None) -> None:
-        self._public = public
-        self._private = private
-        self.verifies_only = private is None
-
-    def sign(self, data: bytes) -> bytes:
-        assert self._private is not None, "asked of one that verifies only"
-        return self._private.sign(data)
-
-    def verify(self, data: bytes, signature: bytes) -> bool:
-        try:
-            self._public.verify(signature, data)
-        except InvalidSignature:
-            return False
-        return True
+        if isinstance(self._algorithm, RSAPSSAlgorithm) and isinstance(self._public, RSAPublicKey):
+            digest = self._algorithm.hash_alg()
+            try:  # etcd accepts a salt of any length, and PyJWT only one as long as the digest
+                self._public.verify(signature, data, PSS(MGF1(digest), PSS.AUTO), digest)
+            except InvalidSignature:
+                return False
+            return True
+        return not self._wrong_curve and self._algorithm.verify(data, self._public, signature)
 
 
 def signer(method: str, private: bytes, public: bytes) -> Signer:
@@ -175,12 +93,11 @@ def signer(method: str, private: bytes, public: bytes) -> Signer:
 
     Keys are in PEM, and `public` may be a certificate. For HS, `private` is the shared secret.
     """
-    kind, size = method[:2], method[2:]
-    if kind == "HS":
+    if method.startswith("HS"):
         if not private:
             raise BadTokenOptions(MISSING_KEY)
-        return Secret(size, private)
-    name, private_kind, public_kind = _KINDS[kind]
+        return Signer(method, private, private)
+    name, private_kind, public_kind = _KINDS[method[:2]]
     signing = _private_key(private, private_kind, name) if private else None
     given = _public_key(public, public_kind, name) if public else None
     verifying = given if signing is None else signing.public_key()
@@ -188,14 +105,7 @@ def signer(method: str, private: bytes, public: bytes) -> Signer:
         raise BadTokenOptions(MISSING_KEY)
     if given is not None and given != verifying:
         raise BadTokenOptions(KEY_MISMATCH)
-    if isinstance(verifying, RSAPublicKey):
-        assert signing is None or isinstance(signing, RSAPrivateKey)
-        return Rsa(verifying, signing, size, probabilistic=kind == "PS")
-    if isinstance(verifying, EllipticCurvePublicKey):
-        assert signing is None or isinstance(signing, EllipticCurvePrivateKey)
-        return Ecdsa(verifying, signing, size)
-    assert signing is None or isinstance(signing, Ed25519PrivateKey)
-    return Ed25519(verifying, signing)
+    return Signer(method, signing, verifying)
 
 
 def _private_key(file: bytes, kind: type[PrivateKey], name: str) -> PrivateKey:

@@ -1,16 +1,15 @@
 """Looks up SRV records (RFC 2782) and addresses.
 
-Python's standard library resolves only addresses, so this module sends SRV queries itself. It sends one
-datagram to each name server of /etc/resolv.conf in turn, and retries over TCP if the response is truncated.
-It uses its own sockets, because the native crate does not speak DNS. All calls block, so a server must run
-them in an executor.
+dnspython encodes, sends and parses SRV queries. Which names and servers are asked, and the error texts,
+follow Go's resolver: one datagram goes to each name server of /etc/resolv.conf in turn, and a truncated
+response is asked for again over TCP. All calls block, so a server must run them in an executor.
 """
 
 from __future__ import annotations
 
 import random
 import socket
-import struct
+import time
 
 from pyetcd.logs.gotext import os_error
 
@@ -22,16 +21,9 @@ RESOLV_CONF: Final = "/etc/resolv.conf"
 PORT: Final = 53
 TIMEOUT_SECONDS: Final = 5.0
 ATTEMPTS: Final = 2
-SRV: Final = 33
-IN: Final = 1
-NO_SUCH_NAME: Final = 3
 DOTS_MAX: Final = 15
 NAME_LENGTH_MAX: Final = 254
 NO_SUCH_HOST: Final = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
-
-_header = struct.Struct("!HHHHHH")
-_RECURSION_DESIRED = 0x0100
-_TRUNCATED = 0x0200
 
 
 class LookupFailed(Exception):
@@ -100,16 +92,18 @@ def lookup(name: str, servers: list[tuple[str, int]]) -> list[Record]:
 
 def _lookup(full: str, name: str, servers: list[tuple[str, int]]) -> list[Record]:
     """Query `full`. Error messages show `name`."""
+    from dns.exception import DNSException, Timeout  # most users of this module need only `address`
+
     failure = LookupFailed(f"lookup {name}: no such host")
     for server in servers * ATTEMPTS:
         where = f"lookup {name} on {server[0]}:{server[1]}"
         try:
             records = _ask(full, server)
-        except TimeoutError:
+        except (TimeoutError, Timeout):
             failure = LookupFailed(f"{where}: i/o timeout")
         except OSError as error:
             failure = LookupFailed(f"{where}: {os_error(error)}")
-        except (ValueError, IndexError, struct.error):
+        except (DNSException, EOFError, ValueError):
             failure = LookupFailed(f"{where}: cannot unmarshal DNS message")
         else:
             if not records:
@@ -119,71 +113,32 @@ def _lookup(full: str, name: str, servers: list[tuple[str, int]]) -> list[Record
 
 
 def _ask(name: str, server: tuple[str, int]) -> list[Record]:
-    number = random.getrandbits(16)
-    question = _header.pack(number, _RECURSION_DESIRED, 1, 0, 0, 0)
-    for label in name.rstrip(".").split("."):
-        part = label.encode("idna") if label else b""
-        if not 0 < len(part) < 64:
-            raise ValueError("a label of a domain name has 1 to 63 bytes")
-        question += bytes((len(part),)) + part
-    question += b"\0" + struct.pack("!HH", SRV, IN)
-    family = socket.AF_INET6 if ":" in server[0] else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as asker:
-        asker.settimeout(TIMEOUT_SECONDS)
-        asker.connect(server)
-        asker.send(question)
-        answer = asker.recv(65535)
-        while answer[:2] != question[:2]:
-            answer = asker.recv(65535)
-    if _header.unpack_from(answer)[1] & _TRUNCATED:
-        answer = _ask_by_tcp(question, server)
-    return _records(answer)
+    from dns import message, query, rcode
+    from dns.rdtypes.IN.SRV import SRV
 
-
-def _ask_by_tcp(question: bytes, server: tuple[str, int]) -> bytes:
-    with socket.create_connection(server, TIMEOUT_SECONDS) as asker, asker.makefile("rb") as answers:
-        asker.sendall(struct.pack("!H", len(question)) + question)
-        (length,) = struct.unpack("!H", answers.read(2))
-        return answers.read(length)
-
-
-def _records(answer: bytes) -> list[Record]:
-    """Parse a response. Raise ValueError, IndexError or struct.error if it is malformed."""
-    _, flags, questions, answers, _, _ = _header.unpack_from(answer)
-    if flags & 0xF not in (0, NO_SUCH_NAME):
+    host, port = server
+    question = message.make_query(name.rstrip(".").encode("idna").decode(), "SRV")
+    end = time.time() + TIMEOUT_SECONDS
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as asker:
+            asker.connect(server)  # unlike dnspython's own socket, it learns at once that nobody listens
+            asker.setblocking(False)
+            query.send_udp(asker, question, None, end)
+            while True:
+                response, *_ = query.receive_udp(
+                    asker, expiration=end, ignore_trailing=True, raise_on_truncation=True
+                )
+                if question.is_response(response):
+                    break
+    except message.Truncated:
+        response = query.tcp(question, host, TIMEOUT_SECONDS, port, ignore_trailing=True)
+    if response.rcode() not in (rcode.NOERROR, rcode.NXDOMAIN):
         raise OSError(None, "server misbehaving")
-    at = _header.size
-    for _ in range(questions):
-        at = _name(answer, at)[1] + 4
-    found: list[Record] = []
-    for _ in range(answers):
-        at = _name(answer, at)[1]
-        kind, _, _, length = struct.unpack_from("!HHIH", answer, at)
-        at += 10
-        if kind == SRV:
-            priority, weight, port = struct.unpack_from("!HHH", answer, at)
-            found.append(Record(priority, weight, port, _name(answer, at + 6)[0]))
-        at += length
-    return found
-
-
-def _name(message: bytes, at: int) -> tuple[str, int]:
-    """Return the name at `at`, with a trailing dot, and the offset after it. Pointers must point back."""
-    labels: list[str] = []
-    end = 0
-    limit = at
-    while message[at]:
-        length = message[at]
-        if length >= 0xC0:
-            end = end or at + 2
-            at = (length & 0x3F) << 8 | message[at + 1]
-            if at >= limit:
-                raise ValueError("a pointer leads forward")
-            limit = at
-            continue
-        labels.append(message[at + 1 : at + 1 + length].decode("ascii"))
-        at += 1 + length
-    return ".".join([*labels, ""]), end or at + 1
+    found = [each for records in response.answer for each in records if isinstance(each, SRV)]
+    return [
+        Record(each.priority, each.weight, each.port, b".".join(each.target.labels).decode("ascii"))
+        for each in found
+    ]
 
 
 def address(host: str, port: int) -> str:
