@@ -21,7 +21,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "mvcc": {"containers", "storage", "proto", "_native", "logs"},
     "lease": {"containers", "storage", "proto", "logs"},
     "auth": {"storage", "proto", "logs"},
-    "cluster": {"storage", "proto", "logs"},
+    "cluster": {"storage", "proto", "_native", "logs"},
     "listen": {"cluster", "_native"},
     "peer": {"raft", "cluster", "listen", "proto", "_native", "logs"},
     "member": {*STATE, "peer", "_native", "logs", "metrics"},

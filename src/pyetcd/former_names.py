@@ -20,6 +20,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.cli.etcdctl.kubernetes": ("pyetcd.decoding.kubernetes", {}),
     "pyetcd.cli.etcdctl.kubernetes_tables": ("pyetcd.decoding.kubernetes_tables", {}),
     "pyetcd.cli.etcdctl.metrics": ("pyetcd.explore.metrics", {}),
+    "pyetcd.client.dialing": ("pyetcd.cluster.dialing", {}),
     "pyetcd.member.elsewhere": ("pyetcd.member.leader_leases", {"Elsewhere": "LeaderLeases"}),
     "pyetcd.member.late": ("pyetcd.member.token_waits", {"LateTokens": "TokenWaits"}),
     "pyetcd.member.receipts": ("pyetcd.member.inquiries", {"Receipts": "Inquiries"}),

@@ -3,6 +3,5 @@
 `aio` holds the asyncio client, and `scripts/unasync.py` generates `blocking` from it. Only their `runtime`
 modules are written twice. The modules at this level never wait for the network, and serve both.
 
-To keep the import quick, neither client loads protobuf, asyncio, dataclasses or logging with it. This
-file stays empty because etcdctl imports `dialing` on every run.
+To keep the import quick, neither client loads protobuf, asyncio, dataclasses or logging with it.
 """

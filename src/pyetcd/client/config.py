@@ -6,8 +6,8 @@ from typing import TypedDict, cast
 
 from pyetcd._native import ClientTls, plain_pem
 from pyetcd.client.arguments import to_seconds
-from pyetcd.client.dialing import AROUND_TOKEN, Tls
 from pyetcd.client.errors import Unavailable
+from pyetcd.cluster.dialing import AROUND_TOKEN, Tls, split_user
 from pyetcd.cluster.endpoints import TLS_NEVER, Target
 from pyetcd.proto.retries import UNAVAILABLE
 
@@ -178,9 +178,7 @@ def _targets(endpoints: str | Sequence[str]) -> list[Target]:
 def _credentials(options: Options) -> tuple[str, str, str]:
     if token := (options.get("token") or "").strip(AROUND_TOKEN):
         return "", "", token
-    user, password = options.get("user") or "", options.get("password") or ""
-    if not password:
-        user, _, password = user.partition(":")
+    user, password = split_user(options.get("user") or "", options.get("password") or "")
     if bool(user) != bool(password):
         raise ValueError("user and password must be given together")
     return user, password, ""

@@ -11,7 +11,7 @@ from pyetcd.logs import gotext
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from pyetcd.client.dialing import Tls
+    from pyetcd.cluster.dialing import Tls
 
 PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
 FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))

@@ -14,11 +14,12 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from concurrent.futures import Executor
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
 from pyetcd._native import Channel, ClientStream, RpcError
+from pyetcd.cluster.dialing import Tls, open_channel, silence, split_user, uses_tls
 from pyetcd.cluster.endpoints import Target
 from pyetcd.logs.gotext import os_error
 from pyetcd.member.config import DiscoveryConfig
@@ -49,13 +50,6 @@ class _NoAddress(Exception):
     """The current endpoint is not a valid address."""
 
 
-class _Tls(NamedTuple):
-    ca: bytes | None
-    cert: bytes | None
-    key: bytes | None
-    skip_verify: bool
-
-
 class EtcdRegistry:
     """Implements `discovery.Registry`. Call `connect` first and `close` last."""
 
@@ -66,16 +60,18 @@ class EtcdRegistry:
         self._targets = [Target(endpoint) for endpoint in config.endpoints]
         self._channels: list[Channel | None] = [None] * len(self._targets)
         self._current = 0
-        self._tls: _Tls | None = None
         self._token = ""
-        self._user, self._password = _credentials(config)
+        self._user, self._password = split_user(config.user, config.password)
 
     async def connect(self) -> None:
         """Read the certificates and log in. Raises RegistryError."""
-        self._tls = _read_tls(self._config, self._files)
-        for at, target in enumerate(self._targets):
-            if not target.problem:  # an invalid address counts as unreachable
-                self._channels[at] = self._dial(target)
+        try:
+            tls = _read_tls(self._config, self._files)
+            for at, target in enumerate(self._targets):
+                if not target.problem:  # an invalid address counts as unreachable
+                    self._channels[at] = open_channel(target, tls, self._config.dial_timeout_seconds or 2.0)
+        except ValueError as error:
+            raise RegistryError(str(error)) from None
         if self._user and self._password:
             await self._authenticate(self._config.dial_timeout_seconds)
 
@@ -144,20 +140,14 @@ class EtcdRegistry:
                 data = await self._run(partial(stream.recv, LISTEN_SECONDS))
             except TimeoutError:
                 if loop.time() - heard > self._config.keepalive_time_seconds:
-                    if not await self._run(self._is_alive):
+                    seconds = self._config.keepalive_timeout_seconds
+                    if await self._run(partial(silence, self._channel(), seconds)) is not None:
                         return None
                     heard = loop.time()
                 continue
             except RpcError:
                 return None
             return None if data is None else _parse(WatchResponse, data)
-
-    def _is_alive(self) -> bool:
-        try:
-            self._channel().unary(retries.HEALTH, b"", [], self._config.keepalive_timeout_seconds)
-        except RpcError as error:
-            return error.code not in (errors.UNAVAILABLE, errors.DEADLINE_EXCEEDED_CODE)
-        return True
 
     # Calls
 
@@ -216,44 +206,15 @@ class EtcdRegistry:
             raise _NoAddress
         return channel
 
-    def _dial(self, target: Target) -> Channel:
-        """Return a channel that connects on first use. Raise RegistryError for invalid certificates."""
-        tls = self._tls
-        try:
-            return Channel(
-                target.address,
-                authority=target.authority,
-                tls=target.speaks_tls(tls is not None),
-                ca=tls.ca if tls else None,
-                cert=tls.cert if tls else None,
-                key=tls.key if tls else None,
-                server_name=target.server_name,
-                insecure_skip_verify=tls.skip_verify if tls else False,
-                connect_timeout=self._config.dial_timeout_seconds or 2.0,
-            )
-        except ValueError as error:
-            raise RegistryError(str(error)) from None
-
     async def _run(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
 
-def _credentials(config: DiscoveryConfig) -> tuple[str, str]:
-    if config.password:
-        return config.user, config.password
-    user, _, password = config.user.partition(":")
-    return user, password
-
-
-def _read_tls(config: DiscoveryConfig, files: Files) -> _Tls | None:
-    """Return the TLS settings, or None for plaintext. Raise RegistryError if a file cannot be read."""
-    has_files = bool(config.cert or config.key or config.cacert)
-    if not has_files and config.insecure_transport and not config.insecure_skip_tls_verify:
+def _read_tls(config: DiscoveryConfig, files: Files) -> Tls | None:
+    """Return the TLS settings, or None for plaintext. Raise ValueError if they are unusable."""
+    asked = config.insecure_skip_tls_verify or not config.insecure_transport
+    if not uses_tls(config.cacert, config.cert, config.key, asked=asked):
         return None
-    if bool(config.cert) != bool(config.key):
-        raise RegistryError(
-            f"KeyFile and CertFile must both be present[key: {config.key}, cert: {config.cert}]"
-        )
 
     def read(path: str) -> bytes | None:
         if not path:
@@ -261,9 +222,9 @@ def _read_tls(config: DiscoveryConfig, files: Files) -> _Tls | None:
         try:
             return files.read(path)
         except OSError as error:
-            raise RegistryError(f"open {path}: {os_error(error)}") from None
+            raise ValueError(f"open {path}: {os_error(error)}") from None
 
-    return _Tls(read(config.cacert), read(config.cert), read(config.key), config.insecure_skip_tls_verify)
+    return Tls(read(config.cacert), read(config.cert), read(config.key), config.insecure_skip_tls_verify)
 
 
 def _parse(kind: type[Answer], data: bytes) -> Answer:

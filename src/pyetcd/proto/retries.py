@@ -1,4 +1,4 @@
-"""The retry rules of etcd's clientv3, shared by etcdctl, the gRPC proxy and the discovery client.
+"""The retry rules of etcd's clientv3, shared by the typed client, etcdctl, the gRPC proxy and discovery.
 
 **A write is sent again only if it had no effect.** A client knows that in three cases:
 
@@ -18,10 +18,13 @@ from __future__ import annotations
 
 ATTEMPTS_MAX = 100
 RETRY_SECONDS = 0.025
+DEFAULT_SEND_BYTES = 2 << 20
 API_VERSION = "3.7"
+AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 HEALTH = "/grpc.health.v1.Health/Check"  # probes a connection: any response will do, even Unimplemented
 TOO_LATE = "context deadline exceeded"
 
+DEADLINE_EXCEEDED = 4
 INTERNAL = 13
 UNAVAILABLE = 14
 
@@ -68,6 +71,11 @@ def metadata(token: str, *, has_leader: bool = False) -> list[tuple[str, str]]:
     if has_leader:
         pairs.append(("hasleader", "true"))
     return pairs
+
+
+def too_large(size: int, limit: int, *, sent: bool) -> str:
+    """Return grpc-go's message for a request (`sent`) or a response that exceeds the client's limit."""
+    return f"{'trying to send' if sent else 'grpc: received'} message larger than max ({size} vs. {limit})"
 
 
 def error_text(code: int, message: str) -> str:

@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd._native import Calls, Channel
+from pyetcd.cluster.dialing import cannot_dial
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto.retries import HEALTH, never_sent
 
-NOT_CONNECTED: Final = "connection error: "  # the start of gRPC's message when it has no connection
 PROBE_SECONDS: Final = 20.0
 FIRST_PAUSE_SECONDS: Final = 0.25
 LONGEST_PAUSE_SECONDS: Final = 20.0
@@ -72,9 +72,7 @@ class Endpoints:
     def _new(self, name: str) -> Endpoint:
         target = Target(name)
         if target.problem:
-            return Endpoint(
-                name, None, f'{NOT_CONNECTED}desc = "transport: Error while dialing: {target.problem}"'
-            )
+            return Endpoint(name, None, cannot_dial(target))
         return Endpoint(name, self._dial(target), "")
 
     def renew(self) -> None:

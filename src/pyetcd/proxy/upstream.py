@@ -129,8 +129,7 @@ class Upstream:
     def begin(self, path: str, payload: bytes, caller: Caller, done: Done, *, reads: bool = False) -> Handle:
         """Start a unary call. `reads` says that it changes nothing and may be retried freely."""
         if len(payload) > self._sizes.send:
-            text = f"trying to send message larger than max ({len(payload)} vs. {self._sizes.send})"
-            done(None, RESOURCE_EXHAUSTED, text)
+            done(None, RESOURCE_EXHAUSTED, retries.too_large(len(payload), self._sizes.send, sent=True))
             return ENDED
         if len(self._under_way) >= UNDER_WAY_MAX:
             done(None, RESOURCE_EXHAUSTED, TOO_MANY)
@@ -160,7 +159,8 @@ class Upstream:
                 if message is None:
                     self._failed(call, code, text, unsent)
                 elif len(message) > self._sizes.receive:
-                    call.end(None, RESOURCE_EXHAUSTED, self._too_large(message))
+                    text = retries.too_large(len(message), self._sizes.receive, sent=False)
+                    call.end(None, RESOURCE_EXHAUSTED, text)
                 else:
                     call.end(message, OK, "")
                 continue
@@ -242,9 +242,6 @@ class Upstream:
 
     def _left(self, caller: Caller) -> float | None:
         return None if caller.deadline is None else caller.deadline - self.loop.time()
-
-    def _too_large(self, message: bytes) -> str:
-        return f"grpc: received message larger than max ({len(message)} vs. {self._sizes.receive})"
 
 
 # These errors come from a live server, so they do not mark its endpoint as lost.

@@ -20,6 +20,7 @@ from pyetcd.cli.etcd.systemd import notify_ready
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
 from pyetcd.cli.gotext import UINT32_MAX
+from pyetcd.cluster.dialing import Tls, open_channel, uses_tls
 from pyetcd.cluster.endpoints import Target
 from pyetcd.cluster.urls import Url, UrlError, parse_url, split_host_port
 from pyetcd.listen import Entrance, Sockets
@@ -29,6 +30,7 @@ from pyetcd.member.config import ServerConfig, TlsConfig
 from pyetcd.member.process_metrics import ProcessMetrics
 from pyetcd.member.tls_choice import VERSIONS
 from pyetcd.metrics import Registry
+from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 from pyetcd.proxy.discovered import NothingDiscovered, discover
 from pyetcd.proxy.endpoints import Dial
 from pyetcd.proxy.server import GrpcProxy, ProxyConfig
@@ -36,7 +38,6 @@ from pyetcd.proxy.upstream import Sizes
 from pyetcd.storage.files import Files, OsFiles
 
 DIAL_SECONDS = 5.0
-DEFAULT_SEND_BYTES = 2 << 20  # where --max-send-bytes is 0
 MAX_INT32 = (1 << 31) - 1
 
 _log = logs.get("etcdmain")
@@ -221,10 +222,11 @@ class _Dialling:
         self._files = files
         self._side = TlsConfig(cert_file=cert, key_file=key, trusted_ca_file=ca)
         self._skip = call.on("insecure-skip-tls-verify")
-        self._is_configured = bool(ca or cert or key or self._skip)
         self.changed: Callable[[ClientTls], None] = lambda tls: None
-        if bool(cert) != bool(key):
-            raise BadCertificate(f"KeyFile and CertFile must both be present[key: {key}, cert: {cert}]")
+        try:
+            self._is_configured = uses_tls(ca, cert, key, asked=self._skip)
+        except ValueError as error:
+            raise BadCertificate(str(error)) from None
         certificates.watch(self._side, self._reload)
         self._load()
         self._keepalive = call.number("dial-keepalive-time") / SECOND_NS
@@ -249,26 +251,16 @@ class _Dialling:
             self.tls = ClientTls(ca=ca, cert=cert, key=key, insecure_skip_verify=self._skip)
         except ValueError as error:
             raise BadCertificate(str(error)) from None
-        self._ca, self._cert, self._key = ca, cert, key
+        self._settings = Tls(ca, cert, key, self._skip) if self._is_configured else None
 
     def _reload(self) -> None:
         self._load()
         self.changed(self.tls)
 
     def dial(self, target: Target) -> Channel:
-        return Channel(
-            target.address,
-            authority=target.authority,
-            tls=target.speaks_tls(self._is_configured),
-            ca=self._ca,
-            cert=self._cert,
-            key=self._key,
-            server_name=target.server_name,
-            insecure_skip_verify=self._skip,
-            connect_timeout=DIAL_SECONDS,
-            keepalive_time=max(self._keepalive, 10.0) if self._keepalive > 0 else 0.0,
-            keepalive_timeout=self._keepalive_timeout,
-            keepalive_idle=self._idle,
+        ping = max(self._keepalive, 10.0) if self._keepalive > 0 else 0.0
+        return open_channel(
+            target, self._settings, DIAL_SECONDS, ping, self._keepalive_timeout, ping_idle=self._idle
         )
 
 
@@ -290,20 +282,10 @@ def _own_dial(files: Files, serving: TlsConfig | None) -> Dial:
     """Return a function that dials the proxy's own advertised address."""
 
     def dial(target: Target) -> Channel:
-        ca = cert = key = None
-        if serving is not None:
-            cert, key = files.read(serving.cert_file), files.read(serving.key_file)
-            ca = files.read(serving.trusted_ca_file) if serving.trusted_ca_file else None
-        return Channel(
-            target.address,
-            authority=target.authority,
-            tls=target.speaks_tls(serving is not None),
-            ca=ca,
-            cert=cert,
-            key=key,
-            server_name=target.server_name,
-            insecure_skip_verify=serving is not None and serving.self_signed,
-            connect_timeout=DIAL_SECONDS,
-        )
+        if serving is None:
+            return open_channel(target, None, DIAL_SECONDS)
+        cert, key = files.read(serving.cert_file), files.read(serving.key_file)
+        ca = files.read(serving.trusted_ca_file) if serving.trusted_ca_file else None
+        return open_channel(target, Tls(ca, cert, key, serving.self_signed), DIAL_SECONDS)
 
     return dial

@@ -16,11 +16,11 @@ import os
 from pyetcd._native import Channel, RpcError
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
-from pyetcd.client.dialing import Deadline as Deadline
-from pyetcd.client.dialing import open_channel
+from pyetcd.cluster.dialing import Deadline as Deadline
+from pyetcd.cluster.dialing import cannot_dial, open_channel, silence
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto import lite, retries
-from pyetcd.proto.retries import INTERNAL, UNAVAILABLE
+from pyetcd.proto.retries import AUTHENTICATE, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,18 +32,9 @@ REDIAL_SECONDS = (0.05, 1.0)  # the first pause after no endpoint could be reach
 LOGGER = "etcd-client"
 
 CANCELED = 1
-DEADLINE_EXCEEDED = 4
 RESOURCE_EXHAUSTED = 8
 
-AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
-NOT_CONNECTED = "connection error: "  # the start of gRPC's message when it has no connection
 FIRST_ROUND_SECONDS = 0.5  # how long one of several endpoints may take before the next is tried
-IN_GOS_WORDS = {  # maps the wire's connection errors to Go's wording
-    "error reading from server: ": "",
-    "stream closed because of a broken pipe": "EOF",
-    "the stream is closed": "EOF",
-    "tls: tls handshake eof": "EOF",
-}
 
 
 class CallError(Exception):
@@ -122,7 +113,7 @@ class Client:
     def is_alive(self, seconds: float) -> bool:
         """Return whether the current endpoint responds within `seconds`."""
         channel = self._channels[self._current]
-        return channel is not None and _silence(channel, seconds) is None
+        return channel is not None and silence(channel, seconds) is None
 
     def next_endpoint(self) -> None:
         """Switch to the next endpoint after the current one has failed."""
@@ -130,15 +121,14 @@ class Client:
 
     def _once(self, path: str, payload: bytes, deadline: Deadline) -> bytes:
         """Make one attempt at the current endpoint. Raise CallError if it fails."""
-        _check_size(len(payload), self.settings.send_bytes_max, "trying to send message larger than max")
+        _check_size(len(payload), self.settings.send_bytes_max, sent=True)
         metadata = retries.metadata(self._token)
         try:
             answer = self._channel(deadline).unary(path, payload, metadata, deadline.left())
         except RpcError as error:
             raise CallError(error.code, error.message, unsent=error.unsent) from None
         if self.settings.recv_bytes_max > 0:
-            limit = self.settings.recv_bytes_max
-            _check_size(len(answer), limit, "grpc: received message larger than max")
+            _check_size(len(answer), self.settings.recv_bytes_max, sent=False)
         return answer
 
     def _call(self, path: str, payload: bytes, deadline: Deadline, reads: bool) -> bytes:
@@ -206,7 +196,7 @@ class Client:
         channel = self._channels[self._current]
         if channel is None:
             channel = self._dial(self._targets[self._current])
-            why = _silence(channel, deadline.cap(self._patience or self._dial_seconds))
+            why = silence(channel, deadline.cap(self._patience or self._dial_seconds))
             if why is not None:
                 channel.close()
                 self._note_silence()
@@ -222,8 +212,7 @@ class Client:
 
     def _dial(self, target: Target) -> Channel:
         if target.problem:
-            desc = f"transport: Error while dialing: {target.problem}"
-            raise CallError(UNAVAILABLE, f'{NOT_CONNECTED}desc = "{desc}"', unsent=True)
+            raise CallError(UNAVAILABLE, cannot_dial(target), unsent=True)
         try:
             return open_channel(target, self.settings.tls, self._patience or self._dial_seconds)
         except ValueError as error:
@@ -246,20 +235,6 @@ class Client:
         )
 
 
-def _silence(channel: Channel, seconds: float) -> str | None:
-    """Probe the server. Return None if it sends any response, or else the reason in gRPC's wording."""
-    try:
-        channel.unary(retries.HEALTH, b"", [], seconds)
-    except RpcError as error:
-        if error.code == DEADLINE_EXCEEDED:
-            return f'{NOT_CONNECTED}desc = "error reading server preface: i/o timeout"'
-        if error.code == UNAVAILABLE:
-            if error.unsent:
-                return _in_gos_words(error.message)
-            return f'{NOT_CONNECTED}desc = "error reading server preface: {_in_gos_words(error.message)}"'
-    return None
-
-
 def _encoded(request: lite.Message) -> bytes:
     try:
         return request.encode()
@@ -268,12 +243,6 @@ def _encoded(request: lite.Message) -> bytes:
         raise CallError(INTERNAL, text) from None
 
 
-def _check_size(size: int, limit: int, words: str) -> None:
+def _check_size(size: int, limit: int, *, sent: bool) -> None:
     if size > limit:
-        raise CallError(RESOURCE_EXHAUSTED, f"{words} ({size} vs. {limit})")
-
-
-def _in_gos_words(message: str) -> str:
-    for ours, theirs in IN_GOS_WORDS.items():
-        message = message.replace(ours, theirs)
-    return message
+        raise CallError(RESOURCE_EXHAUSTED, retries.too_large(size, limit, sent=sent))

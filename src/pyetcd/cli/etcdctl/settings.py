@@ -19,9 +19,10 @@ from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.tree import FORMATS
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, BAD_FEATURE, CANCELED_PROMPT, ERROR, Exit
-from pyetcd.client.dialing import AROUND_TOKEN
-from pyetcd.client.dialing import Tls as Tls
+from pyetcd.cluster.dialing import AROUND_TOKEN, split_user, uses_tls
+from pyetcd.cluster.dialing import Tls as Tls
 from pyetcd.logs.gotext import os_error
+from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
 
 PREFIX = "ETCDCTL_"
 VERBATIM = ("ETCDCTL_USER", "ETCDCTL_PASSWORD", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
-DEFAULT_SEND_BYTES = 2 * 1024 * 1024
 NS = 1e-9
 
 
@@ -194,10 +194,9 @@ def _credentials(call: Invocation) -> tuple[str, str, str]:
 
 def name_and_password(user: str, password: str, prompt: str) -> tuple[str, str]:
     """Return name and password. `user` may be `name:password`. Prompt for a missing password."""
-    if not user or password:
-        return user, password if user else ""
-    user, colon, password = user.partition(":")
-    return user, password if colon else ask_password(prompt)
+    if not user:
+        return "", ""
+    return split_user(user, password) if password or ":" in user else (user, ask_password(prompt))
 
 
 def ask_password(prompt: str) -> str:
@@ -241,22 +240,15 @@ def tls_of(
     cert: str, key: str, ca: str, *, plain: bool, skip_verify: bool = False, name: str = ""
 ) -> Tls | None:
     """Load TLS settings from files. Return None if `plain` is set and no other argument requires TLS."""
-    if bool(cert) != bool(key):
-        raise Exit(BAD_ARGS, f"KeyFile and CertFile must both be present[key: {key}, cert: {cert}]")
-    if not (cert or ca or name or skip_verify or not plain):
-        return None
-    cert_text, key_text = _read(cert), _read(key)
-    if cert_text is not None and key_text is not None:
-        _check_pair(cert_text, key_text)
-    return Tls(_read(ca), cert_text, key_text, skip_verify, name)
-
-
-def _check_pair(cert: bytes, key: bytes) -> None:
-    """Raise Exit unless certificate and key match, even if no endpoint would use them."""
     try:
-        ClientTls(cert=cert, key=key, insecure_skip_verify=True)
+        if not uses_tls(ca, cert, key, asked=bool(name) or skip_verify or not plain):
+            return None
+        cert_text, key_text = _read(cert), _read(key)
+        if cert:  # they must match, even if no endpoint would use them
+            ClientTls(cert=cert_text, key=key_text, insecure_skip_verify=True)
     except ValueError as error:
         raise Exit(BAD_ARGS, str(error)) from None
+    return Tls(_read(ca), cert_text, key_text, skip_verify, name)
 
 
 def _read(name: str) -> bytes | None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from pyetcd._native import RpcError
-from pyetcd.cli.etcdctl.client import DEADLINE_EXCEEDED, NOT_CONNECTED, REDIAL_SECONDS, CallError
+from pyetcd.cli.etcdctl.client import REDIAL_SECONDS, CallError
 from pyetcd.cli.exits import ERROR, Exit
+from pyetcd.cluster.dialing import NOT_CONNECTED
 from pyetcd.proto import lite
-from pyetcd.proto.retries import TOO_LATE, UNAVAILABLE
+from pyetcd.proto.retries import DEADLINE_EXCEEDED, TOO_LATE, UNAVAILABLE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

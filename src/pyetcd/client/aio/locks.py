@@ -19,9 +19,9 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.aio.leases import AsyncLease, OnLost, to_callback
 from pyetcd.client.aio.watch import AsyncWatch
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
-from pyetcd.client.dialing import Deadline
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.client.results import KeyValue, RangeResult
+from pyetcd.cluster.dialing import Deadline
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE
 
 if TYPE_CHECKING:

@@ -19,9 +19,9 @@ from pyetcd.client import codec, errors, policy
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
-from pyetcd.client.dialing import Deadline
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
+from pyetcd.cluster.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import COMPACTED, OK, OUT_OF_RANGE, UNAVAILABLE
 

@@ -34,9 +34,9 @@ from pyetcd._native import Channel
 from pyetcd.client import policy
 from pyetcd.client.blocking import runtime
 from pyetcd.client.config import Config
-from pyetcd.client.dialing import Deadline, open_channel
 from pyetcd.client.log import logger
 from pyetcd.client.policy import HAS_QUORUM, Probe, is_electing, is_healthy
+from pyetcd.cluster.dialing import Deadline, open_channel
 from pyetcd.cluster.endpoints import Target
 from pyetcd.proto import retries
 

@@ -18,15 +18,15 @@ from pyetcd.client.arguments import to_seconds
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.config import Config
-from pyetcd.client.dialing import Deadline
 from pyetcd.client.policy import Probe, Reply, Rpc
+from pyetcd.cluster.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, LEADER_CHANGED, UNAVAILABLE
 
 if TYPE_CHECKING:
     from pyetcd.proto import lite
 
-AUTHENTICATE = Rpc("Auth/Authenticate", repeatable=True)
+AUTHENTICATE = Rpc(retries.AUTHENTICATE, repeatable=True)
 QUIET_SECONDS = 1.0
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 END_SECONDS = 0.1

@@ -18,9 +18,9 @@ from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
-from pyetcd.client.dialing import Deadline
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
+from pyetcd.cluster.dialing import Deadline
 from pyetcd.proto.errors import LEASE_EXISTS, LEASE_NOT_FOUND
 
 GRANT = Rpc("Lease/LeaseGrant", repeatable=True)  # the client chooses the ID, so a duplicate is refused

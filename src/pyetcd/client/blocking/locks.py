@@ -20,9 +20,9 @@ from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.leases import Lease, OnLost, to_callback
 from pyetcd.client.blocking.watch import Watch
-from pyetcd.client.dialing import Deadline
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.client.results import KeyValue, RangeResult
+from pyetcd.cluster.dialing import Deadline
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE
 
 if TYPE_CHECKING:

@@ -20,9 +20,9 @@ from pyetcd.client import codec, errors, policy
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
-from pyetcd.client.dialing import Deadline
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
+from pyetcd.cluster.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import COMPACTED, OK, OUT_OF_RANGE, UNAVAILABLE
 
