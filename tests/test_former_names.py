@@ -2,11 +2,17 @@
 
 import importlib
 import sys
+from pathlib import Path
 
 import pytest
 
 from pyetcd.api import permissions
 from pyetcd.former_names import MODULES
+
+sys.path.append(str(Path(__file__).parent / "member"))
+import virtual_time
+from member_seams import UnsyncedFiles
+from whole_members import configured, serving
 
 
 @pytest.mark.parametrize("former", MODULES)
@@ -29,3 +35,13 @@ def test_a_module_that_never_existed_is_not_found() -> None:
 def test_a_renamed_class_is_found_in_its_module() -> None:
     with pytest.warns(DeprecationWarning, match="PermissionInterceptor"):
         assert permissions.Doors is permissions.PermissionInterceptor
+
+
+def test_a_method_that_has_moved_into_a_part_of_the_member_still_works(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            with pytest.warns(DeprecationWarning, match="quota.is_nearly_full"):
+                assert member.is_nearly_full() is False
+            assert not hasattr(member, "nothing")
+
+    virtual_time.run(scenario())

@@ -7,7 +7,6 @@ import os
 import sys
 
 SERVER_VERSION = "3.7.5"
-CLUSTER_VERSION = "3.7.0"
 API_VERSION = "3.7"
 MIN_CLUSTER_VERSION = "3.0.0"
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from crash_member import Crashable
-from wal_disk import DirectAppender
+from direct_storage import DirectAppender, close_now
 
 from pyetcd.cluster.bootstrap import read_metadata
 from pyetcd.mvcc.answer import finish
@@ -100,7 +100,7 @@ def filled(directory: Path, puts: Iterator[tuple[bytes, bytes]]) -> Path:
         store.put_simple(key, value)
         if number % COMMIT_EVERY == 0:
             backend.commit_now()
-    backend.close_now()
+    close_now(backend)
     return member.data
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from crash_member import ROUNDS, Crashable
 from crash_seed import LATE_KEYS, Seed, copy, copy_file, keys_of
+from direct_storage import close_now
 
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
@@ -178,7 +179,7 @@ def test_a_log_that_ends_before_what_the_database_holds_is_refused(placed: Crash
     """The last segments are missing, from the one on in which the database's own position lies."""
     database = Backend.open(OsFiles(), str(placed.data / "member/snap/db"), None)
     applied, _ = schema.position(database)
-    database.close_now()
+    close_now(database)
     first_missing, _ = entry_at(placed, applied)
     for path in segments(placed):
         if path >= first_missing:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from direct_storage import DirectAppender
 from fuzz.target import Target
-from wal_disk import DirectAppender, MemoryFiles
+from wal_disk import MemoryFiles
 
 from pyetcd._native import crc32c
 from pyetcd.proto.splice import field_bytes, field_varint

@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from direct_storage import close_now
 
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
@@ -64,7 +65,7 @@ def change(path: Path, rnd: random.Random, commits: int) -> None:
                 backend.put(b"lease", key, key)
         backend.put(b"meta", b"consistent_index", revision.to_bytes(8, "big"))
         backend.commit_now()
-    backend.close_now()
+    close_now(backend)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -89,7 +90,7 @@ def test_we_find_what_bbolt_wrote_and_go_on_with_it(gobolt: Path, tmp_path: Path
 
 def test_a_new_database_of_ours_is_one_bbolt_opens(gobolt: Path, tmp_path: Path) -> None:
     path = tmp_path / "db"
-    Backend.open(OsFiles(), str(path), None).close_now()
+    close_now(Backend.open(OsFiles(), str(path), None))
     assert seen_by_go(gobolt, path) == {}
     run(gobolt, "change", path, 1, 5, "none")
     assert seen_by_us(path) == seen_by_go(gobolt, path)
@@ -101,7 +102,7 @@ def test_bbolt_sees_damage_where_there_is_some(gobolt: Path, tmp_path: Path) -> 
     backend = Backend.open(OsFiles(), str(path), None)
     for number in range(100):
         backend.put(b"lease", b"lease %03d" % number, bytes(20))
-    backend.close_now()
+    close_now(backend)
     assert run(gobolt, "check", path) == ""
     path.write_bytes(path.read_bytes().replace(b"lease 099", b"abase 099"))  # which is out of order
     with pytest.raises(AssertionError, match=r"needs to be > .found <. than previous element"):

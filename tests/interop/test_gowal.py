@@ -10,6 +10,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from direct_storage import DirectAppender
 
 from pyetcd.cluster.members import Member, from_json, to_json
 from pyetcd.cluster.v2store import membership_json
@@ -22,22 +23,6 @@ from pyetcd.storage.wal import HardState, LogEntry, Marker, Wal, WalCorrupt
 CONF_STATE = ConfState(voters=[7]).SerializeToString()
 
 
-class NowAppender:
-    """Writes at once: here nothing is about threads."""
-
-    def __init__(self) -> None:
-        self.files = OsFiles()
-        self.done = 0
-
-    def append(self, fd: int, offset: int, data: bytes | list[bytes], sync: bool = True) -> int:
-        self.files.pwrite(fd, data if isinstance(data, bytes) else b"".join(data), offset)
-        self.done += 1
-        return self.done
-
-    def completed(self) -> int:
-        return self.done
-
-
 def run(gowal: Path, *args: object, stdin: str = "") -> str:
     command = [str(gowal), *map(str, args)]
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=60)
@@ -47,13 +32,20 @@ def run(gowal: Path, *args: object, stdin: str = "") -> str:
 
 def open_log(directory: Path, marker: Marker | None = None) -> tuple[Wal, list[LogEntry], HardState | None]:
     files = OsFiles()
-    wal, replay = Wal.open(files, str(directory), NowAppender(), marker, entry=LogEntry, segment_bytes=65536)
+    wal, replay = Wal.open(
+        files, str(directory), DirectAppender(OsFiles()), marker, entry=LogEntry, segment_bytes=65536
+    )
     return wal, replay.entries, replay.hard_state
 
 
 def write_log(directory: Path, count: int) -> list[LogEntry]:
     wal = Wal.create(
-        OsFiles(), str(directory), b"our metadata", NowAppender(), segment_bytes=65536, secret=b"secret"
+        OsFiles(),
+        str(directory),
+        b"our metadata",
+        DirectAppender(OsFiles()),
+        segment_bytes=65536,
+        secret=b"secret",
     )
     saved = [LogEntry(1, 1, 1, b"conf")]
     saved += [LogEntry(2, i, 0, bytes([i % 256]) * (i * 7 % 700)) for i in range(2, count + 1)]

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import grpc
 import pytest
+from direct_storage import close_now
 from servers import Etcd, GoEtcd, Server
 
 from pyetcd.proto.kv_pb2 import Event
@@ -220,7 +221,7 @@ def lease_bucket(server: Server) -> list[tuple[bytes, bytes]]:
     """Of a stopped server."""
     backend = Backend.open(OsFiles(), str(server.directory / "data/member/snap/db"), None)
     rows = backend.scan(b"lease", b"")
-    backend.close_now()
+    close_now(backend)
     return rows
 
 

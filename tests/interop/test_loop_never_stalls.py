@@ -17,6 +17,7 @@ from pathlib import Path
 
 import grpc
 import pytest
+from direct_storage import close_now
 from google.protobuf.message import Message
 from servers import CHANNEL_OPTIONS, Etcd
 
@@ -90,7 +91,7 @@ def fill(database: Path) -> None:
         store.put_simple(key(number % KEYS), b"value-%d" % number)
         if not number % COMMIT_EVERY:
             backend.commit_now()
-    backend.close_now()
+    close_now(backend)
 
 
 def key(number: int) -> bytes:

@@ -15,6 +15,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from direct_storage import close_now
 from google.protobuf.message import Message as Request
 from member_seams import Network, UnsyncedFiles
 from whole_members import KINDS, configured, opened, running
@@ -229,7 +230,7 @@ class BareMember:
         """With `keep` the database is committed first."""
         self.opened.wal.write_held()
         if keep:
-            self.opened.backend.close_now()
+            close_now(self.opened.backend)
         else:
             self.opened.backend.discard()
         self.opened.wal.close()

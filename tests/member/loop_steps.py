@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
+from direct_storage import close_now
 
 from pyetcd.lease.lease import Lease
 from pyetcd.mvcc.record import first_record
@@ -60,4 +61,4 @@ def fill(database: Path, keys: int) -> None:
         if not number % COMMIT_KEYS:
             backend.commit_now()
     backend.put(schema.LEASE, schema.lease_key(LEASE), Lease(LEASE, 1_000_000).record())
-    backend.close_now()
+    close_now(backend)

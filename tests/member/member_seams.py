@@ -18,6 +18,7 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 from unittest import mock
 
+from direct_storage import DirectAppender
 from google.protobuf.message import Message as Request
 from simulator.surroundings import idle_process
 from simulator.wire import GrpcCall, Server, Wake
@@ -81,25 +82,7 @@ class UnsyncedFiles(OsFiles):
     def fsync_dir(self, path: str) -> None: ...
 
 
-class NowAppender:
-    """Writes and syncs at once, through `Files`."""
-
-    def __init__(self, files: Files) -> None:
-        self._files = files
-        self._sequence = 0
-
-    def append(self, fd: int, offset: int, data: bytes | Sequence[bytes], sync: bool = True) -> int:
-        self._files.pwrite(fd, data if isinstance(data, bytes) else b"".join(data), offset)
-        if sync:
-            self._files.fdatasync(fd)
-        self._sequence += 1
-        return self._sequence
-
-    def completed(self) -> int:
-        return self._sequence
-
-
-class LaterAppender(NowAppender):
+class LaterAppender(DirectAppender):
     """Writes one turn later, with one sync for all queued appends, as the log thread does."""
 
     def __init__(self, files: Files) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 import whole_members
+from direct_storage import close_now
 from member_seams import Network
 from whole_members import ask, running
 
@@ -158,7 +159,7 @@ def test_a_lease_of_very_many_keys_is_revoked_and_its_id_can_be_granted_at_once(
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))
             await ask(member, PutRequest(key=b"00007", lease=1))
             assert member.store.revision == revision + 2
-            await until(lambda: member.store.settled_revision == member.store.revision)
+            await until(lambda: not member.store._deletions.pending)
             assert keys_of(member, 1) == [b"00007"]
             assert dict(member.leases.lessor._lease_of.items()) == {b"00007": 1}
             assert [number for number in range(count) if read(member, b"%05d" % number).count] == [7]
@@ -260,7 +261,7 @@ def fill(directory: Path, count: int, ttl: int) -> None:
             backend.append(schema.revision_key(revision), kv)
         if lease % 5000 == 0:
             backend.commit_now()
-    backend.close_now()
+    close_now(backend)
 
 
 def test_fifty_thousand_leases_that_run_out_together_are_gone_soon_and_nobody_waits(tmp_path: Path) -> None:

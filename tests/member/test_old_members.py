@@ -12,8 +12,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+from direct_storage import DirectAppender, close_now
 from driven_members import bare
-from member_seams import NowAppender, UnsyncedFiles
+from member_seams import UnsyncedFiles
 from test_opening import everything
 from whole_members import configured, put, serving
 
@@ -78,7 +79,7 @@ def write(
         state = {"voters": ids(stored).voters, "learners": ids(stored).learners}
         backend.put(META, CONF_STATE, json.dumps(state).encode())
         backend.put(META, TERM, term.to_bytes(8, "big"))
-    backend.close_now()
+    close_now(backend)
     Path(place.database + ".sum").unlink()
     conf_state = encode_conf_state(ids(v2 if in_raft is None else in_raft))
     Snapshots(FILES, place.snap).save(Snapshot(MARKED, term, conf_state, membership_json(v2, (), None)))
@@ -86,7 +87,7 @@ def write(
         Entry(term, at, 0, each.data) if isinstance(each, Entry) else Entry(term, at, 1, each)
         for at, each in enumerate(log, MARKED + 1)
     ]
-    wal = Wal.create(FILES, place.wal, metadata(OWN.id, 77), NowAppender(FILES), segment_bytes=1 << 16)
+    wal = Wal.create(FILES, place.wal, metadata(OWN.id, 77), DirectAppender(FILES), segment_bytes=1 << 16)
     # The markers of 3.4 have no configuration. This one reads as an empty one.
     marker = Marker(MARKED, term, b"\x28\x00" if version == "3.4" else conf_state)
     wal.save_now(HardState(term, 0, MARKED + len(log)), entries, marker)

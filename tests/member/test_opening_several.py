@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from direct_storage import close_now
 from driven_members import BareMember, bare, elect, settle
 from whole_members import configured
 
@@ -206,7 +207,7 @@ def test_a_received_database_that_cannot_be_read_is_refused_and_replaces_nothing
     (path,) = snap.glob("*.snap.db")
     backend = Backend.open(OsFiles(), str(path), None)
     backend.put(b"members", b"nonsense", b"{}")
-    backend.close_now()
+    close_now(backend)
     before = (snap / "db").read_bytes()
     with pytest.raises(CannotOpen, match="is not a member ID"):
         member(tmp_path, "c")

@@ -124,7 +124,7 @@ def test_a_stop_after_a_large_deletion(full: Path, tmp_path: Path, steps: Steps)
             revision = member.store.revision
             steps.take()
             await ask(member, DeleteRangeRequest(key=key(0), range_end=key(KEYS)))
-            assert member.store.settled_revision == revision
+            assert [each.main for each in member.store._deletions.pending] == [revision + 1]
         check(steps)
         async with serving_all(config) as member:
             assert (member.store.revision, member.store.key_count) == (revision + 1, 0)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from direct_storage import DirectAppender
 from google.protobuf.message import Message as Request
 from member_seams import (
     Clients,
@@ -26,7 +27,6 @@ from member_seams import (
     LaterAppender,
     Line,
     Network,
-    NowAppender,
     PeerRequests,
     SlowDisk,
     UnsyncedFiles,
@@ -91,12 +91,12 @@ def opened(
     *,
     beginning: Beginning | None = None,
     executor: Executor | None = None,
-    appender: NowAppender | Appender | None = None,
+    appender: DirectAppender | Appender | None = None,
     seed: int = 1,
     segment_bytes: int = SEGMENT_BYTES,
 ) -> Opened:
     """Open a data directory, or create it."""
-    executor, appender = executor or InPlace(), appender or NowAppender(files)
+    executor, appender = executor or InPlace(), appender or DirectAppender(files)
     return open_member(
         config, files, executor, appender, random.Random(seed), cluster=beginning, segment_bytes=segment_bytes
     )

@@ -12,7 +12,7 @@ from pyetcd.containers import key_list
 from pyetcd.mvcc import checks, deletion, ranges, reader, sorting, stream, txn, writer
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
 from pyetcd.mvcc.compaction import CompactionConfig
-from pyetcd.mvcc.past import revisions_of
+from pyetcd.mvcc.past import WIDTH, Past
 from pyetcd.mvcc.record import without_value
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
@@ -55,6 +55,12 @@ TINY = (
     (key_list, "MERGED_SAMPLES", 2),
 )
 """Slices of one or two keys, so that everything that can be cut into slices is."""
+
+
+def revisions_of(past: Past) -> list[int]:
+    if isinstance(past, int):
+        return [past]
+    return [int.from_bytes(past[at : at + WIDTH], "big") for at in range(0, len(past), WIDTH)]
 
 
 def outcome(call: Callable[[], object]) -> object:

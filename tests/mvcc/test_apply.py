@@ -213,7 +213,7 @@ def test_deleting_many_keys_leaves_room_for_later_puts_and_is_stored_at_once() -
     work = store.delete_range(DeleteRangeRequest(key=b"00500", range_end=b"05500", prev_kv=True))
     assert not isinstance(work, Answer)
     assert member.told[-1] == (6002, [])
-    assert store.settled_revision == 6001
+    assert [each.main for each in store._deletions.pending] == [6002]
     assert len(member.backend.scan(b"key", bucket_key(revision_of(6002)))) == 5000
     assert store.events(6002).read(store.revision, 10) == []
     store.put_simple(b"01000", b"again")  # of the middle of what was deleted
@@ -224,7 +224,7 @@ def test_deleting_many_keys_leaves_room_for_later_puts_and_is_stored_at_once() -
     response = DeleteRangeResponse.FromString(b"".join(answer.body))
     assert (answer.revision, response.deleted, len(response.prev_kvs)) == (6002, 5000, 5000)
     member.background.run()
-    assert store.settled_revision == store.revision
+    assert not store._deletions.pending
     assert len(member.book.keys) == 499  # 500 odd ones outside, less 00001
     events = store.events(6002).read(store.revision, 10_000)
     assert [change.key for change in events[:5000]] == [b"%05d" % number for number in range(500, 5500)]

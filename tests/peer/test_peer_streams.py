@@ -289,7 +289,6 @@ def test_another_cluster_and_a_peer_that_does_not_know_us_are_not_active(net: Ne
         await asyncio.sleep(1)
         assert one.transport.active_since(2) is None
         assert one.transport.active_since(3) is None
-        assert one.transport.active_peers() == 0
         assert one.raft.told_removed == 0
         assert {id for id, _ in unknowing.raft.strangers} == {1}
         assert other.raft.strangers == []

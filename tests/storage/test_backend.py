@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from bolt_disk import Image, RecordingFiles, place
+from direct_storage import close_now
 
 from pyetcd.storage.backend import SLICE_SECONDS, Backend, BackendFailed, CommitTimes
 from pyetcd.storage.files import OsFiles
@@ -122,7 +123,7 @@ def test_reads_see_every_write_whatever_is_committed_meanwhile(
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None)
         for bucket, values in model.items():
             assert backend.scan(bucket, b"") == sorted(values.items())
-        backend.close_now()
+        close_now(backend)
 
     run(work)
 
@@ -314,7 +315,7 @@ def test_a_failed_commit_is_final_reported_and_harms_no_read(tmp_path: Path) -> 
         await backend.close()
         again = Backend.open(OsFiles(), str(tmp_path / "db"), None)
         assert again.scan(KEY, b"") == [(rev(2), b"safe")]
-        again.close_now()
+        close_now(again)
 
     run(work)
 
@@ -331,7 +332,7 @@ def test_a_crash_at_any_moment_finds_index_and_data_of_one_transaction(tmp_path:
         backend.append(rev(index + 1), b"%d" % index)
         if index % 9 == 0:
             backend.commit_now()
-    backend.close_now()
+    close_now(backend)
     image = Image({})
     seen = set()
     for operation in files.operations:
@@ -342,7 +343,7 @@ def test_a_crash_at_any_moment_finds_index_and_data_of_one_transaction(tmp_path:
         index = int(found.get(b"meta", b"consistent_index") or b"0")
         assert len(found.scan(KEY, b"")) == index
         seen.add(index)
-        found.close_now()
+        close_now(found)
     assert seen == {0, 9, 18, 27, 36, 45, 54, 59}
 
 
@@ -413,7 +414,7 @@ def test_keys_beyond_the_limits_of_the_format_are_refused(key: bytes, tmp_path: 
     with pytest.raises(ValueError, match="32768"):
         backend.put(b"authUsers", key, b"")
     backend.put(b"authUsers", b"k" * 32768, b"")
-    backend.close_now()
+    close_now(backend)
 
 
 def test_empty_buckets_are_made_and_stay(tmp_path: Path) -> None:
@@ -421,7 +422,7 @@ def test_empty_buckets_are_made_and_stay(tmp_path: Path) -> None:
     for name in (b"alarm", b"auth"):
         backend.create_bucket(name)
         backend.create_bucket(name)
-    backend.close_now()
+    close_now(backend)
     backend = Backend.open(OsFiles(), str(tmp_path / "db"), None)
     backend.create_bucket(b"auth")
     pin = backend.pin()
@@ -430,7 +431,7 @@ def test_empty_buckets_are_made_and_stay(tmp_path: Path) -> None:
     pin.close()
     backend.commit_now()
     assert backend.commits == 0, "nothing was to be done"
-    backend.close_now()
+    close_now(backend)
 
 
 def test_the_write_that_ends_a_turn_is_committed_at_close(tmp_path: Path) -> None:
@@ -442,7 +443,7 @@ def test_the_write_that_ends_a_turn_is_committed_at_close(tmp_path: Path) -> Non
     run(work)
     backend = Backend.open(OsFiles(), str(tmp_path / "db"), None)
     assert backend.get(KEY, rev(2)) == b"v"
-    backend.close_now()
+    close_now(backend)
 
 
 def test_the_former_names_of_pause_and_resume_work_and_warn(tmp_path: Path) -> None:
@@ -453,7 +454,7 @@ def test_the_former_names_of_pause_and_resume_work_and_warn(tmp_path: Path) -> N
     with pytest.warns(DeprecationWarning, match="resume_commits"):
         backend.release()
     assert not backend.is_held
-    backend.close_now()
+    close_now(backend)
 
 
 def test_a_commit_of_many_short_portions_lets_the_loop_turn(tmp_path: Path) -> None:

@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from wal_disk import DirectAppender, HeldAppender, MemoryFiles
+from direct_storage import DirectAppender
+from wal_disk import HeldAppender, MemoryFiles
 
 from pyetcd.proto import raft_pb2, wal_pb2
 from pyetcd.storage import wal as walroom

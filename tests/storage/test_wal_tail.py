@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 import pytest
-from wal_disk import SECTOR, DirectAppender, MemoryFiles
+from direct_storage import DirectAppender
+from wal_disk import SECTOR, MemoryFiles
 
 from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt, read_only
 from pyetcd.storage.wal.tail import _lengths_agree

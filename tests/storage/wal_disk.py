@@ -1,4 +1,4 @@
-"""Fakes for the log tests: an immediate appender, a manual one, and an in-memory disk that loses power."""
+"""Fakes for the log tests: a manual appender, and an in-memory disk that loses power."""
 
 from __future__ import annotations
 
@@ -9,24 +9,6 @@ from dataclasses import dataclass, field
 from pyetcd.storage.files import Files
 
 SECTOR = 512
-
-
-class DirectAppender:
-    """Writes and syncs at once."""
-
-    def __init__(self, files: Files) -> None:
-        self._files = files
-        self._sequence = 0
-
-    def append(self, fd: int, offset: int, data: bytes | Sequence[bytes], sync: bool = True) -> int:
-        self._files.pwrite(fd, data if isinstance(data, bytes) else b"".join(data), offset)
-        if sync:
-            self._files.fdatasync(fd)
-        self._sequence += 1
-        return self._sequence
-
-    def completed(self) -> int:
-        return self._sequence
 
 
 class HeldAppender:

@@ -66,11 +66,6 @@ class DataDir(NamedTuple):
     def forgotten(self) -> str:
         return f"{self.path}/member/forgotten"
 
-    @property
-    def receipts(self) -> str:
-        """A file that earlier versions wrote. Nothing reads it."""
-        return f"{self.path}/member/receipts"
-
     def received_database(self, index: int) -> str:
         """The database that came with a snapshot of `index`."""
         return f"{self.snap}/{index:016x}.snap.db"

@@ -130,7 +130,6 @@ class Consensus:
         self._ended = False
         self.begun_anew_at = 0  # index of the last leader's snapshot that is marked in the log
         self.applied_index = node.applied_index
-        self.applied_term = 0
 
     @property
     def waiting_bytes(self) -> int:
@@ -392,7 +391,7 @@ class Consensus:
             if isinstance(item, Entry) and item.type and not self._is_known_committed(item.index):
                 break
             committed.popleft()
-            self.applied_index, self.applied_term = item.index, item.term
+            self.applied_index = item.index
             if isinstance(item, Snapshot):
                 self._busy = True
                 self._snapshots.install(item)

@@ -24,13 +24,6 @@ def push(history: dict[bytes, Past], key: bytes, revision: int) -> None:
         past += revision.to_bytes(WIDTH, "big")
 
 
-def revisions_of(past: Past) -> list[int]:
-    """Return all revisions in ascending order."""
-    if isinstance(past, int):
-        return [past]
-    return [int.from_bytes(past[at : at + WIDTH], "big") for at in range(0, len(past), WIDTH)]
-
-
 def place_of(past: bytearray, bound: int) -> int:
     """Return the offset of the latest revision up to `bound`, or a negative number if there is none."""
     if bound < 0:  # a client may ask for any revision

@@ -127,15 +127,6 @@ class Store:
         """The history is whole from this revision on. It follows `compact_revision` (see `compaction`)."""
         return self._reader.kept_revision
 
-    @property
-    def settled_revision(self) -> int:
-        """The last revision before the oldest unsettled deletion, or the current revision.
-
-        The keys of an unsettled deletion are still attached to leases, and its events cannot be read yet.
-        """
-        pending = self._deletions.pending
-        return pending[0].main - 1 if pending else self._writer.revision
-
     def settle(self) -> Job[None]:
         """Settle all large deletions. Until then, their keys stay attached to leases."""
         while self._deletions.pending:

@@ -127,9 +127,6 @@ class Transport:
         peer = self._peers.get(id)
         return None if peer is None else peer.link.status.since
 
-    def active_peers(self) -> int:
-        return sum(peer.link.status.active for peer in self._peers.values())
-
     def send(self, messages: Sequence[Message]) -> None:
         """Queue messages; they go out with `flush`."""
         for message in messages:

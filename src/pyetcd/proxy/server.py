@@ -17,7 +17,7 @@ from pyetcd._native import ClientTls, Limits, Server, Wake
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.grpc_metrics import CALLER_HEADER, GrpcMetrics
 from pyetcd.api.http_metrics import Scrapes
-from pyetcd.api.metrics_port import CONNECTIONS_MAX, handle_events, metrics_server
+from pyetcd.api.metrics_port import handle_events, metrics_server
 from pyetcd.listen import Entrance
 from pyetcd.metrics import Registry
 from pyetcd.proto.errors import EtcdError
@@ -45,7 +45,6 @@ from pyetcd.proxy.watch_news import News
 RECEIVED_BYTES_MAX: Final = 4 << 20  # grpc-go's default limit for a client's message
 STREAM_BACKLOG_BYTES: Final = 1 << 20
 RETRY_SECONDS: Final = 1.0
-METRICS_CONNECTIONS_MAX: Final = CONNECTIONS_MAX
 MAX_INT32: Final = (1 << 31) - 1
 
 _log = logs.get("grpcproxy")

@@ -509,12 +509,6 @@ class Backend:
         self._durable = generation
         self._wake(None)
 
-    def close_now(self) -> None:
-        """`commit_now` and close the file."""
-        if self.failure is None:
-            self.commit_now()
-        self._database.close()
-
     def fail(self, error: BaseException) -> None:
         """Mark the backend as failed, so that it accepts no further commits."""
         self.failure = error

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from direct_storage import close_now
 from go_programs import go_program
 from utl_runner import Made, Utl, content
 
@@ -251,7 +252,7 @@ def test_a_member_opens_what_surgery_has_left_beside_stale_checksums(
     sums = tmp_path / "data/member/snap/db.sum"
     backend = Backend.open(OsFiles(), str(database), None)
     backend.put(b"meta", b"mark", b"1")
-    backend.close_now()  # leaves a seal, and the checksums that it is tied to
+    close_now(backend)  # leaves a seal, and the checksums that it is tied to
     assert sums.exists()
     told = utl("bbolt", "pages", str(database)).out.splitlines()
     leaf = next(line.split()[0] for line in told if " leaf " in line and int(line.split()[2]) > 2)

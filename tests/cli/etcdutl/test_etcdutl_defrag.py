@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from crash_files import Killed, StepFiles, steps_of
+from direct_storage import close_now
 from utl_runner import Utl, content, make_database
 
 from pyetcd.storage.backend import Backend
@@ -27,7 +28,7 @@ def database(tmp_path: Path) -> Path:
         backend.delete(KEY, key)
     backend.commit_now()
     backend.put(META, b"term", bytes(8))
-    backend.close_now()
+    close_now(backend)
     return path
 
 
@@ -56,7 +57,7 @@ def test_buckets_stay_even_the_empty_ones(utl: Utl, database: Path) -> None:
     assert b"empty" not in content(database), "nothing was put there"
     backend = Backend.open(OsFiles(), str(database), None)
     backend.create_bucket(b"empty")
-    backend.close_now()
+    close_now(backend)
     assert utl("defrag", "--data-dir", "data").code == 0
     assert content(database)[b"empty"] == {}
 
@@ -65,7 +66,7 @@ def test_the_old_checksums_accuse_nobody_and_new_ones_follow(database: Path) -> 
     defragment_at(database, OsFiles())
     backend = Backend.open(OsFiles(), str(database), None)
     backend.put(META, b"term", bytes(7) + b"\1")
-    backend.close_now()
+    close_now(backend)
     assert content(database)[META][b"term"] == bytes(7) + b"\1"
 
 

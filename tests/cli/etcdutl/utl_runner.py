@@ -13,6 +13,7 @@ from importlib.resources import files
 from pathlib import Path
 
 import pytest
+from direct_storage import close_now
 from servers import READY, free_port
 
 from pyetcd.cli.etcdutl import main
@@ -132,7 +133,7 @@ def make_database(path: Path, rows: dict[bytes, dict[bytes, bytes]]) -> str:
     for bucket, items in rows.items():
         for key, value in items.items():
             backend.put(bucket, key, value)
-    backend.close_now()
+    close_now(backend)
     return str(path)
 
 

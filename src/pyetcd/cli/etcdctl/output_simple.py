@@ -19,7 +19,6 @@ PERMISSION = "authpb.Permission.Type"
 READS = ("READ", "READWRITE")
 WRITES = ("WRITE", "READWRITE")
 ROOT = "root"
-UINT64 = 0xFFFFFFFFFFFFFFFF
 
 
 def hex_bytes(data: bytes) -> bytes:
