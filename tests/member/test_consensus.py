@@ -253,7 +253,7 @@ def test_a_snapshot_marker_is_told_of_when_it_is_durable_and_after_a_failure_nev
     member = Member(tmp_path)
     member.lead()
     member.until(lambda: member.consensus.applied_index == member.consensus.node.last_index)
-    index, term, told = member.consensus.applied_index, member.consensus.node.status().term, []
+    index, term, told = member.consensus.applied_index, member.consensus.node.term, []
     done = member.wal.completed()
     with member.appender.saying(lambda: done):
         member.consensus.save_snapshot(index, term, b"\x08\x01", lambda: told.append("first"))
