@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from importlib import import_module
-from importlib.abc import Loader
 from importlib.machinery import ModuleSpec
 from operator import attrgetter
 from types import ModuleType
@@ -62,14 +61,30 @@ def moved_attribute(owner: object, name: str, moved: Mapping[str, str]) -> objec
     return attrgetter(moved[name])(owner)
 
 
-class _AliasLoader(Loader):
+def renamed(module: Mapping[str, object], **now: str) -> Callable[[str], object]:
+    """Return the `__getattr__` of a module, given its globals and the present name for each former one."""
+
+    def find(name: str) -> object:
+        if name not in now:
+            raise AttributeError(f"module {module['__name__']!r} has no attribute {name!r}")
+        warnings.warn(f"{name} is now {now[name]}", DeprecationWarning, stacklevel=2)
+        return module[now[name]]
+
+    return find
+
+
+class _AliasLoader:  # importing its base class, `importlib.abc.Loader`, would delay every etcdctl command
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
     def exec_module(self, module: ModuleType) -> None:
-        successor, renamed = MODULES[module.__name__]
+        successor, changed = MODULES[module.__name__]
         warnings.warn(f"{module.__name__} is now {successor}", DeprecationWarning, stacklevel=2)
         names = vars(import_module(successor))
-        vars(module).update({name: value for name, value in names.items() if not name.startswith("__")})
-        vars(module).update({former: names[name] for former, name in renamed.items()})
+        kept = [name for name in names if not name.startswith("__") or name == "__getattr__"]
+        vars(module).update({name: names[name] for name in kept})
+        vars(module).update({former: names[name] for former, name in changed.items()})
 
 
 def find_spec(name: str) -> ModuleSpec | None:
-    return ModuleSpec(name, _AliasLoader()) if name in MODULES else None
+    return ModuleSpec(name, _AliasLoader()) if name in MODULES else None  # type: ignore[arg-type]

@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.fields import table_of
-from pyetcd.api.gateway.json_tokens import Refused
+from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
 from pyetcd.api.gateway.paths import PATHS, rpcs
 from pyetcd.api.gateway.status import http_status, status_json
@@ -58,7 +58,7 @@ def longest_slice(job: Generator[None, None, Result]) -> tuple[Result | None, fl
             next(job)
         except StopIteration as stop:
             result, ended = stop.value, True
-        except (BadJson, Refused):
+        except (BadJson, UnfitValue):
             ended = True
         longest = max(longest, time.thread_time() - begun)
     return result, longest
@@ -178,7 +178,7 @@ def test_numbers_names_and_alphabets_are_taken_in_any_form() -> None:
     ],
 )
 def test_what_does_not_fit_is_refused_in_protojsons_words(text: str, reason: str) -> None:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(UnfitValue) as refused:
         read(RangeRequest, text)
     assert str(refused.value) == reason
 

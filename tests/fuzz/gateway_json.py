@@ -16,7 +16,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.json_tokens import Refused
+from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
 from pyetcd.api.gateway.paths import Rpc, rpcs
 from pyetcd.proto import rpc_pb2
@@ -71,7 +71,7 @@ def _check(rpc: Rpc, text: bytes) -> None:
     assert _is_json(text[:end]) is not False, "invalid JSON is accepted"
     try:
         payload = _finished(decode.message(rpc.request, text[:end].strip(_SPACE)))
-    except Refused:
+    except UnfitValue:
         return
     method = rpc_pb2.DESCRIPTOR.pool.FindMethodByName(rpc.name[1:].replace("/", "."))
     try:

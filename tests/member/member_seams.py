@@ -34,7 +34,7 @@ from pyetcd.metrics import Registry
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer.calls import CallFailed
 from pyetcd.peer.endpoints import Endpoints
-from pyetcd.peer.seams import Database, Refused
+from pyetcd.peer.seams import Database, PeerRefusal
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
@@ -173,7 +173,7 @@ class Network:
         self.on_sent: Callable[[Message], object] = lambda message: None  # also sees dropped messages
         self.pause_seconds = 0.0  # before each chunk of a snapshot
         self.on_chunk: Callable[[int, bytes], bytes] = lambda offset, chunk: chunk
-        self.refused: list[Refused] = []
+        self.refused: list[PeerRefusal] = []
         self.snapshots = 0  # how many have arrived
         self.tasks: set[asyncio.Task[None]] = set()
 
@@ -197,7 +197,7 @@ class Network:
         member = self._receiver(message)
         if member is None:
             return
-        with suppress(Refused, InvalidMessage, ProposalDropped):
+        with suppress(PeerRefusal, InvalidMessage, ProposalDropped):
             member.peers.process(message)
             member.turn.run()
 
@@ -211,7 +211,7 @@ class Network:
         arrived = False
         try:
             arrived = await self._over(message, database)
-        except Refused as error:
+        except PeerRefusal as error:
             self.refused.append(error)
         finally:
             database.close()

@@ -18,7 +18,7 @@ from pyetcd.member import retention, snapshot_out
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.snapshot_in import Incoming
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.storage import schema
 from pyetcd.storage.bolt.meta import NO_FREELIST, SIZE, Meta, encode
@@ -141,7 +141,7 @@ def test_a_file_is_not_closed_under_a_write_whose_sender_has_gone(tmp_path: Path
             assert left.read_bytes() == BEGINNING
             kinds = [what.split()[0] for what in files.done]
             assert kinds.index("close") > kinds.index("write")
-            with pytest.raises(Refused):
+            with pytest.raises(PeerRefusal):
                 await again.finish()
             again.abort()
         assert not list((tmp_path / "member" / "snap").iterdir())

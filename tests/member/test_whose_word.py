@@ -21,7 +21,7 @@ from pyetcd.cluster.urls import Url
 from pyetcd.member.amnesia import Amnesia
 from pyetcd.member.peers import INTRODUCTION_SECONDS, Peers
 from pyetcd.peer.calls import Calls
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.peer.wire import Unreachable
 from pyetcd.raft import Entry, InvalidMessage, InvariantBroken, Message, MessageType
 from pyetcd.raft.codec import decode_message, encode_message
@@ -142,7 +142,7 @@ class World:
     def hears(self, sender: int) -> bool:
         """Whether raft hears a message of this sender's."""
         before = len(self.node.stepped)
-        with suppress(Refused):
+        with suppress(PeerRefusal):
             self.peers.process(Message(M.MsgHeartbeat, to=LOCAL, from_=sender, term=1))
         return len(self.node.stepped) > before
 
@@ -169,7 +169,7 @@ def test_only_who_was_removed_is_told_what_a_member_ends_at() -> None:
     """A stranger may be a member whose coming has not been heard of here, even the leader."""
     world = World()
     for sender, status in ((GONE, 403), (NEW, 503), (0, 503)):
-        with pytest.raises(Refused) as refusal:
+        with pytest.raises(PeerRefusal) as refusal:
             world.peers.process(Message(M.MsgApp, to=LOCAL, from_=sender, term=1))
         assert refusal.value.status == status
 
@@ -177,7 +177,7 @@ def test_only_who_was_removed_is_told_what_a_member_ends_at() -> None:
 def test_what_is_addressed_to_another_one_is_refused() -> None:
     world = World()
     for to in (OTHER, NEW, 0):
-        with pytest.raises(Refused, match="mismatch member"):
+        with pytest.raises(PeerRefusal, match="mismatch member"):
             world.peers.process(Message(M.MsgHeartbeat, to=to, from_=OTHER, term=1))
     assert world.node.stepped == []
 
@@ -185,9 +185,9 @@ def test_what_is_addressed_to_another_one_is_refused() -> None:
 def test_a_removed_member_is_told_so_whatever_it_sends() -> None:
     world = World()
     for type in (M.MsgProp, M.MsgVote, M.MsgApp, M.MsgSnap):
-        with pytest.raises(Refused, match="removed member"):
+        with pytest.raises(PeerRefusal, match="removed member"):
             world.peers.process(Message(type, to=OTHER, from_=GONE, term=1))
-    with pytest.raises(Refused, match="removed member"):
+    with pytest.raises(PeerRefusal, match="removed member"):
         world.peers.receive_snapshot(Message(M.MsgSnap, to=LOCAL, from_=GONE, term=1))
     assert world.peers.is_removed(GONE)
     assert not world.peers.is_removed(NEW)

@@ -13,7 +13,7 @@ from virtual_time import run
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE, HttpRequest, Meta
 from pyetcd.peer.port import Handler, PeerPort
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.peer.wire import STREAMED_PATHS
 from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
@@ -194,7 +194,7 @@ def test_who_relays_a_proposal_of_a_removed_member_gets_no_403(net: Net) -> None
     ("error", "status", "text"),
     [
         (
-            Refused(403, 'cannot process message from "removed" member'),
+            PeerRefusal(403, 'cannot process message from "removed" member'),
             403,
             b'{"message":"cannot process message from \\"removed\\" member"}',
         ),
@@ -313,7 +313,7 @@ async def _broken(request: HttpRequest, meta: Meta) -> tuple[int, Sequence[tuple
 
 
 async def _refusing(request: HttpRequest, meta: Meta) -> tuple[int, Sequence[tuple[str, str]], bytes]:
-    raise Refused(412, "not now")
+    raise PeerRefusal(412, "not now")
 
 
 async def _promoting(request: HttpRequest, meta: Meta) -> tuple[int, Sequence[tuple[str, str]], bytes]:

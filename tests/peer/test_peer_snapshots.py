@@ -15,7 +15,7 @@ from pyetcd.member.peer_metrics import PeerMetrics
 from pyetcd.metrics import Registry
 from pyetcd.peer import snapshot_in, snapshot_out
 from pyetcd.peer.frames import encode_framed
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 
 SIZE = 5_000_003
@@ -214,13 +214,13 @@ def test_however_a_snapshot_fails_raft_is_told_and_nothing_is_left(net: Net, fau
         one, two = await pair()
         database = Data(SIZE, short=fault == "short")
         if fault == "refused":
-            two.raft.refuses_snapshot = Refused(503, "no snapshot now")
+            two.raft.refuses_snapshot = PeerRefusal(503, "no snapshot now")
         if fault == "process":
             two.raft.raises = RuntimeError("cannot")
         sink = Sink()
         two.raft.make_sink = lambda: sink
         sink.fail = {
-            "no room": Refused(507, "snapshot too large"),
+            "no room": PeerRefusal(507, "snapshot too large"),
             "full disk": OSError(28, "No space left on device"),
             "bug": KeyError("bug"),
         }.get(fault)
@@ -441,7 +441,7 @@ def test_a_silent_sender_is_given_up(net: Net) -> None:
 def test_a_refusal_of_the_member_is_told_as_etcd_tells_it(net: Net) -> None:
     async def work() -> None:
         one, two = await pair()
-        two.raft.raises = Refused(403, "cannot process message to mismatch member")
+        two.raft.raises = PeerRefusal(403, "cannot process message to mismatch member")
         post = Post(two, one)
         await post.send(framed(snapshot()))
         await post.end()

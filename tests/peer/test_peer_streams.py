@@ -15,7 +15,7 @@ from pyetcd._native import CANCEL
 from pyetcd.cluster.urls import parse_url
 from pyetcd.peer import stream_out
 from pyetcd.peer.frames import LINK_HEARTBEAT, MessageEncoder, encode_framed
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import Entry, Message, MessageType, ProposalDropped
 
 PIPELINE = ("10.0.0.2:2380", "POST", "/raft")
@@ -236,7 +236,7 @@ def test_a_message_under_anothers_name_is_dropped_unless_it_was_forwarded(net: N
     scene(work())
 
 
-@pytest.mark.parametrize("error", [Refused(403, "no"), ProposalDropped(), RuntimeError("a bug")])
+@pytest.mark.parametrize("error", [PeerRefusal(403, "no"), ProposalDropped(), RuntimeError("a bug")])
 def test_what_the_member_raises_costs_one_message(net: Net, error: Exception) -> None:
     async def work() -> None:
         one, two = await pair()
@@ -434,7 +434,7 @@ def test_the_bounds_are_those_of_the_docstring() -> None:
 def test_only_a_removal_is_taken_for_one(net: Net, text: str, removed: int) -> None:
     async def work() -> None:
         one, two = Member(1), Member(2)
-        two.raft.raises = Refused(403, text)
+        two.raft.raises = PeerRefusal(403, text)
         one.knows(two)
         one.transport.send([heartbeat()])
         await asyncio.sleep(0.05)
@@ -447,7 +447,7 @@ def test_only_a_removal_is_taken_for_one(net: Net, text: str, removed: int) -> N
 def test_who_relays_a_proposal_of_a_removed_member_is_not_removed(net: Net) -> None:
     async def work() -> None:
         one, two = Member(1), Member(2)
-        two.raft.raises = Refused(403, "cannot process message from removed member")
+        two.raft.raises = PeerRefusal(403, "cannot process message from removed member")
         one.knows(two)
         two.transport.add_peer(1, [parse_url("http://nowhere:1")])
         one.transport.send([Message(MessageType.MsgProp, to=2, from_=7, entries=[Entry(0, 0, 0, b"put")])])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Mapping
 from typing import Final
 
@@ -13,6 +12,7 @@ from pyetcd.api.gateway.handshake import header
 from pyetcd.api.http_reply import NOT_FOUND, Reply
 from pyetcd.api.routes import PATHS, TABLE, Port
 from pyetcd.api.routes import Need as Need
+from pyetcd.former_names import renamed
 from pyetcd.member.identity import Identity
 from pyetcd.peer.calls import CLUSTER_ID
 from pyetcd.proto import errors
@@ -129,8 +129,4 @@ class PermissionInterceptor:
         return checked
 
 
-def __getattr__(name: str) -> object:
-    if name != "Doors":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    warnings.warn("Doors is now PermissionInterceptor", DeprecationWarning, stacklevel=2)
-    return PermissionInterceptor
+__getattr__ = renamed(globals(), Doors="PermissionInterceptor")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Protocol
 
+from pyetcd.former_names import renamed
 from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.errors import INVALID_ARGUMENT, EtcdError
 from pyetcd.storage.schema import AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES, AUTH_USERS, uint64
@@ -12,7 +13,7 @@ from pyetcd.storage.schema import AUTH, AUTH_ENABLED, AUTH_REVISION, AUTH_ROLES,
 NAME_BYTES_MAX: Final = 32 << 10  # the longest database key; a longer name crashes etcd
 
 
-class Backend(Protocol):
+class AuthBackend(Protocol):
     """The database operations that this room needs."""
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None: ...
@@ -26,7 +27,7 @@ class Backend(Protocol):
 class Accounts:
     """Reads and writes users and roles. `AuthStore` enforces the rules."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: AuthBackend) -> None:
         self._backend = backend
 
     @property
@@ -80,3 +81,6 @@ def check_name(name: str) -> bytes:
     if len(encoded) > NAME_BYTES_MAX:
         raise EtcdError(INVALID_ARGUMENT, "etcdserver: name is too long")
     return encoded
+
+
+__getattr__ = renamed(globals(), Backend="AuthBackend")

@@ -19,7 +19,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.auth.access import ROOT, Access
-from pyetcd.auth.accounts import Accounts, Backend, check_name
+from pyetcd.auth.accounts import Accounts, AuthBackend, check_name
 from pyetcd.auth.caller import Caller
 from pyetcd.auth.intervals import OPEN_END, Intervals, is_range
 from pyetcd.auth.passwords import hashed_alike
@@ -59,7 +59,7 @@ _log = logs.get("auth")
 class AuthStore:
     """The auth state. `enabled` and `revision` are plain attributes, because hot paths read them."""
 
-    def __init__(self, backend: Backend, tokens: Tokens) -> None:
+    def __init__(self, backend: AuthBackend, tokens: Tokens) -> None:
         self.enabled = False
         self.revision = 0
         self.tokens = tokens

@@ -50,7 +50,7 @@ DeleteKeys: TypeAlias = Callable[[Collection[bytes]], object]
 """Deletes keys under one revision (`Store.delete_keys`). For a KeyList, it returns a job that does so."""
 
 
-class Backend(Protocol):
+class LeaseBackend(Protocol):
     """The part of `storage.backend.Backend` that is used here."""
 
     def scan(
@@ -86,7 +86,7 @@ class Lessor:
 
     def __init__(
         self,
-        backend: Backend,
+        backend: LeaseBackend,
         clock: Callable[[], float],
         delete_keys: DeleteKeys,
         *,
@@ -120,7 +120,7 @@ class Lessor:
         self._waiting: dict[int, list[Callable[[], object]]] = {}
 
     def read(
-        self, backend: Backend, lease_of: Shards[bytes, int], keys: KeyList
+        self, backend: LeaseBackend, lease_of: Shards[bytes, int], keys: KeyList
     ) -> Generator[None, None, Held]:
         """Read the leases of a database in slices, for `replace`. Raises BadLease.
 
@@ -502,3 +502,6 @@ class Lessor:
         self._checkpoint_times.discard(lease.checkpoint_tick, lease.id)
         lease.checkpoint_tick = self._checkpoint_times.add(when, lease.id)
         self.on_checkpoint(lease.checkpoint_tick * TICK_SECONDS)
+
+
+Backend = LeaseBackend  # its former name

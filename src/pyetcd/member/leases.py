@@ -37,7 +37,7 @@ Run = Callable[[], object]
 Fail = Callable[[Exception], object]
 
 
-class Backend(Protocol):
+class CommittingBackend(Protocol):
     @property
     def commits(self) -> int: ...
 
@@ -102,7 +102,7 @@ class Leases:
         self,
         config: ServerConfig,
         lessor: Lessor,
-        backend: Backend,
+        backend: CommittingBackend,
         log: Log,
         loop: Loop,
         *,
@@ -215,3 +215,6 @@ def _tell(told: Told, answer: Answer | None, error: Exception | None) -> None:
 def min_ttl_seconds(config: ServerConfig) -> int:
     """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
     return -(-(3 * config.election_ticks // 2) * config.heartbeat_interval_ms // 1000)
+
+
+Backend = CommittingBackend  # its former name

@@ -36,7 +36,7 @@ from pyetcd.member.snapshot_in import Incoming
 from pyetcd.member.snapshot_out import SnapshotSender
 from pyetcd.member.thinning import Thinning
 from pyetcd.peer.calls import CallFailed, Calls
-from pyetcd.peer.seams import Refused, SnapshotSink
+from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
@@ -185,7 +185,7 @@ class Peers:
     # `peer.seams.Raft`
 
     def process(self, message: Message) -> None:
-        """Pass a message to raft. Raises Refused, InvalidMessage or ProposalDropped without any effect."""
+        """Pass a message to raft. PeerRefusal, InvalidMessage and ProposalDropped mean it had no effect."""
         self._check(message)
         if self._amnesia.is_in_doubt and self._amnesia.holds_back(message):
             return
@@ -240,7 +240,7 @@ class Peers:
     def receive_snapshot(self, message: Message) -> SnapshotSink:
         self._check(message)
         if self._amnesia.is_unknown:
-            raise Refused(NOT_YET, "cannot take a snapshot yet")
+            raise PeerRefusal(NOT_YET, "cannot take a snapshot yet")
         return self._incoming.receive(message)
 
     def member_removed(self) -> None:
@@ -250,13 +250,13 @@ class Peers:
         cluster, sender = self._cluster, message.from_
         if sender in cluster.removed:
             self._warn_rejected("from removed member", "removed-member-id", sender)
-            raise Refused(FORBIDDEN, "cannot process message from removed member")
+            raise PeerRefusal(FORBIDDEN, "cannot process message from removed member")
         if message.to != cluster.local_id:
             self._warn_rejected("to mismatch member", "mismatch-member-id", message.to)
-            raise Refused(FORBIDDEN, "cannot process message to mismatch member")
+            raise PeerRefusal(FORBIDDEN, "cannot process message to mismatch member")
         if sender not in self._connected and not self.hears(sender):
             self._warn_rejected("from unknown member", "unknown-member-id", sender)
-            raise Refused(NOT_YET, "cannot process message from unknown member")
+            raise PeerRefusal(NOT_YET, "cannot process message from unknown member")
 
     def _may_lead(self, message: Message) -> bool:
         """Whether its sender can be the leader, as far as is known here."""

@@ -27,7 +27,7 @@ from pyetcd.member.old_members import settle_received
 from pyetcd.member.opening import check_contents
 from pyetcd.member.state import Database
 from pyetcd.mvcc.restore import restore
-from pyetcd.peer.seams import Refused, SnapshotSink
+from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.raft import Message, Snapshot
 from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage import snap
@@ -55,15 +55,15 @@ class Incoming:
         self.sync_seconds: list[float] = []
 
     def receive(self, message: Message) -> SnapshotSink:
-        """Return a sink for the database that follows this MsgSnap. Raises Refused."""
+        """Return a sink for the database that follows this MsgSnap. Raises PeerRefusal."""
         if message.snapshot is None or not message.snapshot.index:
-            raise Refused(BAD_REQUEST, "snapshot message without a snapshot")
+            raise PeerRefusal(BAD_REQUEST, "snapshot message without a snapshot")
         self._attempts += 1
         index, attempt = message.snapshot.index, self._attempts
         try:
             received = ReceivedDatabase(self._files, self._place.snap, index, attempt)
         except OSError as error:
-            raise Refused(FAILED, f"failed to save KV snapshot ({error})") from None
+            raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
         return _Sink(received, self._executor, self.save_seconds, self.sync_seconds)
 
 
@@ -113,7 +113,7 @@ class _Sink:
         try:
             await asyncio.shield(self._work)
         except (OSError, NotTheSnapshot) as error:
-            raise Refused(FAILED, f"failed to save KV snapshot ({error})") from None
+            raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
 
 
 class Installer:

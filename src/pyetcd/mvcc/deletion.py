@@ -24,7 +24,7 @@ from pyetcd.containers.key_list import Block, KeyList
 from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.record import tombstone_record
 from pyetcd.mvcc.revision import SHIFT, bucket_key
-from pyetcd.mvcc.seams import Backend, Background, LeaseBook
+from pyetcd.mvcc.seams import Background, LeaseBook, StoreBackend
 
 SLICE_KEYS = 256  # about 1 ms
 
@@ -91,7 +91,9 @@ class PendingDeletion:
 class Deletions:
     """All unsettled deletions, the oldest first."""
 
-    def __init__(self, index: KeyIndex, backend: Backend, leases: LeaseBook, background: Background) -> None:
+    def __init__(
+        self, index: KeyIndex, backend: StoreBackend, leases: LeaseBook, background: Background
+    ) -> None:
         self._background = background
         self._index = index
         self._backend = backend

@@ -11,7 +11,7 @@ from pyetcd.mvcc.change import UNKNOWN, Change
 from pyetcd.mvcc.deletion import Deletions
 from pyetcd.mvcc.record import deleted_kv, key_of
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bucket_key, main_of, parse_bucket_key, revision_of
-from pyetcd.mvcc.seams import Backend
+from pyetcd.mvcc.seams import StoreBackend
 from pyetcd.storage import schema
 
 
@@ -20,7 +20,7 @@ class EventReader:
 
     __slots__ = ("_backend", "_deletions", "_next", "next_revision")
 
-    def __init__(self, backend: Backend, deletions: Deletions, start_revision: int) -> None:
+    def __init__(self, backend: StoreBackend, deletions: Deletions, start_revision: int) -> None:
         self._backend = backend
         self._deletions = deletions
         self._next = revision_of(start_revision)

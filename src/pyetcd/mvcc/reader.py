@@ -18,7 +18,7 @@ from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.pins import Pins
 from pyetcd.mvcc.record_cache import RecordCache
 from pyetcd.mvcc.revision import bucket_key, bucket_keys, main_of
-from pyetcd.mvcc.seams import Backend
+from pyetcd.mvcc.seams import StoreBackend
 from pyetcd.storage import schema
 
 SLICE_KEYS = 256  # keys whose records are read in one slice: about 1 ms
@@ -38,7 +38,7 @@ class Reader:
         self,
         index: KeyIndex,
         deletions: Deletions,
-        backend: Backend,
+        backend: StoreBackend,
         cache: RecordCache,
         compact_revision: int,
     ) -> None:

@@ -33,7 +33,7 @@ from pyetcd.mvcc.revision import (
     parse_bucket_keys,
     revision_of,
 )
-from pyetcd.mvcc.seams import Backend, Paging
+from pyetcd.mvcc.seams import Paging, StoreBackend
 from pyetcd.proto.splice import view
 from pyetcd.storage import schema
 
@@ -53,7 +53,7 @@ class Restored:
     leases: Shards[bytes, int]
 
 
-def restore(backend: Backend, paging: Paging | None = None) -> Job[Restored]:
+def restore(backend: StoreBackend, paging: Paging | None = None) -> Job[Restored]:
     """Read the whole `key` bucket. Pass the database's `paging` if the loop must not wait for the disk."""
     index = KeyIndex()
     leases: Shards[bytes, int] = Shards()
@@ -91,7 +91,7 @@ def _dead(index: KeyIndex) -> Iterator[list[bytes]]:
         yield [key for key in history if key not in live]
 
 
-def _revision_in(backend: Backend, key: bytes) -> int:
+def _revision_in(backend: StoreBackend, key: bytes) -> int:
     stored = backend.get(schema.META, key)
     return -1 if stored is None else main_of(parse_bucket_key(stored))
 

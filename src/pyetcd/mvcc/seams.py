@@ -18,7 +18,7 @@ class Paging(Protocol):
     def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool: ...
 
 
-class Backend(Protocol):
+class StoreBackend(Protocol):
     """The part of `storage.backend.Backend` that mvcc uses. Reads see what is buffered."""
 
     @property
@@ -78,3 +78,6 @@ class NoLeases:
 
 Background: TypeAlias = Callable[[Generator[None, None, None]], None]
 """Submits a job to the job runner (`member.jobs`), which runs one slice per turn until the job ends."""
+
+
+Backend = StoreBackend  # its former name

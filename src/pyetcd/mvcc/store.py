@@ -29,7 +29,7 @@ from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.record_cache import RecordCache
 from pyetcd.mvcc.restore import Restored
 from pyetcd.mvcc.revision import bound_of
-from pyetcd.mvcc.seams import Backend, Background, LeaseBook, Watchers
+from pyetcd.mvcc.seams import Background, LeaseBook, StoreBackend, Watchers
 from pyetcd.mvcc.stream import Stream, range_stream
 from pyetcd.mvcc.txn import Transactions
 from pyetcd.mvcc.writer import Writer
@@ -37,7 +37,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.proto.splice import view
-from pyetcd.storage.backend import Backend as DiskBackend
+from pyetcd.storage.backend import Backend
 
 NOTHING: Final[Sequence[bytes]] = ()  # an answer with nothing but its header
 
@@ -61,7 +61,7 @@ class Store:
 
     def __init__(
         self,
-        backend: Backend,
+        backend: StoreBackend,
         leases: LeaseBook,
         background: Background,
         restored: Restored | None = None,
@@ -71,7 +71,7 @@ class Store:
 
         `background` runs the jobs that settle deletions and free memory.
         """
-        self._backend: DiskBackend | Backend = backend
+        self._backend: Backend | StoreBackend = backend
         self._leases = leases
         self._background = background
         self._compaction = compaction

@@ -19,9 +19,9 @@ from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import deleted_kv, first_record, next_record, tombstone_record
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bucket_key
-from pyetcd.mvcc.seams import Backend, LeaseBook
+from pyetcd.mvcc.seams import LeaseBook, StoreBackend
 from pyetcd.proto.splice import AscendingVarint
-from pyetcd.storage.backend import Backend as DiskBackend
+from pyetcd.storage.backend import Backend
 
 AT_ONCE_KEYS = 384  # up to this many keys are deleted in one step of about 2 ms
 
@@ -34,7 +34,7 @@ class Writer:
         index: KeyIndex,
         reader: Reader,
         deletions: Deletions,
-        backend: Backend,
+        backend: StoreBackend,
         leases: LeaseBook,
         revision: int,
     ) -> None:
@@ -52,7 +52,7 @@ class Writer:
         self._reader = reader
         self._cache = reader.cache
         self._deletions = deletions
-        self._backend: DiskBackend | Backend = backend
+        self._backend: Backend | StoreBackend = backend
         self._leases = leases
 
     def go_on_from(self, before: Writer) -> None:

@@ -23,7 +23,7 @@ from pyetcd.peer.headers import hex_id
 from pyetcd.peer.kinds import StreamKind
 from pyetcd.peer.pipeline import Pipeline
 from pyetcd.peer.prober import Prober
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.peer.snapshot_out import SnapshotSender
 from pyetcd.peer.stream_in import IncomingStream
 from pyetcd.peer.stream_out import Outbox, OutgoingStream
@@ -92,7 +92,7 @@ class Peer:
             return
         try:
             link.raft.process(message)
-        except (Refused, InvalidMessage, ProposalDropped) as error:
+        except (PeerRefusal, InvalidMessage, ProposalDropped) as error:
             _log.warn("failed to process Raft message", {"error": error})
         except FAILURES as error:  # our own bug, which must not break the peer's stream
             link.wire.internal_errors += 1

@@ -16,7 +16,7 @@ from pyetcd import logs
 from pyetcd._native import CANCEL, FAILURES
 from pyetcd.listen import Entrance
 from pyetcd.peer import replies
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire
 
@@ -94,7 +94,7 @@ class PeerPort:
         server = self._wire.server
         try:
             status, headers, body = await handler(request, meta)
-        except Refused as error:
+        except PeerRefusal as error:
             replies.refused(server, call, error)
         except FAILURES as error:
             self._wire.internal_errors += 1

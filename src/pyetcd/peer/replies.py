@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from pyetcd.cluster import gojson
-from pyetcd.peer.seams import Refused
+from pyetcd.peer.seams import PeerRefusal
 
 if TYPE_CHECKING:
     from pyetcd._native import Server
@@ -33,10 +33,10 @@ def not_found(server: Server, call: int) -> None:
     error(server, call, 404, "404 page not found")
 
 
-def refused(server: Server, call: int, why: Refused, headers: Headers = ()) -> None:
+def refused(server: Server, call: int, why: PeerRefusal, headers: Headers = ()) -> None:
     """Respond with the member's refusal as JSON."""
     server.http_reply(call, why.status, (*headers, *JSON), refusal_body(why))
 
 
-def refusal_body(why: Refused) -> bytes:
+def refusal_body(why: PeerRefusal) -> bytes:
     return f'{{"message":{gojson.string(why.text)}}}'.encode()

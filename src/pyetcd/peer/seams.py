@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
+from pyetcd.former_names import renamed
 from pyetcd.raft import Message
 
 
-class Refused(Exception):
+class PeerRefusal(Exception):
     """Refuses a peer's request with this HTTP status and error text."""
 
     def __init__(self, status: int, text: str) -> None:
@@ -34,7 +35,7 @@ class Raft(Protocol):
     """The member's side of the transport."""
 
     def process(self, message: Message) -> None:
-        """Take one message. Raises Refused, InvalidMessage or ProposalDropped."""
+        """Take one message. Raises PeerRefusal, InvalidMessage or ProposalDropped."""
 
     def is_removed(self, id: int) -> bool:
         """Whether `id` has been permanently removed from the cluster."""
@@ -56,7 +57,7 @@ class Raft(Protocol):
         """Report whether a snapshot reached `id`."""
 
     def receive_snapshot(self, message: Message) -> SnapshotSink:
-        """Return a sink for the database, or raise Refused. `message` is processed after it is stored."""
+        """Return a sink for the database, or raise PeerRefusal. `message` is processed after it is stored."""
 
     def member_removed(self) -> None:
         """Report that a peer says we have been permanently removed."""
@@ -69,3 +70,6 @@ class Database(Protocol):
 
     async def read(self, offset: int, count: int) -> bytes: ...
     def close(self) -> None: ...
+
+
+__getattr__ = renamed(globals(), Refused="PeerRefusal")

@@ -20,7 +20,7 @@ from pyetcd.peer.kinds import StreamKind
 from pyetcd.peer.message_in import MessageReceiver
 from pyetcd.peer.peer import described, unfit
 from pyetcd.peer.prober import PROBING_PATH, probing_answer
-from pyetcd.peer.seams import Raft, Refused
+from pyetcd.peer.seams import PeerRefusal, Raft
 from pyetcd.peer.snapshot_in import SnapshotReceiver
 from pyetcd.peer.wire import RAFT_PATH, SNAPSHOT_PATH, PeerWire
 from pyetcd.raft import InvalidMessage, ProposalDropped
@@ -129,7 +129,7 @@ class Served:
             return
         try:
             self._raft.process(message)
-        except Refused as error:
+        except PeerRefusal as error:
             replies.refused(self._server, call, error, self._cluster)
         except FAILURES as error:
             foreseen = isinstance(error, InvalidMessage | ProposalDropped)

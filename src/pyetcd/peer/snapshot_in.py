@@ -25,7 +25,7 @@ from pyetcd.peer import replies
 from pyetcd.peer.counters import Counters, observe
 from pyetcd.peer.frames import LENGTH_BYTES, LIMIT_EXCEEDED, BadStream, read_message
 from pyetcd.peer.headers import Headers, hex_id
-from pyetcd.peer.seams import Raft, Refused, SnapshotSink
+from pyetcd.peer.seams import PeerRefusal, Raft, SnapshotSink
 from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import InvalidMessage, Message, MessageType
 
@@ -186,7 +186,7 @@ class _Reception:
         """Write the database to the sink. On failure, send the error response and return False."""
         try:
             sink = self._receiver.raft.receive_snapshot(message)
-        except Refused as error:
+        except PeerRefusal as error:
             self._refuse(error)
             return False
         saved = False
@@ -194,7 +194,7 @@ class _Reception:
             total = await self._drain_into(sink, rest)
             await sink.finish()
             saved = True
-        except Refused as error:
+        except PeerRefusal as error:
             self._refuse(error)
             return False
         except FAILURES as error:
@@ -272,7 +272,7 @@ class _Reception:
     def _process(self, message: Message) -> None:
         try:
             self._receiver.raft.process(message)
-        except Refused as error:
+        except PeerRefusal as error:
             self._reply(error)
             return
         except FAILURES as error:
@@ -286,12 +286,12 @@ class _Reception:
             self._receiver.wire.disown(self._call)
             self._receiver.wire.server.http_reply(self._call, 204, self._headers, b"")
 
-    def _refuse(self, why: Refused) -> None:
+    def _refuse(self, why: PeerRefusal) -> None:
         _log.warn("failed to save incoming database snapshot", {**self._fields, "error": why})
         self._counters.snapshot_receive_failures += 1
         self._reply(why)
 
-    def _reply(self, why: Refused) -> None:
+    def _reply(self, why: PeerRefusal) -> None:
         if not self._torn:
             self._receiver.wire.disown(self._call)
             replies.refused(self._receiver.wire.server, self._call, why, self._headers)

@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, Future
 from typing import Final, Protocol
 
+from pyetcd.former_names import renamed
 from pyetcd.storage.bolt.absence import absent, absent_after
 from pyetcd.storage.bolt.database import Database, Pin
 from pyetcd.storage.bolt.tree import Pages
@@ -27,7 +28,7 @@ ROUND_SECONDS: Final = 1.0
 LOOK_SECONDS_MIN: Final = 0.005
 
 
-class Backend(Protocol):
+class PagedBackend(Protocol):
     """The part of the backend that paging uses."""
 
     paging: Paging | None
@@ -39,7 +40,7 @@ class Backend(Protocol):
 class Paging:
     """Between `start` and `stop`, sets `backend.paging` to itself while pages are missing, else to None."""
 
-    def __init__(self, backend: Backend, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
+    def __init__(self, backend: PagedBackend, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
         self._backend = backend
         self._loop = loop
         self._executor = executor
@@ -138,3 +139,6 @@ class PagingOf:
         pages, found = self._source.pages, self._source.state.buckets.get(bucket)
         # Asking for one leaf per row usually reads too far, but the scan needs those leaves next.
         return found is None or self._are_read(pages, absent_after(pages, found, start, rows))
+
+
+__getattr__ = renamed(globals(), Backend="PagedBackend")

@@ -13,7 +13,7 @@ from typing import Final
 from pyetcd import explore
 from pyetcd.ui import access, cluster, files, keys, messages
 from pyetcd.ui.context import Context
-from pyetcd.ui.guard import Refused
+from pyetcd.ui.guard import NotServed
 
 
 def about(context: Context) -> object:
@@ -73,10 +73,10 @@ WRITES: Final = _by_name(
 
 
 def start_action(context: Context, name: str, body: bytes) -> Generator[bytes, None, None]:
-    """Return the lines of an action's response. It runs while they are read. Raise Refused."""
+    """Return the lines of an action's response. It runs while they are read. Raise NotServed."""
     if name in WRITES and not context.may_write:
-        raise Refused(HTTPStatus.FORBIDDEN, "This session only reads. Start etcdctl ui with --write.")
+        raise NotServed(HTTPStatus.FORBIDDEN, "This session only reads. Start etcdctl ui with --write.")
     action = READS.get(name) or WRITES.get(name)
     if action is None:
-        raise Refused(HTTPStatus.NOT_FOUND, "There is no such action.")
+        raise NotServed(HTTPStatus.NOT_FOUND, "There is no such action.")
     return messages.response_lines(lambda: action(context, **messages.arguments_for(action, body)))

@@ -15,6 +15,8 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Final
 
+from pyetcd.former_names import renamed
+
 LOOPBACK: Final = "127.0.0.1"
 HTTP_PORT: Final = 80
 FILE_METHODS: Final = ("GET", "HEAD")
@@ -34,7 +36,7 @@ RESPONSE_HEADERS: Final = (
 )
 
 
-class Refused(Exception):
+class NotServed(Exception):
     """A request is not served. The message tells the user why."""
 
     def __init__(self, status: HTTPStatus, message: str) -> None:
@@ -43,7 +45,7 @@ class Refused(Exception):
 
 
 class Guard:
-    """The secrets of one run. Each check raises Refused. Header names are in lower case."""
+    """The secrets of one run. Each check raises NotServed. Header names are in lower case."""
 
     def __init__(self, port: int) -> None:
         suffix = "" if port == HTTP_PORT else f":{port}"
@@ -56,22 +58,25 @@ class Guard:
         """Refuse a request that was meant for another host, or made by another site."""
         host, origin = headers.get("host"), headers.get("origin")
         if host not in self._hosts:
-            raise Refused(HTTPStatus.FORBIDDEN, f"The Host header must be {' or '.join(self._hosts)}.")
+            raise NotServed(HTTPStatus.FORBIDDEN, f"The Host header must be {' or '.join(self._hosts)}.")
         if origin != f"http://{host}" and (origin is not None or method not in FILE_METHODS):
-            raise Refused(HTTPStatus.FORBIDDEN, f"The Origin header must be http://{host}.")
+            raise NotServed(HTTPStatus.FORBIDDEN, f"The Origin header must be http://{host}.")
 
     def open_session(self, headers: Mapping[str, str]) -> str:
         """Exchange the code for the session's token. This works once."""
         if self._code is None or not _bears(headers, self._code):
-            raise Refused(HTTPStatus.UNAUTHORIZED, "The code in this address is wrong or already used.")
+            raise NotServed(HTTPStatus.UNAUTHORIZED, "The code in this address is wrong or already used.")
         self._code = None
         return self._token
 
     def check_session(self, headers: Mapping[str, str]) -> None:
         """Refuse a request without the session's token."""
         if not _bears(headers, self._token):
-            raise Refused(HTTPStatus.UNAUTHORIZED, "This browser has no session.")
+            raise NotServed(HTTPStatus.UNAUTHORIZED, "This browser has no session.")
 
 
 def _bears(headers: Mapping[str, str], secret: str) -> bool:
     return secrets.compare_digest(headers.get("authorization", "").encode(), f"Bearer {secret}".encode())
+
+
+__getattr__ = renamed(globals(), Refused="NotServed")

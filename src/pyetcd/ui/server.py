@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from pyetcd._native import CANCEL, FAILURES, HTTP, WRITABLE, HttpRequest, Limits, Server, Wake
-from pyetcd.ui.guard import FILE_METHODS, LOOPBACK, RESPONSE_HEADERS, Guard, Refused
+from pyetcd.ui.guard import FILE_METHODS, LOOPBACK, RESPONSE_HEADERS, Guard, NotServed
 
 Lines = Generator[bytes, None, None]
 
@@ -41,7 +41,7 @@ EVENTS_PER_DRAIN: Final = 64
 class PageServer:
     """Listens on `port` of the loopback address, or on a free port if it is 0. Raises OSError.
 
-    `start_action` takes an action's name and the request's body. It returns at once, or raises Refused.
+    `start_action` takes an action's name and the request's body. It returns at once, or raises NotServed.
     """
 
     def __init__(self, port: int, start_action: Callable[[str, bytes], Lines]) -> None:
@@ -76,7 +76,7 @@ class PageServer:
                     assert isinstance(payload, HttpRequest)
                     try:
                         self._route(call, payload)
-                    except Refused as refusal:
+                    except NotServed as refusal:
                         self._reply(call, TEXT, str(refusal).encode(), refusal.status)
                     except FAILURES as error:  # the other requests of the batch are still answered
                         traceback.print_exception(error)
@@ -90,7 +90,7 @@ class PageServer:
         headers, path = dict(request.headers), request.target.partition("?")[0]
         self._guard.check_source(request.method, headers)
         if request.method not in (("POST",) if path.startswith(API) else FILE_METHODS):
-            raise Refused(HTTPStatus.METHOD_NOT_ALLOWED, "Actions take POST, and files take GET.")
+            raise NotServed(HTTPStatus.METHOD_NOT_ALLOWED, "Actions take POST, and files take GET.")
         if path in self._files:
             self._reply(call, *self._files[path])
         elif path == API + "session":
@@ -104,7 +104,7 @@ class PageServer:
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         else:
-            raise Refused(HTTPStatus.NOT_FOUND, "There is no such file.")
+            raise NotServed(HTTPStatus.NOT_FOUND, "There is no such file.")
 
     def _reply(
         self, call: int, content_type: str, body: bytes, status: int = HTTPStatus.OK, *, end: bool = True

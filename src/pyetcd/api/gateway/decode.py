@@ -16,7 +16,7 @@ from typing import Final
 
 from pyetcd.api.gateway import json_tokens as tokens_of
 from pyetcd.api.gateway.fields import BOOL, ENUM, INT, MESSAGE, RAW, STRING, UINT, Field, Table
-from pyetcd.api.gateway.json_tokens import PROTO, Refused, Tokens
+from pyetcd.api.gateway.json_tokens import PROTO, Tokens, UnfitValue
 from pyetcd.api.gateway.json_values import DEPTH_MAX, SLICE
 from pyetcd.api.gateway.numbers import integer, integer_in
 from pyetcd.proto.splice import varint
@@ -77,7 +77,7 @@ class _Open:
 
 
 def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
-    """Return the encoded message that the JSON value `text` describes. Raises Refused."""
+    """Return the encoded message that the JSON value `text` describes. Raises UnfitValue."""
     tokens = Tokens(text)
     if tokens.next() != tokens_of.OPEN_OBJECT:
         if tokens.is_unfinished:
@@ -143,7 +143,7 @@ def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
 def _open(tokens: Tokens, stack: list[_Open], field: Field, in_list: bool) -> None:
     """Begin a message whose first token has been read."""
     if len(stack) >= DEPTH_MAX:
-        raise Refused(_TOO_DEEP)
+        raise UnfitValue(_TOO_DEEP)
     if tokens.kind != tokens_of.OPEN_OBJECT:
         _check(tokens)
         raise tokens.unexpected()
@@ -209,7 +209,7 @@ def _check(tokens: Tokens) -> None:
 
 
 def _scalar(tokens: Tokens, field: Field, *, omits_zero: bool) -> bytes | None:
-    """Return the token's value encoded without a tag, or None to leave the field unset. Raises Refused."""
+    """Return the token's value encoded without a tag, or None to leave the field unset. Raises UnfitValue."""
     kind = tokens.kind
     text = tokens.string() if kind == tokens_of.STRING else ""
     number: int | None = None

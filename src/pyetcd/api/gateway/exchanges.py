@@ -18,7 +18,7 @@ from pyetcd._native import CANCEL, FAILURES, Meta, Server
 from pyetcd.api.dispatch import Dispatcher, Outbox
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.fields import Table
-from pyetcd.api.gateway.json_tokens import Refused
+from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
 from pyetcd.api.gateway.paths import Rpc
 from pyetcd.api.gateway.status import http_status, status_json
@@ -173,7 +173,7 @@ def error_of(error: Exception, parts: Parts) -> EtcdError:
     """Return what the client is told of `error`. An unexpected one is also logged and counted."""
     if isinstance(error, EtcdError):
         return error
-    if isinstance(error, (BadJson, Refused)):
+    if isinstance(error, (BadJson, UnfitValue)):
         return EtcdError(INVALID_ARGUMENT, str(error))
     parts.outbox.failures.note(error)
     return EtcdError(INTERNAL, f"internal error: {type(error).__name__}")
@@ -189,7 +189,7 @@ def send_error(server: Server, http: int, error: EtcdError, headers: Headers) ->
 def first_message(table: Table, text: bytes, limit: int) -> Generator[None, None, bytes]:
     """Return the message that the body's first JSON value describes. An empty body is an empty message.
 
-    Raises BadJson or Refused for bad input, and EtcdError if the message is larger than `limit` bytes.
+    Raises BadJson or UnfitValue for bad input, and EtcdError if the message is larger than `limit` bytes.
     """
     start = 0
     end = yield from value_end(text, start)

@@ -12,6 +12,8 @@ from codecs import getincrementaldecoder
 from collections.abc import Generator
 from typing import Final
 
+from pyetcd.former_names import renamed
+
 NULL: Final = 0
 BOOL: Final = 1
 NUMBER: Final = 2
@@ -42,7 +44,7 @@ _PAIRED_RUN: Final = re.compile(rb"(?:[^\"\\]{1,64}+|" + _PIECES + rb"){0,2000}+
 _CONTROL: Final = {"\a": "\\a", "\b": "\\b", "\t": "\\t", "\n": "\\n", "\v": "\\v", "\f": "\\f", "\r": "\\r"}
 
 
-class Refused(Exception):
+class UnfitValue(Exception):
     """The value does not fit the message; the text is protojson's."""
 
 
@@ -91,7 +93,7 @@ class Tokens:
         return self.text[self.start : self.end].decode("utf-8", "replace")
 
     def string(self) -> str:
-        """Return the decoded string, or raise Refused if protojson would reject it. Call this for skipped
+        """Return the decoded string, or raise UnfitValue if protojson would reject it. Call this for skipped
         strings too, so that they are validated."""
         if self._prepared is not None:
             return self._prepared
@@ -110,7 +112,7 @@ class Tokens:
         return text
 
     def finish(self) -> Generator[None, None, None]:
-        """Decode a long string in slices and find its end. Raises Refused."""
+        """Decode a long string in slices and find its end. Raises UnfitValue."""
         decoder = getincrementaldecoder("utf-8")()
         pieces: list[str] = []
         at = self.start + 1
@@ -133,22 +135,22 @@ class Tokens:
         self.end = at + 1
         self.is_unfinished = False
 
-    def _half_a_pair(self, at: int) -> Refused:
+    def _half_a_pair(self, at: int) -> UnfitValue:
         """Return the error for the unpaired surrogate escape at `at`."""
         following = self.text[at + 6 : at + 12]
         if len(following) < 6:
-            return Refused(PROTO + "unexpected EOF")
+            return UnfitValue(PROTO + "unexpected EOF")
         return self.syntax_error(self.start, f"invalid escape code {_go_quoted(following)} in string")
 
     # Errors
 
-    def error(self, at: int, text: str) -> Refused:
-        return Refused(f"{PROTO}{self._position(at)}: {text}")
+    def error(self, at: int, text: str) -> UnfitValue:
+        return UnfitValue(f"{PROTO}{self._position(at)}: {text}")
 
-    def syntax_error(self, at: int, text: str) -> Refused:
-        return Refused(f"{PROTO}syntax error {self._position(at)}: {text}")
+    def syntax_error(self, at: int, text: str) -> UnfitValue:
+        return UnfitValue(f"{PROTO}syntax error {self._position(at)}: {text}")
 
-    def unexpected(self) -> Refused:
+    def unexpected(self) -> UnfitValue:
         return self.syntax_error(self.start, f"unexpected token {self.raw}")
 
     def _position(self, at: int) -> str:
@@ -181,3 +183,6 @@ def _go_quoted(text: bytes) -> str:
         else:
             shown.append(char)
     return '"' + "".join(shown) + '"'
+
+
+__getattr__ = renamed(globals(), Refused="UnfitValue")

@@ -28,7 +28,7 @@ from pyetcd.api.gateway.exchanges import (
     joined,
     too_large,
 )
-from pyetcd.api.gateway.json_tokens import Refused
+from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
 from pyetcd.api.gateway.paths import Rpc
 from pyetcd.api.gateway.status import http_status, status_json
@@ -243,7 +243,7 @@ class StreamOfMany(Answers):
                 count += 1
                 if count % MESSAGES_PER_SLICE == 0:
                     yield
-        except (BadJson, Refused) as error:
+        except (BadJson, UnfitValue) as error:
             if str(error) != UNEXPECTED_EOF:
                 self._has_ended = True
                 self._heard.clear()

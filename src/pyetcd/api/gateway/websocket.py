@@ -25,7 +25,7 @@ from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.exchanges import Parts, check_size, joined
 from pyetcd.api.gateway.handshake import acceptance
-from pyetcd.api.gateway.json_tokens import Refused
+from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
 from pyetcd.api.gateway.paths import Rpc
 from pyetcd.api.gateway.status import status_json
@@ -141,7 +141,7 @@ class WebSocket(Answers):
         except BadJson as error:
             if str(error) != UNEXPECTED_EOF:
                 self._malformed(error)
-        except Refused as error:
+        except UnfitValue as error:
             self._malformed(error)
         del self._text[:at]
 

@@ -30,6 +30,7 @@ from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, metadata
 from pyetcd.cluster.membership import MEMBERS, REMOVED, Membership
 from pyetcd.cluster.v2store import membership_json
+from pyetcd.former_names import renamed
 from pyetcd.proto.raft_pb2 import ConfChange, ConfState, EntryType
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
@@ -104,7 +105,7 @@ def restore(call: Invocation) -> None:
             call.text("initial-cluster-token"),
         )
         Restoration(OsFiles(), wanted, new, rebuild).run()
-    except (BadStart, Refused, WalError) as error:
+    except (BadStart, CannotRestore, WalError) as error:
         raise Exit(ERROR, str(error)) from None
     except OSError as error:
         raise Exit(ERROR, said("open", error.filename or wanted.data_dir, error)) from None
@@ -116,7 +117,7 @@ def _names_archive(call: Invocation) -> bool:
     return call.args[0].startswith("s3://") or bool(glob.glob("*/bases", root_dir=call.args[0]))
 
 
-class Refused(Exception):
+class CannotRestore(Exception):
     """The snapshot or the target directory cannot be used. The message is etcd's."""
 
 
@@ -133,12 +134,12 @@ class Restoration:
         self._made: list[str] = []  # directories, in the order they were made
 
     def run(self) -> None:
-        """Raise Refused, WalError or OSError. A failure before the log is written removes all new files."""
+        """Raise CannotRestore, WalError or OSError. A failure before the log is written removes new files."""
         files, wanted = self._files, self._wanted
         if files.exists(wanted.data_dir) and not self._is_empty(wanted.data_dir):
-            raise Refused(f'data-dir "{wanted.data_dir}" not empty or could not be read')
+            raise CannotRestore(f'data-dir "{wanted.data_dir}" not empty or could not be read')
         if files.exists(wanted.wal_dir) and not self._is_empty(wanted.wal_dir):
-            raise Refused(f'wal-dir "{wanted.wal_dir}" exists')
+            raise CannotRestore(f'wal-dir "{wanted.wal_dir}" exists')
         _log.info("restoring snapshot", wanted.fields())
         database = database_in(wanted.data_dir)
         try:
@@ -156,8 +157,8 @@ class Restoration:
         self._write_log()
         _log.info("restored snapshot", wanted.fields())
 
-    def _bad_snapshot(self, message: str) -> Refused:
-        return Refused(with_cause(message, self._files, self._wanted.snapshot))
+    def _bad_snapshot(self, message: str) -> CannotRestore:
+        return CannotRestore(with_cause(message, self._files, self._wanted.snapshot))
 
     def _is_empty(self, directory: str) -> bool:
         """Whether it holds no more than a newly mounted volume does."""
@@ -192,7 +193,9 @@ class Restoration:
         try:
             size = files.size(source)
             if size < HASH_BYTES:
-                raise Refused(with_shortfall(f"seek {wanted.snapshot}: invalid argument", files, source))
+                raise CannotRestore(
+                    with_shortfall(f"seek {wanted.snapshot}: invalid argument", files, source)
+                )
             has_hash = size % SECTOR_BYTES == HASH_BYTES
             if not has_hash and not wanted.skip_hash_check:
                 missing = "snapshot missing hash but --skip-hash-check=false"
@@ -308,3 +311,6 @@ class Immediate:
 def _numbers(data: bytes) -> str:
     """Bytes as Go prints a slice of them."""
     return "[" + " ".join(map(str, data)) + "]"
+
+
+__getattr__ = renamed(globals(), Refused="CannotRestore")
