@@ -12,7 +12,7 @@ import pytest
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api import http
-from pyetcd.api.http import Access, HttpRoutes
+from pyetcd.api.http import AllowedHosts, HttpRoutes
 from pyetcd.api.http_health import HealthChecks
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.metrics import Counter, Registry
@@ -80,7 +80,7 @@ class Port:
         self.passed, self.failed = Counter(), Counter()
         self.wire = Wire()
         checks = HealthChecks(self.member, self.registry, self.passed, self.failed)
-        options.setdefault("access", Access())
+        options.setdefault("access", AllowedHosts())
         self.scrapes = Scrapes(self.registry)
         self.routes = HttpRoutes(self.wire, self.member, checks, self.scrapes, **options)  # type: ignore[arg-type]
 
@@ -276,7 +276,7 @@ def test_a_star_is_no_path() -> None:
     ],
 )
 def test_hosts_that_are_malformed_or_too_many_are_refused(hosts: list[str], text: bytes) -> None:
-    port = Port(access=Access(host_whitelist=frozenset(("a",))))
+    port = Port(access=AllowedHosts(host_whitelist=frozenset(("a",))))
     headers = [("host", host) for host in hosts]
     request = SimpleNamespace(method="GET", target="/version", headers=headers, body=b"")
     port.routes.handle(1, request, Meta(peer="", authority="a", headers=()))
@@ -332,7 +332,7 @@ def test_variables_are_one_json_object() -> None:
 
 
 def test_only_listed_origins_get_cors_headers() -> None:
-    port = Port(access=Access(cors=frozenset(("http://a:1",))))
+    port = Port(access=AllowedHosts(cors=frozenset(("http://a:1",))))
     assert ("Access-Control-Allow-Origin", "http://a:1") in port.ask("/version", origin="http://a:1")[1]
     assert port.ask("/version", origin="http://b:1")[1] == [("Content-Type", "application/json")]
 
@@ -341,12 +341,12 @@ def test_only_listed_origins_get_cors_headers() -> None:
     ("host", "status"), [("a.b:2379", 200), ("evil.com", 421), ("[::1]:2379", 200), ("", 421)]
 )
 def test_a_foreign_host_name_is_refused_over_plaintext(host: str, status: int) -> None:
-    port = Port(access=Access(host_whitelist=frozenset(("a.b", "::1"))))
+    port = Port(access=AllowedHosts(host_whitelist=frozenset(("a.b", "::1"))))
     assert port.ask("/version", host=host)[0] == status
 
 
 def test_any_host_name_is_taken_over_tls() -> None:
-    port = Port(access=Access(host_whitelist=frozenset(("a.b",))), is_secure=lambda meta: True)
+    port = Port(access=AllowedHosts(host_whitelist=frozenset(("a.b",))), is_secure=lambda meta: True)
     assert port.ask("/version", host="evil.com")[0] == 200
 
 

@@ -24,7 +24,7 @@ from servers import Etcd
 from pyetcd.archive import objects
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken
 from pyetcd.archive.objects import Objects, read_key
-from pyetcd.archive.stores import Directory, Store, open_store
+from pyetcd.archive.stores import Directory, ObjectStore, open_store
 
 KEY = bytes(range(32))
 _prefixes = count()
@@ -60,7 +60,7 @@ def bucket(endpoint: str) -> str:
 
 
 @pytest.fixture(params=["directory", "no hard links", "s3"])
-def store(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Store:
+def store(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ObjectStore:
     def refuse(old: str, new: str) -> None:
         raise OSError(errno.EPERM, "Operation not permitted")
 
@@ -69,7 +69,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
     return open_store(request.getfixturevalue("bucket") if request.param == "s3" else str(tmp_path))
 
 
-def test_an_object_is_never_overwritten(store: Store) -> None:
+def test_an_object_is_never_overwritten(store: ObjectStore) -> None:
     store.create("a/b/c", [b"fir", b"st"])
     with pytest.raises(Taken):
         store.create("a/b/c", [b"second"])

@@ -18,7 +18,7 @@ from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
-from pyetcd.api.gateway.paths import Rpc, rpcs
+from pyetcd.api.gateway.paths import GatewayMethod, rpcs
 from pyetcd.proto import rpc_pb2
 
 Result = TypeVar("Result")
@@ -59,7 +59,7 @@ def gateway() -> Target:
     )
 
 
-def _check(rpc: Rpc, text: bytes) -> None:
+def _check(rpc: GatewayMethod, text: bytes) -> None:
     try:
         end = _finished(value_end(text, 0))
     except BadJson:

@@ -34,7 +34,7 @@ from pyetcd.metrics import Registry
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer.calls import CallFailed
 from pyetcd.peer.endpoints import Endpoints
-from pyetcd.peer.seams import Database, PeerRefusal
+from pyetcd.peer.seams import PeerRefusal, SnapshotSource
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
@@ -201,12 +201,12 @@ class Network:
             member.peers.process(message)
             member.turn.run()
 
-    def carry(self, message: Message, database: Database) -> None:
+    def carry(self, message: Message, database: SnapshotSource) -> None:
         task = asyncio.get_running_loop().create_task(self._carry(message, database))
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
 
-    async def _carry(self, message: Message, database: Database) -> None:
+    async def _carry(self, message: Message, database: SnapshotSource) -> None:
         sender = self.members[message.from_]
         arrived = False
         try:
@@ -218,7 +218,7 @@ class Network:
             sender.peers.report_snapshot(message.to, arrived)
             sender.turn.run()
 
-    async def _over(self, message: Message, database: Database) -> bool:
+    async def _over(self, message: Message, database: SnapshotSource) -> bool:
         receiver = self._receiver(message)
         if receiver is None:
             return False
@@ -272,7 +272,7 @@ class Line:
         for message in messages:
             loop.call_soon(self._network.deliver, message)
 
-    def send_snapshot(self, message: Message, database: Database) -> None:
+    def send_snapshot(self, message: Message, database: SnapshotSource) -> None:
         self._network.carry(message, database)
 
 

@@ -11,7 +11,7 @@ import asyncio
 import pytest
 from virtual_time import run
 
-from pyetcd.member.compactor import Periodic, Revision
+from pyetcd.member.compactor import ByRevision, Periodic
 from pyetcd.proto import errors
 
 MINUTE = 60.0
@@ -36,7 +36,7 @@ class Store:
         self.compacted.append((revision, asyncio.get_running_loop().time()))
 
 
-async def running(compactor: Periodic | Revision, seconds: float) -> None:
+async def running(compactor: Periodic | ByRevision, seconds: float) -> None:
     task = asyncio.ensure_future(compactor.run())
     await asyncio.sleep(seconds)
     task.cancel()
@@ -76,18 +76,18 @@ def test_a_follower_compacts_nothing() -> None:
     store = Store()
     store.is_leader = False
     run(running(periodic(store, MINUTE), HOUR))
-    run(running(Revision(store.revision, store.compact, lambda: store.is_leader, 10), HOUR))
+    run(running(ByRevision(store.revision, store.compact, lambda: store.is_leader, 10), HOUR))
     assert store.compacted == []
 
 
 def test_revision_mode_keeps_so_many_and_looks_every_five_minutes() -> None:
     store = Store()
-    run(running(Revision(store.revision, store.compact, lambda: True, 400), 16 * MINUTE))
+    run(running(ByRevision(store.revision, store.compact, lambda: True, 400), 16 * MINUTE))
     assert [(revision, round(at)) for revision, at in store.compacted] == [(201, 600), (501, 900)]
 
 
 def test_nothing_new_is_not_compacted_again() -> None:
     store = Store()
-    standing = Revision(lambda: 500, store.compact, lambda: True, 100)
+    standing = ByRevision(lambda: 500, store.compact, lambda: True, 100)
     run(running(standing, HOUR))
     assert [revision for revision, _ in store.compacted] == [400]

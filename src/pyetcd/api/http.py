@@ -29,6 +29,7 @@ from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, PLAIN, Headers, Replier, Reply, escaped
 from pyetcd.api.permissions import HTTP_PATHS, METRICS_PATHS, client_refusal, require
 from pyetcd.api.routes import ARCHIVE_REPORT
+from pyetcd.former_names import renamed
 from pyetcd.logs import quote
 from pyetcd.version import SERVER_VERSION
 
@@ -54,7 +55,7 @@ BAD_TARGET: Final = Reply(400, (), b"")
 _log = logs.get("etcdhttp")
 
 
-class Access(NamedTuple):
+class AllowedHosts(NamedTuple):
     """The allowed browser origins and plaintext host names. `*` or an empty set allows all."""
 
     cors: frozenset[str] = frozenset(("*",))
@@ -95,7 +96,7 @@ class HttpRoutes:
         checks: HealthChecks,
         scrapes: Scrapes,
         *,
-        access: Access | None = None,
+        access: AllowedHosts | None = None,
         gateway: GatewayHandler | None = None,
         variables: Mapping[str, Callable[[], object]] | None = None,
         profiles: Profiles | None = None,
@@ -312,3 +313,6 @@ def _wrong_host(host: str) -> str:
         "Serve TLS, or add the name to the whitelist:\n"
         f"  etcd --host-whitelist {quote(host)}\n"
     )
+
+
+__getattr__ = renamed(globals(), Access="AllowedHosts")

@@ -30,7 +30,7 @@ REQUIRE_LEADER = ("hasleader", "true")
 LEADERLESS_CHECKS = 3
 
 
-class Raft(Protocol):
+class RaftState(Protocol):
     """The member's raft state. `leader` is the ID of the known leader, or 0."""
 
     @property
@@ -69,7 +69,7 @@ def _is_serializable(payload: bytes) -> bool:
 class Leadership:
     """Admits streams, and ends those that want a leader when there is none."""
 
-    def __init__(self, raft: Raft) -> None:
+    def __init__(self, raft: RaftState) -> None:
         self._raft = raft
         self._streams: dict[int, End] = {}
         self._leaderless = 0
@@ -125,3 +125,6 @@ class Leadership:
             streams, self._streams = self._streams, {}
             for end in streams.values():
                 end(errors.NO_LEADER())
+
+
+Raft = RaftState  # its former name

@@ -1,8 +1,8 @@
 """Routes calls made inside this process: those of the JSON gateway, and the watches of `local_client`.
 
 A handler treats a local call like any other: it responds through the `Outbox` and sends stream messages to
-the wire. A local call has a negative ID, and its `Caller` receives the output. `Wire` wraps the native server
-to divert those messages. While no local call is open, this costs one check per batch.
+the wire. A local call has a negative ID, and its `LocalReceiver` gets the output. `Wire` wraps the native
+server to divert those messages. While no local call is open, this costs one check per batch.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Event = tuple[int, int, int, bytes | HttpRequest | HttpResponse | None, Meta | N
 OnSlow = Callable[[Event, Body | None, float, int, str], None]
 
 
-class Caller(Protocol):
+class LocalReceiver(Protocol):
     """Receives the output of a local call. The call no longer exists after `ended`."""
 
     def replied(self, body: Body) -> None:
@@ -37,7 +37,7 @@ class _Open:
 
     __slots__ = ("began", "caller", "meta", "method", "payload", "reads")
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: LocalReceiver) -> None:
         self.caller = caller
         self.method = -1  # the wire's method index; -1 unless the call has reached the dispatcher
         self.payload: bytes | None = None  # of a unary call
@@ -64,7 +64,7 @@ class LocalCalls:
     def __len__(self) -> int:
         return len(self._open)
 
-    def open(self, caller: Caller) -> int:
+    def open(self, caller: LocalReceiver) -> int:
         self._last -= 1
         self._open[self._last] = _Open(caller)
         return self._last
@@ -129,7 +129,7 @@ def _size(body: Body) -> int:
 
 
 class Wire:
-    """Sends stream messages to the native wire, or to the `Caller` of a local call.
+    """Sends stream messages to the native wire, or to the `LocalReceiver` of a local call.
 
     The messages of a turn wake the wire's threads only at its end, together with its responses.
     """
@@ -178,3 +178,6 @@ class Wire:
             return self._server.send_fanout(remote, body)
         backlogs = iter(self._server.send_fanout(remote, body) if remote else ())
         return [next(backlogs) if call >= 0 else local.send(call, body) for call in calls]
+
+
+Caller = LocalReceiver  # its former name

@@ -24,6 +24,7 @@ from typing import Final, NamedTuple
 
 from pyetcd.api import lock_queue
 from pyetcd.api.local_client import LocalClient
+from pyetcd.former_names import renamed
 from pyetcd.proto import errors
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proto.kv_pb2 import KeyValue
@@ -40,7 +41,7 @@ RETRY_SECONDS: Final = 0.5
 JUDGED_MAX: Final = 20  # attempts at a release that fails with an outdated auth revision
 
 
-class Turn(NamedTuple):
+class WaitResult(NamedTuple):
     """The result of waiting in the queue.
 
     `created` is the key's create revision, and `asked` the revision of the transaction that asked for the
@@ -60,7 +61,9 @@ class Places:
     def __init__(self) -> None:
         self._places: dict[bytes, _Place] = {}  # by key
 
-    async def turn(self, client: LocalClient, name: bytes, lease: int, value: bytes | None = None) -> Turn:
+    async def turn(
+        self, client: LocalClient, name: bytes, lease: int, value: bytes | None = None
+    ) -> WaitResult:
         """Queue up and wait for the caller's turn. `value` is stored in the key. With None, an existing key
         keeps its value and a new one is empty."""
         wish = _Wish(client, lock_queue.prefix_of(name), lease, value)
@@ -72,7 +75,7 @@ class Places:
             came = asked if is_first else await _wait(wish, created)
             if place.created == created:
                 place.written = 0  # it is first or gone, so there is nothing to release
-            return Turn(wish.key, created, asked, came)
+            return WaitResult(wish.key, created, asked, came)
         finally:
             self._leave(wish, place)
 
@@ -194,3 +197,6 @@ async def _wait(wish: _Wish, created: int) -> int | None:
     await lock_queue.until_first(wish.client, wish.prefix, created)
     now = await wish.client.get(RangeRequest(key=wish.key))
     return now.header.revision if now.kvs and now.kvs[0].create_revision == created else None
+
+
+__getattr__ = renamed(globals(), Turn="WaitResult")

@@ -26,7 +26,7 @@ from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.gateway.paths import PREFIXES, STREAMED
 from pyetcd.api.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
 from pyetcd.api.health import Health
-from pyetcd.api.http import Access, HttpRoutes
+from pyetcd.api.http import AllowedHosts, HttpRoutes
 from pyetcd.api.http_health import HealthChecks
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_vars import variables
@@ -222,7 +222,7 @@ class ClientServer:
             from pyetcd.api.metrics_port import MetricsPort
 
             self._metrics_port = MetricsPort(member, checks, scrapes, loop, outbox.failures)
-        access = Access(frozenset(config.cors), frozenset(config.host_whitelist))
+        access = AllowedHosts(frozenset(config.cors), frozenset(config.host_whitelist))
         gateway = None
         if config.enable_grpc_gateway:
             limit = config.max_receive_bytes

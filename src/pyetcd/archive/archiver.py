@@ -27,13 +27,13 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
 from pyetcd.archive.bases import BaseCopy
-from pyetcd.archive.batches import Batch, Moment
+from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.calls import aside
 from pyetcd.archive.errors import Taken
 from pyetcd.archive.expiry import expire_cluster
 from pyetcd.archive.layout import Base, Segment, Timeline
 from pyetcd.archive.objects import Objects
-from pyetcd.archive.status import Status
+from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip, find_tips, follow
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened
@@ -66,7 +66,7 @@ class Archiver:
         self._started_ms = int(unix() * 1000)
         self._clock = asyncio.get_running_loop().time
         self._backlog = Backlog(opened.storage, self._config.max_pending_bytes)
-        self._status = Status(member, self._backlog, registry, self._clock, unix)
+        self._status = ArchiveStatus(member, self._backlog, registry, self._clock, unix)
         self._tip: Tip | None = None
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
@@ -258,7 +258,7 @@ class Archiver:
         assert fingerprint is not None, "the moment has just come from the backlog"
         return fingerprint
 
-    async def _write(self, timeline: Timeline, segment: Segment, batches: Sequence[Batch]) -> Tip:
+    async def _write(self, timeline: Timeline, segment: Segment, batches: Sequence[AppliedEntries]) -> Tip:
         segment = segment._replace(member=self._id, term=self._preferred_term, hash=self._hash)
         await aside(timeline.write_segment, segment, batches)
         if self._hash is segment.hash:

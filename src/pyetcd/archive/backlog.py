@@ -13,7 +13,7 @@ from collections.abc import Callable
 from itertools import accumulate
 from typing import Final
 
-from pyetcd.archive.batches import LENGTH_BYTES, Batch, Moment, batch_of
+from pyetcd.archive.batches import LENGTH_BYTES, AppliedEntries, Moment, batch_of
 from pyetcd.raft import Compacted, Entry, MemoryStorage
 
 BATCH_OVERHEAD_BYTES: Final = 320  # the memory that a batch's objects take
@@ -22,7 +22,7 @@ SEGMENT_BYTES: Final = 4 << 20
 SKEW_MS: Final = 2000  # a clock that is behind by at most this much counts as standing still
 
 
-def _size(batch: Batch) -> int:
+def _size(batch: AppliedEntries) -> int:
     return len(batch.data) + len(batch.lengths) + BATCH_OVERHEAD_BYTES
 
 
@@ -47,7 +47,7 @@ class Backlog:
         self.size_bytes = 0
         self._log = log
         self._bytes_max = bytes_max
-        self._batches: deque[Batch] = deque()
+        self._batches: deque[AppliedEntries] = deque()
         self.recorded = self._noted_index = self._archived = self._start = log.first_index() - 1
         self.recovered = _last_request(log)  # up to this index, the times of the entries are unknown
         self._noted: list[tuple[int, int, float, list[Entry]]] = []
@@ -131,13 +131,13 @@ class Backlog:
         while self._batches and self._batches[0].entry < index:
             self.size_bytes -= _size(self._batches.popleft())
 
-    def next_segment(self, start: Moment) -> list[Batch]:
+    def next_segment(self, start: Moment) -> list[AppliedEntries]:
         """Return the batches for one segment after `start`, in order of time.
 
         A segment ends where the clock was set back, so only its first batch can be older than `start`. The
         recovered entries stay together, because no time belongs to only some of them.
         """
-        taken: list[Batch] = []
+        taken: list[AppliedEntries] = []
         size, latest_ms = 0, start.unix_ms
         for batch in self._batches:
             if batch.entry <= start.entry:
@@ -148,7 +148,7 @@ class Backlog:
             if not taken:  # another member's segment may end within this batch
                 batch = batch_of(batch.entry, batch.revision, batch.unix_ms, batch.entries_after(start.entry))
             if latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
-                batch = Batch(batch.entry, batch.revision, latest_ms, batch.lengths, batch.data)
+                batch = AppliedEntries(batch.entry, batch.revision, latest_ms, batch.lengths, batch.data)
             taken.append(batch)
             size, latest_ms = size + _size(batch), batch.unix_ms
         return taken

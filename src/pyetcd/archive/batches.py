@@ -17,7 +17,7 @@ class Moment(NamedTuple):
     unix_ms: int
 
 
-class Batch:
+class AppliedEntries:
     """Consecutive entries that were applied together. `lengths` says how `data` divides into them."""
 
     __slots__ = ("data", "entry", "lengths", "previous", "revision", "unix_ms")
@@ -40,6 +40,9 @@ class Batch:
         return [self.data[start:end] for start, end in pairwise(offsets)]
 
 
-def batch_of(entry: int, revision: int, unix_ms: int, entries: list[bytes]) -> Batch:
+def batch_of(entry: int, revision: int, unix_ms: int, entries: list[bytes]) -> AppliedEntries:
     lengths = struct.pack(f"<{len(entries)}I", *[len(each) for each in entries])
-    return Batch(entry, revision, unix_ms, lengths, b"".join(entries))
+    return AppliedEntries(entry, revision, unix_ms, lengths, b"".join(entries))
+
+
+Batch = AppliedEntries  # its former name

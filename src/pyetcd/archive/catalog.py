@@ -12,11 +12,12 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from pyetcd.archive.batches import Batch, Moment
+from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing
 from pyetcd.archive.layout import Base, Segment, Timeline, part_names, segment_numbers, timelines
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.times import shown
+from pyetcd.former_names import renamed
 
 
 class Run(NamedTuple):
@@ -43,7 +44,7 @@ class Window(NamedTuple):
         return max([self.start, *(run.end for run in self.runs)][::-1], key=lambda moment: moment.entry)
 
 
-class Target(NamedTuple):
+class RestorePoint(NamedTuple):
     """The last state in a window that is beyond neither `entry` nor `revision`."""
 
     window: Window
@@ -91,7 +92,7 @@ class Catalog:
                 raise
         return self._headers[number]
 
-    def segment(self, number: int) -> tuple[Segment, list[Batch]]:
+    def segment(self, number: int) -> tuple[Segment, list[AppliedEntries]]:
         try:
             return self.timeline.segment(number)
         except Damaged as error:
@@ -171,7 +172,9 @@ def read_catalogs(objects: Objects, only: str = "") -> list[Catalog]:
     return catalogs
 
 
-def find(catalogs: Sequence[Catalog], revision: int | None = None, unix_ms: int | None = None) -> Target:
+def find(
+    catalogs: Sequence[Catalog], revision: int | None = None, unix_ms: int | None = None
+) -> RestorePoint:
     """Find a revision, a time, or else the newest state. A refusal also names the damage that is known."""
     while True:
         try:
@@ -183,14 +186,14 @@ def find(catalogs: Sequence[Catalog], revision: int | None = None, unix_ms: int 
             raise ArchiveError("\n".join([str(error), *damage])) from None
 
 
-def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None) -> Target:
+def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None) -> RestorePoint:
     windows = [window for catalog in catalogs for window in catalog.windows()]
     if not windows:
         raise ArchiveError("the archive has no complete base, so nothing can be restored")
     if revision is not None:
         wanted = f"revision {revision}"
         holding = [each for each in windows if each.start.revision <= revision <= each.end.revision]
-        targets = [Target(each, each.end.entry, revision) for each in _last_of_each_timeline(holding)]
+        targets = [RestorePoint(each, each.end.entry, revision) for each in _last_of_each_timeline(holding)]
         if not targets:
             raise _refusal(windows, wanted, lambda moment: moment.revision - revision)
     elif unix_ms is not None:
@@ -201,7 +204,7 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
             raise _refusal(windows, wanted, lambda moment: moment.unix_ms - unix_ms)
     else:
         wanted = "a newest state"
-        targets = [Target(each, *each.end[:2]) for each in _last_of_each_timeline(windows)]
+        targets = [RestorePoint(each, *each.end[:2]) for each in _last_of_each_timeline(windows)]
         for target in targets:
             if target.window.catalog.may_go_beyond(target.window):
                 newest = described(target.window.end)
@@ -221,7 +224,7 @@ def _last_of_each_timeline(windows: Sequence[Window]) -> list[Window]:
     return list({window.catalog: window for window in windows}.values())
 
 
-def _at_time(window: Window, unix_ms: int) -> list[Target]:
+def _at_time(window: Window, unix_ms: int) -> list[RestorePoint]:
     """Return the states that were current at a time. There are several if a clock passed it repeatedly."""
     catalog = window.catalog
     moments = [window.start] if unix_ms == window.start.unix_ms else []
@@ -240,7 +243,7 @@ def _at_time(window: Window, unix_ms: int) -> list[Target]:
                 moments = [max([window.start, segment.start, *passed])]
         previous, last_number = run.end, run.numbers[-1]
     states = sorted({moment[:2] for moment in moments if moment.entry >= window.start.entry})
-    return [Target(window, *state) for state in states]
+    return [RestorePoint(window, *state) for state in states]
 
 
 def _refuse_between_runs(windows: Sequence[Window], unix_ms: int) -> None:
@@ -271,3 +274,6 @@ def _listed(windows: Sequence[Window]) -> str:
         f"\n  {each.catalog.timeline.name}: from {described(each.start)} to {described(each.end)}"
         for each in windows
     )
+
+
+__getattr__ = renamed(globals(), Target="RestorePoint")

@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from pyetcd.archive.batches import Batch, Moment
+from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.objects import Objects
 
 PART_BYTES: Final = 4 << 20  # of the database, before compression
@@ -92,7 +92,7 @@ class Timeline:
     def base_name(self, segment: int, member_id: int, unix_ms: int) -> str:
         return f"{self.name}/bases/{segment:012d}-{member_id:x}-{unix_ms}"
 
-    def write_segment(self, segment: Segment, batches: Iterable[Batch]) -> None:
+    def write_segment(self, segment: Segment, batches: Iterable[AppliedEntries]) -> None:
         parts: list[bytes] = []
         for each in batches:
             head = _BATCH.pack(each.entry, each.revision, each.unix_ms, len(each.lengths), len(each.data))
@@ -103,7 +103,7 @@ class Timeline:
     def header(self, number: int) -> Segment:
         return _segment(self._objects.read(self.segment_name(number), with_body=False)[0])
 
-    def segment(self, number: int) -> tuple[Segment, list[Batch]]:
+    def segment(self, number: int) -> tuple[Segment, list[AppliedEntries]]:
         header, body = self._objects.read(self.segment_name(number))
         batches, at = [], 0
         while at < len(body):
@@ -111,7 +111,7 @@ class Timeline:
             middle = at + _BATCH.size + lengths_bytes
             at = middle + data_bytes
             lengths = body[middle - lengths_bytes : middle]
-            batches.append(Batch(entry, revision, unix_ms, lengths, body[middle:at]))
+            batches.append(AppliedEntries(entry, revision, unix_ms, lengths, body[middle:at]))
         return _segment(header), batches
 
     def write_part(self, name: str, data: bytes) -> None:

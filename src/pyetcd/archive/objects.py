@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.ciphers.modes import GCM
 
 from pyetcd._native import crc32c
 from pyetcd.archive.errors import ArchiveError, Damaged
-from pyetcd.archive.stores import Store, open_store
+from pyetcd.archive.stores import ObjectStore, open_store
 
 MAGIC: Final = b"pyetcdar"
 VERSION: Final = 1
@@ -71,7 +71,7 @@ def _checksum(*pieces: bytes) -> bytes:
 class Objects:
     """Reads raise Damaged for damage, and a plain ArchiveError for a wrong key or an unknown version."""
 
-    def __init__(self, store: Store, key: bytes = b"") -> None:
+    def __init__(self, store: ObjectStore, key: bytes = b"") -> None:
         self.store = store
         self._key = key
         self._key_id = hmac.digest(key, b"id", "sha256")[:8] if key else _NO_KEY

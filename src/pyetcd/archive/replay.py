@@ -15,8 +15,8 @@ from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.archive.batches import Batch
-from pyetcd.archive.catalog import Catalog, Target, find, read_catalogs
+from pyetcd.archive.batches import AppliedEntries
+from pyetcd.archive.catalog import Catalog, RestorePoint, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
 from pyetcd.archive.layout import Base
 from pyetcd.archive.objects import open_objects
@@ -89,7 +89,7 @@ def _kind(data: bytes) -> int:
 class Replay:
     """Applies entries to a base. `compared` lists the revisions at which the members' hashes matched."""
 
-    def __init__(self, backend: Backend, target: Target, base: Base, wish: Wish) -> None:
+    def __init__(self, backend: Backend, target: RestorePoint, base: Base, wish: Wish) -> None:
         self.target = target
         self.compared: list[int] = []
         self.reached = base.moment
@@ -121,7 +121,7 @@ class Replay:
             if self._wish.compares_hashes and segment.hash:
                 self._compare(*segment.hash)
 
-    async def _apply_batch(self, batch: Batch) -> bool:
+    async def _apply_batch(self, batch: AppliedEntries) -> bool:
         """Return False if the target lies before the batch's end."""
         target, first = self.target, self.reached.entry + 1
         may_end = batch.end.revision > target.revision
@@ -191,7 +191,7 @@ def rebuild(catalogs: Sequence[Catalog], wish: Wish, path: str, look: Callable[[
             raise ArchiveError(f"cannot rebuild the database in {path}: {error}") from None
 
 
-async def _rebuild(target: Target, wish: Wish, path: str, look: Callable[[Replay], Result]) -> Result:
+async def _rebuild(target: RestorePoint, wish: Wish, path: str, look: Callable[[Replay], Result]) -> Result:
     # A base with the wished revision may already have the removals.
     base = target.base(target.revision - 1 if wish.undoes_removals else target.revision)
     files = OsFiles()

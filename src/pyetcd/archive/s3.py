@@ -18,6 +18,7 @@ from obstore.exceptions import AlreadyExistsError, BaseError
 from obstore.store import S3Store
 
 from pyetcd.archive.errors import ArchiveError, Missing, Taken
+from pyetcd.former_names import renamed
 
 if TYPE_CHECKING:
     from obstore.store import S3Config
@@ -54,7 +55,7 @@ def _settings(query: str) -> S3Config:
     return config
 
 
-class Bucket:
+class S3Bucket:
     """Creates objects with `If-None-Match: *`, and refuses a server that ignores this condition."""
 
     def __init__(self, place: str) -> None:
@@ -127,3 +128,6 @@ class Bucket:
     def delete(self, name: str) -> None:
         with suppress(Missing), self._access("remove", name):
             self._store.delete(name)
+
+
+__getattr__ = renamed(globals(), Bucket="S3Bucket")

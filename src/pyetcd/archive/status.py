@@ -11,6 +11,7 @@ from pyetcd.archive.batches import Moment
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.times import shown
 from pyetcd.archive.tips import Tip
+from pyetcd.former_names import renamed
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
 
@@ -22,7 +23,7 @@ _NOTHING: Final = Moment(0, 0, 0)
 _log = logs.get("archive")
 
 
-class Status:
+class ArchiveStatus:
     """Failures are kept by activity (log, base or expiry), so one's success does not hide another's."""
 
     def __init__(
@@ -133,3 +134,6 @@ class Status:
         if not self._base_ms:
             return int(self._unix() * 1000)
         return self._base_ms + int(self._config.base_interval_seconds * 1000)
+
+
+__getattr__ = renamed(globals(), Status="ArchiveStatus")

@@ -13,12 +13,13 @@ from contextlib import contextmanager, suppress
 from typing import Final, Protocol
 
 from pyetcd.archive.errors import ArchiveError, Missing, Taken
+from pyetcd.former_names import renamed
 from pyetcd.storage.files import OsFiles
 
 _NO_HARD_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
 
 
-class Store(Protocol):
+class ObjectStore(Protocol):
     """Immutable objects whose names are paths. Every failure is an ArchiveError."""
 
     def create(self, name: str, parts: Sequence[bytes]) -> None:
@@ -37,14 +38,14 @@ class Store(Protocol):
         """Remove an object if it exists."""
 
 
-def open_store(place: str, *, may_create: bool = False) -> Store:
+def open_store(place: str, *, may_create: bool = False) -> ObjectStore:
     """Return the store for a directory or an `s3://` address, without accessing it."""
     if place.startswith("s3://"):
         try:
-            from pyetcd.archive.s3 import Bucket
+            from pyetcd.archive.s3 import S3Bucket
         except ImportError as error:
             raise ArchiveError(f"an archive in S3 needs pyetcd's extra `s3`: {error}") from None
-        return Bucket(place)
+        return S3Bucket(place)
     if not place or "://" in place:
         raise ArchiveError("an archive's place must be the path of a directory, or s3://BUCKET/PREFIX")
     return Directory(place, may_create)
@@ -144,3 +145,6 @@ class Directory:
     def delete(self, name: str) -> None:
         with self._access("remove", name) as path, suppress(FileNotFoundError):
             os.unlink(path)
+
+
+__getattr__ = renamed(globals(), Store="ObjectStore")

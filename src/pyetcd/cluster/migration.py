@@ -16,6 +16,7 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd import logs
 from pyetcd.cluster.versions import STORAGE_FIRST, STORAGE_LAST, Version
+from pyetcd.former_names import renamed
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.version_marks import VERSIONS
 from pyetcd.storage.schema import META, STORAGE_VERSION
@@ -30,7 +31,7 @@ class CannotMigrate(Exception):
     """The migration is not possible. The message is etcd's."""
 
 
-class Target(Protocol):
+class MigratedBackend(Protocol):
     """The part of the backend that is needed here."""
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None: ...
@@ -48,7 +49,9 @@ class LogEntry(Protocol):
     def data(self) -> bytes: ...
 
 
-def change_version(backend: Target, current: Version, target: Version, entries: Iterable[LogEntry]) -> None:
+def change_version(
+    backend: MigratedBackend, current: Version, target: Version, entries: Iterable[LogEntry]
+) -> None:
     """Migrate from `current` to `target`. If that is impossible, change nothing and raise CannotMigrate."""
     steps = plan(current, target)
     if target < current:
@@ -65,7 +68,7 @@ def check_log(target: Version, needed: Version | None) -> None:
         )
 
 
-def take(backend: Target, steps: Iterable[Version]) -> None:
+def take(backend: MigratedBackend, steps: Iterable[Version]) -> None:
     for version in steps:
         set_version(backend, version)
         _log.info("updated storage version", {"new-storage-version": str(version)})
@@ -88,7 +91,7 @@ def plan(current: Version, target: Version) -> list[Version]:
     return steps
 
 
-def set_version(backend: Target, version: Version) -> None:
+def set_version(backend: MigratedBackend, version: Version) -> None:
     """Store the version, or delete the key for versions before 3.6."""
     if version < STORAGE_FIRST:
         backend.delete(META, STORAGE_VERSION)
@@ -138,3 +141,6 @@ def _versions_in(message: Message) -> list[Version]:
 def _begun(name: str) -> Version | None:
     """Return the version that introduced a message or field, if the `.proto` files give one."""
     return Version.parse(f"{VERSIONS[name]}.0") if name in VERSIONS else None
+
+
+__getattr__ = renamed(globals(), Target="MigratedBackend")

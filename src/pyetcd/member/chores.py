@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 
 from pyetcd.member.automatic import Disarming, promote_learners
-from pyetcd.member.compactor import Periodic, Revision, Size
+from pyetcd.member.compactor import ByRevision, Periodic, Size
 from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_check import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.member.corruption import Corruption
@@ -68,7 +68,7 @@ def chores(
 
 def _compactor(
     config: ServerConfig, store: Store, node: Node, writes: Writes, upkeep: Upkeep
-) -> Periodic | Revision | Size:
+) -> Periodic | ByRevision | Size:
     async def compact(revision: int) -> None:
         request = CompactionRequest(revision=revision)
         await writes.request(
@@ -81,5 +81,5 @@ def _compactor(
         return Size(*arguments, limit, lambda: store.compact_revision, upkeep.used_bytes)
     kept = compaction_retention_ns(config)
     if config.auto_compaction_mode == "revision":
-        return Revision(*arguments, kept)
+        return ByRevision(*arguments, kept)
     return Periodic(*arguments, kept / 1e9)

@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
 
 from pyetcd import logs
+from pyetcd.former_names import renamed
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 
@@ -88,7 +89,7 @@ class Periodic(_Compactor):
                 last, last_time = oldest, loop.time()
 
 
-class Revision(_Compactor):
+class ByRevision(_Compactor):
     """Keeps the latest `retention` revisions."""
 
     def __init__(
@@ -147,3 +148,6 @@ class Size(_Compactor):
                 _log.warn("current values and recent history exceed the auto compaction size", fields)
                 excess_bytes = int(used * SIZE_RETRY_GROWTH) - self._limit_bytes
                 retry_at = loop.time() + SIZE_RETRY_SECONDS
+
+
+__getattr__ = renamed(globals(), Revision="ByRevision")

@@ -52,7 +52,7 @@ class Propose(Protocol):
     ) -> None: ...
 
 
-class Log(Protocol):
+class LogIndexes(Protocol):
     """The log's commit and applied indexes."""
 
     @property
@@ -103,7 +103,7 @@ class Leases:
         config: ServerConfig,
         lessor: Lessor,
         backend: CommittingBackend,
-        log: Log,
+        log: LogIndexes,
         loop: Loop,
         *,
         propose: Propose,
@@ -218,3 +218,6 @@ def min_ttl_seconds(config: ServerConfig) -> int:
 
 
 Backend = CommittingBackend  # its former name
+
+
+Log = LogIndexes  # its former name

@@ -49,7 +49,14 @@ from pyetcd.member.retention import Retention
 from pyetcd.member.slow_requests import SlowRequests
 from pyetcd.member.snapshot_in import Incoming, Installer
 from pyetcd.member.snapshot_out import SnapshotSender
-from pyetcd.member.state import Database, Effect, MembershipChanged, NewTerm, ReplicatedState, VersionSet
+from pyetcd.member.state import (
+    Effect,
+    LoadedDatabase,
+    MembershipChanged,
+    NewTerm,
+    ReplicatedState,
+    VersionSet,
+)
 from pyetcd.member.ticker import Ticker
 from pyetcd.member.token_waits import TokenWaits
 from pyetcd.member.transfer import Transfer
@@ -488,7 +495,7 @@ class Member:
             self.archive.applied(self.state.applied_index, self.store.revision)
         self.retention.after_apply()
 
-    def _adopt(self, database: Database, snapshot: Snapshot) -> None:
+    def _adopt(self, database: LoadedDatabase, snapshot: Snapshot) -> None:
         """Switch all parts to a snapshot's database, within this one turn."""
         self.jobs.abort(errors.LEADER_CHANGED())  # jobs may have read part of the old database
         # Entries covered by the snapshot are never applied here, so their waiters would never be answered.

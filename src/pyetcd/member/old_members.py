@@ -73,7 +73,7 @@ class UnknownMembers(DataDirError):
         self.remedy = remedy
 
 
-class History(NamedTuple):
+class LogTail(NamedTuple):
     """The log's newest marker, the entries after it, and the index up to which the database has them."""
 
     marker: Marker
@@ -90,7 +90,7 @@ class History(NamedTuple):
         return self.applied <= self.marker.index + len(self.entries)
 
 
-def lists_only_former(cluster: Membership, history: History) -> bool:
+def lists_only_former(cluster: Membership, history: LogTail) -> bool:
     """Whether 3.4 has restored this database, and no member has published itself in it since."""
     marker = history.marker  # only that of a restore is of the first term
     return is_too_old(cluster.version) and marker.term == BOOTSTRAP_TERM and history.applied == marker.index
@@ -101,7 +101,7 @@ def is_old(version: Version | None) -> bool:
     return version is not None and LOWEST < version.of_cluster < BUCKETS_RULE_SINCE
 
 
-def settle(backend: Buckets, cluster: Membership, files: Files, place: DataDir, history: History) -> None:
+def settle(backend: Buckets, cluster: Membership, files: Files, place: DataDir, history: LogTail) -> None:
     """Correct the database of a starting member, and `cluster` with it. Raises UnknownMembers."""
     _correct(cluster, true_members(cluster, stored_conf_state(backend), files, place, history))
     _store_conf_state(backend, cluster)
@@ -118,7 +118,7 @@ def settle_received(backend: Backend, data: bytes) -> None:
 
 
 def true_members(
-    cluster: Membership, stored: ConfState | None, files: Files, place: DataDir, history: History
+    cluster: Membership, stored: ConfState | None, files: Files, place: DataDir, history: LogTail
 ) -> Roster:
     """Return the members as of the applied index. Raises UnknownMembers.
 
@@ -136,7 +136,7 @@ def true_members(
 
 
 def _by_the_log(
-    cluster: Membership, stored: ConfState | None, files: Files, place: DataDir, history: History
+    cluster: Membership, stored: ConfState | None, files: Files, place: DataDir, history: LogTail
 ) -> Roster:
     listed, recorded = Roster(cluster.list(), cluster.removed), _recorded(history, stored)
     logged, in_raft = _at_marker(files, place, history.marker)
@@ -159,7 +159,7 @@ def _by_the_log(
     raise UnknownMembers(problem, UNKNOWN_REMEDY)
 
 
-def _recorded(history: History, stored: ConfState | None) -> ConfState | None:
+def _recorded(history: LogTail, stored: ConfState | None) -> ConfState | None:
     """Return the configuration that raft recorded last, in the marker or in the database."""
     is_unchanged = history.is_whole and not any(entry.type for entry in history.applied_entries)
     return (_decoded(history.marker.conf_state) if is_unchanged else None) or stored

@@ -60,7 +60,7 @@ from pyetcd.member.config import ServerConfig
 from pyetcd.member.forcing import force, is_removed, kept
 from pyetcd.member.log_behind import begin_anew, must_reach
 from pyetcd.member.old_entries import warn_of_v2_keys
-from pyetcd.member.old_members import History, lists_only_former, settle
+from pyetcd.member.old_members import LogTail, lists_only_former, settle
 from pyetcd.member.position import Position
 from pyetcd.member.raft_log import RaftLog
 from pyetcd.member.roster import conf_state_of
@@ -320,7 +320,7 @@ class _Opening:
                 cluster.load()
             except BadMembership as error:
                 raise CannotOpen(f"{self.place.database}: {error}") from None
-            history = History(replay.marker, replay.entries, position.index)
+            history = LogTail(replay.marker, replay.entries, position.index)
             if not lists_only_former(cluster, history):
                 self._check_owner(cluster, replay, position.index)
             settle(backend, cluster, self.files, self.place, history)

@@ -80,7 +80,7 @@ class Node(Protocol):
 
 
 class Peers:
-    """Implements `peer.seams.Raft`. Use it only on the loop."""
+    """Implements `peer.seams.RaftReceiver`. Use it only on the loop."""
 
     def __init__(
         self,
@@ -182,7 +182,7 @@ class Peers:
         if out:
             self._transport.send(out)
 
-    # `peer.seams.Raft`
+    # `peer.seams.RaftReceiver`
 
     def process(self, message: Message) -> None:
         """Pass a message to raft. PeerRefusal, InvalidMessage and ProposalDropped mean it had no effect."""

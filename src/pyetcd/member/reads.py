@@ -37,7 +37,7 @@ Run = Callable[[], object]
 Fail = Callable[[Exception], object]
 
 
-class Reader:
+class WaitingRead:
     """A read that waits; `deadline` is loop time."""
 
     __slots__ = ("deadline", "fail", "run")
@@ -73,8 +73,8 @@ class Reads:
         self._applied = applied
         self._timeout_seconds = timeout_seconds
         self._slow_requests = slow_requests
-        self._gathering: list[Reader] = []
-        self._round: list[Reader] = []
+        self._gathering: list[WaitingRead] = []
+        self._round: list[WaitingRead] = []
         self._questions: set[bytes] = set()
         self._asked_at = 0.0
         self._begun = 0.0  # when the round began
@@ -92,7 +92,7 @@ class Reads:
         elif self.are_current:
             run()
         else:
-            self._gathering.append(Reader(run, fail, self._clock() + self._timeout_seconds))
+            self._gathering.append(WaitingRead(run, fail, self._clock() + self._timeout_seconds))
 
     def set_current(self, current: bool) -> None:
         """Set whether reads may skip the wait. If so, run all that are waiting."""
@@ -233,9 +233,12 @@ class ImmediateReads:
             self.decide()
 
 
-def _split(readers: list[Reader], now: float) -> tuple[list[Reader], list[Reader]]:
+def _split(readers: list[WaitingRead], now: float) -> tuple[list[WaitingRead], list[WaitingRead]]:
     """Split readers, which are sorted by deadline, into the expired ones and the rest."""
     if not readers or readers[0].deadline > now:
         return [], readers
     count = bisect_right(readers, now, key=lambda reader: reader.deadline)
     return readers[:count], readers[count:]
+
+
+Reader = WaitingRead  # its former name

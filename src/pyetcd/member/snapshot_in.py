@@ -25,7 +25,7 @@ from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.old_members import settle_received
 from pyetcd.member.opening import check_contents
-from pyetcd.member.state import Database
+from pyetcd.member.state import LoadedDatabase
 from pyetcd.mvcc.restore import restore
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.raft import Message, Snapshot
@@ -134,7 +134,7 @@ class Installer:
         jobs: Jobs,
         executor: Executor,
         spawn: Callable[[Coroutine[None, None, None]], None],
-        adopt: Callable[[Database, Snapshot], None],
+        adopt: Callable[[LoadedDatabase, Snapshot], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._config = config
@@ -190,7 +190,7 @@ class Installer:
                     fresh.discard()
                     raise
                 replaced = [self._backend.database]
-                self._adopt(Database(fresh, restored, leases), snapshot)
+                self._adopt(LoadedDatabase(fresh, restored, leases), snapshot)
                 # The last reference frees the file and its map: a third of a second for a gigabyte.
                 await in_thread(self._executor, replaced.clear)
         except FAILURES as error:  # it may be half installed; the next start recovers from the log

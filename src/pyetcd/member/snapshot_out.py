@@ -20,7 +20,7 @@ from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.roster import conf_state_of
-from pyetcd.peer.seams import Database
+from pyetcd.peer.seams import SnapshotSource
 from pyetcd.raft import Message, Snapshot, SnapshotMetadata
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend, Pinned
@@ -33,7 +33,7 @@ _log = logs.get("member")
 class Transport(Protocol):
     """The part of `peer.transport.Transport` that is needed here."""
 
-    def send_snapshot(self, message: Message, database: Database) -> None: ...
+    def send_snapshot(self, message: Message, database: SnapshotSource) -> None: ...
 
 
 class PinnedDatabase:

@@ -130,7 +130,7 @@ class Parts(Protocol):
     def node(self) -> Node: ...
 
 
-class Database(NamedTuple):
+class LoadedDatabase(NamedTuple):
     """A database whose key index and leases have been read, so that it can be put to use in one step."""
 
     backend: Backend
@@ -251,7 +251,7 @@ class ReplicatedState:
         assert not isinstance(outcome, Effect), "only requests for keys wait for pages"
         return (yield from outcome.steps) if isinstance(outcome, Unfinished) else outcome
 
-    def replace(self, database: Database) -> None:
+    def replace(self, database: LoadedDatabase) -> None:
         """Switch every part to the database from a leader's snapshot. This takes one step, because a part
         that still knew the old database must not write into the new one."""
         self.backend.replace(database.backend)
@@ -396,3 +396,6 @@ class ReplicatedState:
         if entry.term > BOOTSTRAP_TERM:  # raft counts all founders before their entries are applied
             configuration.check(counted, self.cluster, entry.index)
         return MembershipChanged(change.id, result)
+
+
+Database = LoadedDatabase  # its former name

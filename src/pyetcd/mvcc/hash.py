@@ -171,7 +171,7 @@ class Hashes:
         return len(self._kept)
 
 
-class Database(Protocol):
+class HashSource(Protocol):
     """A read transaction on one committed state (`storage.backend.Pinned`)."""
 
     def buckets(self) -> Iterable[bytes]: ...
@@ -180,7 +180,9 @@ class Database(Protocol):
     ) -> list[tuple[bytes, bytes]]: ...
 
 
-def hash_database(database: Database, has_after: Callable[[bytes, bytes, int], bool]) -> Job[tuple[int, int]]:
+def hash_database(
+    database: HashSource, has_after: Callable[[bytes, bytes, int], bool]
+) -> Job[tuple[int, int]]:
     """Return the hash of the whole database (Maintenance.Hash) and the database's revision.
 
     `has_after` is the method of the database's `seams.Paging`.
@@ -208,3 +210,6 @@ def hash_database(database: Database, has_after: Callable[[bytes, bytes, int], b
         if name in (schema.SCHEDULED_COMPACT, schema.FINISHED_COMPACT):
             revision = max(revision, main_of(parse_bucket_key(value)))
     return crc, revision
+
+
+Database = HashSource  # its former name

@@ -139,7 +139,7 @@ class Watcher:
         return self.heard
 
 
-class Batch:
+class EventBatch:
     """Events of one or several whole revisions, encoded as fields of a WatchResponse."""
 
     __slots__ = ("count", "first_revision", "joined", "last_revision", "parts", "revisions", "size")
@@ -207,7 +207,7 @@ class Group:
         self.fragment = shape.fragment
         self.sole: Watcher | None = None  # the first watcher, until a second one joins
         self.cohorts: dict[int, Cohort] = {}
-        self.batches: list[Batch] = []
+        self.batches: list[EventBatch] = []
         self.sent = 0  # the number of the last flush that sent it an event
 
     def watchers(self) -> Iterator[Watcher]:
@@ -249,14 +249,14 @@ class Group:
         """Append an encoded event (0.3 us)."""
         batches = self.batches
         if not batches:
-            batch = Batch(revision)
+            batch = EventBatch(revision)
             batches.append(batch)
             self.audience.dirty.append(self)
         else:
             batch = batches[-1]
             if revision != batch.last_revision:
                 if batch.size >= BATCH_BYTES or batch.revisions >= BATCH_REVISIONS:
-                    batch = Batch(revision)
+                    batch = EventBatch(revision)
                     batches.append(batch)
                 else:
                     batch.last_revision = revision
@@ -387,3 +387,6 @@ def _overlap(shape: Shape, span: Span) -> bool:
     if shape.end is None:
         return span.first <= shape.key <= span.last
     return shape.key <= span.last and (not shape.end or span.first < shape.end)
+
+
+Batch = EventBatch  # its former name

@@ -28,7 +28,7 @@ from pyetcd.mvcc.change import Change, Span
 from pyetcd.mvcc.watch_catchup import CatchUp
 from pyetcd.mvcc.watch_group import Audience, Shape, Watcher, WatchStream
 from pyetcd.mvcc.watch_places import CATCHING_UP, COMPACTED, FUTURE, GONE, LIVE, QUEUED, STALLED
-from pyetcd.mvcc.watch_progress import Progress
+from pyetcd.mvcc.watch_progress import ProgressNotices
 from pyetcd.mvcc.watch_seams import Chance, Header, History, Loop, Wire
 from pyetcd.mvcc.watch_send import Sender, Sent
 from pyetcd.proto.splice import field_bytes, field_varint
@@ -76,7 +76,7 @@ class WatchHub:
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
         self._next_future = _NEVER
         self._catch_up = CatchUp(history, self._sender, loop, self._arrived, self._compacted, self._stall)
-        self._progress = Progress(self._sender, history, loop, chance, progress_seconds, self.flush)
+        self._progress = ProgressNotices(self._sender, history, loop, chance, progress_seconds, self.flush)
         self._closing: deque[WatchStream] = deque()
         self._flush_scheduled = False
         self._is_in_turn = False  # then `end_turn` flushes

@@ -24,7 +24,7 @@ MIN_INTERVAL_SECONDS = 0.1  # as etcd's minWatchProgressInterval
 _ALL = field_varint(2, -1)  # WatchResponse.watch_id of a notice for the whole stream
 
 
-class Progress:
+class ProgressNotices:
     """Schedules and sends progress notices. `flush` sends all buffered events."""
 
     def __init__(
@@ -98,3 +98,6 @@ class Progress:
 def _has_all(watcher: Watcher, revision: int) -> bool:
     """Return whether the watcher has all events up to the current `revision`, and has started by then."""
     return watcher.place == LIVE and watcher.start_revision <= revision
+
+
+Progress = ProgressNotices  # its former name

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from pyetcd.mvcc.watch_group import Audience, Batch, Cohort, Group, Watcher
+from pyetcd.mvcc.watch_group import Audience, Cohort, EventBatch, Group, Watcher
 from pyetcd.mvcc.watch_seams import Header, Wire
 from pyetcd.proto.splice import field_varint
 
@@ -119,7 +119,7 @@ class Sender:
         self._send_singles()
         self._note(begun, self.messages_sent - messages, self.events_sent - events)
 
-    def _send_batch(self, group: Group, batch: Batch, revision: int, stall: Stall) -> None:
+    def _send_batch(self, group: Group, batch: EventBatch, revision: int, stall: Stall) -> None:
         head = self._header(revision)
         group.sent = self.flushes
         if len(group.cohorts) > 1 and len(batch.parts) > 8 and not group.fragment:
@@ -137,7 +137,7 @@ class Sender:
             if cohort.members:
                 self._send_events(cohort.calls, head + field_varint(2, watch_id), batch, group.fragment)
 
-    def _send_events(self, calls: list[int], start: bytes, batch: Batch, fragment: bool) -> None:
+    def _send_events(self, calls: list[int], start: bytes, batch: EventBatch, fragment: bool) -> None:
         self.events_sent += batch.count * len(calls)
         if fragment and len(start) + batch.size >= self._message_bytes_max:
             for body in fragments(start, batch.parts, self._message_bytes_max):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from pyetcd.peer.counters import Counters
 from pyetcd.peer.headers import Identity
 from pyetcd.peer.picker import UrlPicker
-from pyetcd.peer.seams import Raft
+from pyetcd.peer.seams import RaftReceiver
 from pyetcd.peer.status import PeerStatus
 from pyetcd.peer.wire import PeerWire
 
@@ -30,6 +30,6 @@ class Link(NamedTuple):
     status: PeerStatus
     counters: Counters
     wire: PeerWire
-    raft: Raft
+    raft: RaftReceiver
     loop: asyncio.AbstractEventLoop
     timeouts: Timeouts

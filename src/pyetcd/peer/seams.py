@@ -31,7 +31,7 @@ class SnapshotSink(Protocol):
     def abort(self) -> None: ...
 
 
-class Raft(Protocol):
+class RaftReceiver(Protocol):
     """The member's side of the transport."""
 
     def process(self, message: Message) -> None:
@@ -63,7 +63,7 @@ class Raft(Protocol):
         """Report that a peer says we have been permanently removed."""
 
 
-class Database(Protocol):
+class SnapshotSource(Protocol):
     """The database behind a snapshot message, as it stood at the snapshot's index."""
 
     size: int
@@ -72,4 +72,4 @@ class Database(Protocol):
     def close(self) -> None: ...
 
 
-__getattr__ = renamed(globals(), Refused="PeerRefusal")
+__getattr__ = renamed(globals(), Raft="RaftReceiver", Database="SnapshotSource", Refused="PeerRefusal")

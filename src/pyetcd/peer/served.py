@@ -20,7 +20,7 @@ from pyetcd.peer.kinds import StreamKind
 from pyetcd.peer.message_in import MessageReceiver
 from pyetcd.peer.peer import described, unfit
 from pyetcd.peer.prober import PROBING_PATH, probing_answer
-from pyetcd.peer.seams import PeerRefusal, Raft
+from pyetcd.peer.seams import PeerRefusal, RaftReceiver
 from pyetcd.peer.snapshot_in import SnapshotReceiver
 from pyetcd.peer.wire import RAFT_PATH, SNAPSHOT_PATH, PeerWire
 from pyetcd.raft import InvalidMessage, ProposalDropped
@@ -55,7 +55,7 @@ class Served:
         self,
         members: Members,
         wire: PeerWire,
-        raft: Raft,
+        raft: RaftReceiver,
         snapshots: SnapshotReceiver,
         messages: MessageReceiver,
     ) -> None:

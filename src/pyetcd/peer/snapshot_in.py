@@ -25,7 +25,7 @@ from pyetcd.peer import replies
 from pyetcd.peer.counters import Counters, observe
 from pyetcd.peer.frames import LENGTH_BYTES, LIMIT_EXCEEDED, BadStream, read_message
 from pyetcd.peer.headers import Headers, hex_id
-from pyetcd.peer.seams import PeerRefusal, Raft, SnapshotSink
+from pyetcd.peer.seams import PeerRefusal, RaftReceiver, SnapshotSink
 from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import InvalidMessage, Message, MessageType
 
@@ -46,7 +46,7 @@ class SnapshotReceiver:
         self,
         local_id: int,
         wire: PeerWire,
-        raft: Raft,
+        raft: RaftReceiver,
         loop: asyncio.AbstractEventLoop,
     ) -> None:
         self.local_id = local_id

@@ -25,7 +25,7 @@ from pyetcd.peer.counters import observe
 from pyetcd.peer.frames import LENGTH_BYTES, encode_framed
 from pyetcd.peer.headers import hex_id
 from pyetcd.peer.posting import PostFailed, check_post_response
-from pyetcd.peer.seams import Database
+from pyetcd.peer.seams import SnapshotSource
 from pyetcd.peer.wire import SNAPSHOT_PATH, STREAM_BACKLOG_BYTES, reason_of
 from pyetcd.raft import Message
 
@@ -50,7 +50,7 @@ class SnapshotSender:
         self._link = link
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def send(self, message: Message, database: Database) -> None:
+    def send(self, message: Message, database: SnapshotSource) -> None:
         """Start a transfer in the background. Its outcome is reported to raft."""
 
         def ended(task: asyncio.Task[None]) -> None:
@@ -69,7 +69,7 @@ class SnapshotSender:
             task.cancel()
         return tasks
 
-    async def _run(self, message: Message, database: Database) -> None:
+    async def _run(self, message: Message, database: SnapshotSource) -> None:
         link = self._link
         parts, size = encode_framed(message)
         total = size - LENGTH_BYTES + database.size
@@ -107,7 +107,7 @@ class SnapshotSender:
             counters.snapshot_send_inflights -= 1
             upload.close()
 
-    async def _send_database(self, upload: _Upload, database: Database, fields: logs.Fields) -> None:
+    async def _send_database(self, upload: _Upload, database: SnapshotSource, fields: logs.Fields) -> None:
         loop = self._link.loop
         offset, started = 0, loop.time()
         report_at = started + PROGRESS_SECONDS

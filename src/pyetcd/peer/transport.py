@@ -23,7 +23,7 @@ from pyetcd.peer.message_in import MessageReceiver
 from pyetcd.peer.peer import Peer
 from pyetcd.peer.picker import UrlPicker
 from pyetcd.peer.remote import Remote
-from pyetcd.peer.seams import Database, Raft
+from pyetcd.peer.seams import RaftReceiver, SnapshotSource
 from pyetcd.peer.served import Served
 from pyetcd.peer.snapshot_in import SnapshotReceiver
 from pyetcd.peer.status import PeerStatus
@@ -49,7 +49,7 @@ class Transport:
         cluster_id: int,
         advertised: Sequence[str],
         wire: PeerWire,
-        raft: Raft,
+        raft: RaftReceiver,
         loop: asyncio.AbstractEventLoop,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
@@ -156,7 +156,7 @@ class Transport:
         """Hand the queued output of all streams to the wire."""
         self.outbox.flush()
 
-    def send_snapshot(self, message: Message, database: Database) -> None:
+    def send_snapshot(self, message: Message, database: SnapshotSource) -> None:
         """Send a snapshot to a peer and report the outcome to raft. The database is always closed, even if
         the receiver is not a peer and nothing is sent."""
         peer = self._peers.get(message.to)

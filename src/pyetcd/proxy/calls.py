@@ -13,6 +13,7 @@ from typing import Protocol, TypeVar
 
 from google.protobuf.message import Message
 
+from pyetcd.former_names import renamed
 from pyetcd.proto.errors import EtcdError
 
 Done = Callable[[bytes | None, int, str], None]
@@ -20,14 +21,14 @@ Answer = TypeVar("Answer", bound=Message)
 
 
 @dataclass(frozen=True, slots=True)
-class Caller:
+class CallContext:
     """The token and deadline of a call. `deadline` is in loop time, or None for no limit."""
 
     token: str = ""
     deadline: float | None = None
 
 
-NOBODY = Caller()
+NOBODY = CallContext()
 
 
 class Handle(Protocol):
@@ -46,7 +47,7 @@ class Ended:
 ENDED = Ended()
 
 
-class Stream(Protocol):
+class StreamOwner(Protocol):
     """The callbacks of the owner of an upstream stream."""
 
     def on_message(self, message: bytes) -> None:
@@ -59,7 +60,7 @@ class Stream(Protocol):
 class Kv(Protocol):
     """A layer that handles key-value calls. `path` names the method, and `payload` is the request."""
 
-    def begin(self, path: str, payload: bytes, caller: Caller, done: Done) -> Handle: ...
+    def begin(self, path: str, payload: bytes, caller: CallContext, done: Done) -> Handle: ...
 
 
 async def ask(
@@ -81,3 +82,6 @@ async def ask(
         return answer.FromString(await future)
     finally:
         handle.cancel()
+
+
+__getattr__ = renamed(globals(), Caller="CallContext", Stream="StreamOwner")

@@ -30,20 +30,21 @@ from pyetcd._native import (
     Server,
 )
 from pyetcd.api.dispatch import BAD_MESSAGE, BAD_REQUEST, Outbox, Stream
+from pyetcd.former_names import renamed
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.proto.errors import INTERNAL
-from pyetcd.proxy.calls import Caller, Done, Handle
+from pyetcd.proxy.calls import CallContext, Done, Handle
 
 EVENTS_PER_TURN: Final = 512
 
-Unary = Callable[[bytes, Caller, Done], Handle]
+Unary = Callable[[bytes, CallContext, Done], Handle]
 OpenStream = Callable[[int, Meta], Stream]
 HttpHandler = Callable[[int, HttpRequest, Meta], None]
 
 _log = logs.get("proxy")
 
 
-class Watcher(Protocol):
+class CallListener(Protocol):
     """Observes requests and responses, for `--experimental-enable-grpc-logging`."""
 
     def came(self, method: int, message: bytes, peer: str) -> None: ...
@@ -75,7 +76,7 @@ class Front:
         self._http = http
         self._replied = replied
         self._pending: dict[int, Handle] = {}
-        self.watcher: Watcher | None = None
+        self.watcher: CallListener | None = None
         self.malformed = [0] * (len(unary) + len(streams))
 
     @staticmethod
@@ -101,9 +102,9 @@ class Front:
                 self._outbox.fail(call, error)
         return len(events) == EVENTS_PER_TURN
 
-    def caller(self, meta: Meta) -> Caller:
+    def caller(self, meta: Meta) -> CallContext:
         seconds = meta.timeout_seconds
-        return Caller(meta.token or "", None if seconds is None else self._loop.time() + seconds)
+        return CallContext(meta.token or "", None if seconds is None else self._loop.time() + seconds)
 
     def _begin(self, call: int, method: int, payload: bytes, meta: Meta) -> None:
         watcher = self.watcher
@@ -187,3 +188,6 @@ class Front:
             self._outbox.finish(call, INTERNAL, BAD_REQUEST + text)
         else:
             self._outbox.finish(call, INTERNAL, BAD_MESSAGE + text)
+
+
+__getattr__ = renamed(globals(), Watcher="CallListener")

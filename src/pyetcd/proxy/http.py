@@ -21,9 +21,10 @@ from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_profiles import PREFIX, Profiles
 from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, Reply
 from pyetcd.cluster.endpoints import Target
+from pyetcd.former_names import renamed
 from pyetcd.proto.errors import PERMISSION_DENIED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse
-from pyetcd.proxy.calls import Caller, Kv, ask
+from pyetcd.proxy.calls import CallContext, Kv, ask
 from pyetcd.proxy.kv import RANGE
 from pyetcd.proxy.upstream import Upstream, status_text
 from pyetcd.proxy.watch_line import WatchLine
@@ -39,7 +40,7 @@ PLAIN: Final = (("Content-Type", "text/plain; charset=utf-8"),)
 _log = logs.get("etcdhttp")
 
 
-class Health:
+class ReadCheck:
     """Checks that a read through `kv` succeeds."""
 
     def __init__(self, upstream: Upstream, kv: Kv) -> None:
@@ -49,7 +50,7 @@ class Health:
     async def reason(self) -> str:
         """Return why the read fails, or "" if it succeeds."""
         loop = self._upstream.loop
-        caller = Caller("", loop.time() + GET_SECONDS)
+        caller = CallContext("", loop.time() + GET_SECONDS)
         payload = RangeRequest(key=KEY).SerializeToString()
         try:
             async with asyncio.timeout(GET_SECONDS):
@@ -67,7 +68,7 @@ class ProxyHealth:
 
     def __init__(self, own: Upstream | None, kv: Kv | None) -> None:
         self._own = own
-        self._read = Health(own, kv) if own is not None and kv is not None else None
+        self._read = ReadCheck(own, kv) if own is not None and kv is not None else None
 
     async def reason(self) -> str:
         if self._own is None or self._read is None:
@@ -112,7 +113,7 @@ class Routes:
         server: Server,
         loop: asyncio.AbstractEventLoop,
         endpoints: Sequence[str],
-        health: Health,
+        health: ReadCheck,
         proxy_health: ProxyHealth,
         scrapes: Scrapes,
         tls: ClientTls | None,
@@ -173,7 +174,7 @@ class Routes:
             return self._profiles.answer(path, query)
         return NOT_FOUND
 
-    async def _judged(self, health: Health | ProxyHealth) -> Reply:
+    async def _judged(self, health: ReadCheck | ProxyHealth) -> Reply:
         reason = await health.reason()
         verdict = {"health": "false" if reason else "true", "reason": reason}
         text = json.dumps(verdict, separators=(",", ":"), ensure_ascii=False)
@@ -212,3 +213,6 @@ class Routes:
 
     def _send(self, server: Server, call: int, reply: Reply) -> None:
         server.http_reply(call, reply.status, reply.headers, reply.body)
+
+
+__getattr__ = renamed(globals(), Health="ReadCheck")

@@ -21,7 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.proto.splice import VARINT, Malformed, fields, signed
 from pyetcd.proxy.cache import RangeCache, Span
-from pyetcd.proxy.calls import ENDED, Caller, Done, Handle, Kv
+from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle, Kv
 from pyetcd.proxy.upstream import Upstream
 
 RANGE: Final = "/etcdserverpb.KV/Range"
@@ -40,7 +40,7 @@ class DirectKv:
     def __init__(self, upstream: Upstream) -> None:
         self._upstream = upstream
 
-    def begin(self, path: str, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def begin(self, path: str, payload: bytes, caller: CallContext, done: Done) -> Handle:
         return self._upstream.begin(path, payload, caller, done, reads=path == RANGE)
 
 
@@ -52,7 +52,7 @@ class KvService:
         self._cache = cache
         self.unary: Mapping[str, object] = {}
 
-    def range(self, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def range(self, payload: bytes, caller: CallContext, done: Done) -> Handle:
         request = strict.parse(RangeRequest, payload)
         cache = self._cache
         if request.serializable:
@@ -68,22 +68,22 @@ class KvService:
 
         return self._kv.begin(RANGE, payload, caller, answered)
 
-    def put(self, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def put(self, payload: bytes, caller: CallContext, done: Done) -> Handle:
         request = strict.parse(PutRequest, payload)
         return self._write(PUT, payload, [(request.key, b"")], caller, done)
 
-    def delete_range(self, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def delete_range(self, payload: bytes, caller: CallContext, done: Done) -> Handle:
         request = strict.parse(DeleteRangeRequest, payload)
         return self._write(DELETE_RANGE, payload, [(request.key, request.range_end)], caller, done)
 
-    def txn(self, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def txn(self, payload: bytes, caller: CallContext, done: Done) -> Handle:
         request = strict.parse(TxnRequest, payload)
         spans = list(written((*request.success, *request.failure)))
         # A comparison may see newer data than the cache has, so invalidate its range too.
         spans += [(compare.key, compare.range_end) for compare in request.compare]
         return self._write(TXN, payload, spans, caller, done)
 
-    def compact(self, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def compact(self, payload: bytes, caller: CallContext, done: Done) -> Handle:
         request = strict.parse(CompactionRequest, payload)
 
         def answered(message: bytes | None, code: int, text: str) -> None:
@@ -93,7 +93,7 @@ class KvService:
 
         return self._kv.begin(COMPACT, payload, caller, answered)
 
-    def _write(self, path: str, payload: bytes, spans: list[Span], caller: Caller, done: Done) -> Handle:
+    def _write(self, path: str, payload: bytes, spans: list[Span], caller: CallContext, done: Done) -> Handle:
         cache = self._cache
         for key, end in spans:
             cache.invalidate(key, end)

@@ -17,7 +17,7 @@ from pyetcd.api.dispatch import Outbox
 from pyetcd.proto.errors import NO_LEADER, OK, RESOURCE_EXHAUSTED, EtcdError
 from pyetcd.proto.retries import may_reopen
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
-from pyetcd.proxy.calls import Caller
+from pyetcd.proxy.calls import CallContext
 from pyetcd.proxy.leadership import Leadership, wants_leader
 from pyetcd.proxy.upstream import Line, Upstream
 
@@ -96,7 +96,7 @@ class KeepAliveLine:
     def _open(self) -> None:
         self._timer = None
         try:
-            self._line = self._upstream.open(KEEP_ALIVE, Caller(self._token), self)
+            self._line = self._upstream.open(KEEP_ALIVE, CallContext(self._token), self)
         except EtcdError as error:
             self.on_end(error.code, error.message)
             return

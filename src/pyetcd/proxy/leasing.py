@@ -39,7 +39,7 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.proxy.broadcasts import Ranges
 from pyetcd.proxy.cache import Span
-from pyetcd.proxy.calls import ENDED, NOBODY, Caller, Done, Handle, Kv, ask
+from pyetcd.proxy.calls import ENDED, NOBODY, CallContext, Done, Handle, Kv, ask
 from pyetcd.proxy.keeper import Keeper
 from pyetcd.proxy.kv import COMPACT, DELETE_RANGE, PUT, RANGE, TXN, written
 from pyetcd.proxy.leased_keys import REVOKE, Held, LeasedKeys
@@ -80,7 +80,7 @@ class LeasingKv:
         self._broken = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def begin(self, path: str, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def begin(self, path: str, payload: bytes, caller: CallContext, done: Done) -> Handle:
         if path == COMPACT:
             return self._kv.begin(path, payload, caller, done)
         if path == RANGE:
@@ -150,7 +150,7 @@ class LeasingKv:
             await self._ready.wait()
         return self._keys
 
-    def _start(self, work: Coroutine[None, None, bytes], caller: Caller, done: Done) -> Handle:
+    def _start(self, work: Coroutine[None, None, bytes], caller: CallContext, done: Done) -> Handle:
         if len(self._tasks) >= TASKS_MAX:
             work.close()
             done(None, RESOURCE_EXHAUSTED, "grpc-proxy: too many calls wait for leases")
@@ -160,7 +160,7 @@ class LeasingKv:
         task.add_done_callback(self._tasks.discard)
         return _Running(task)
 
-    async def _finish(self, work: Coroutine[None, None, bytes], caller: Caller, done: Done) -> None:
+    async def _finish(self, work: Coroutine[None, None, bytes], caller: CallContext, done: Done) -> None:
         try:
             async with asyncio.timeout_at(caller.deadline):
                 answer = await work
@@ -173,7 +173,7 @@ class LeasingKv:
         else:
             done(answer, 0, "")
 
-    async def _get(self, request: RangeRequest, payload: bytes, caller: Caller) -> bytes:
+    async def _get(self, request: RangeRequest, payload: bytes, caller: CallContext) -> bytes:
         keys = await self._session()
         held = keys.get(request.key)
         while held is not None and held.writers:
@@ -205,7 +205,7 @@ class LeasingKv:
             keys.add(request.key, held)
         return told
 
-    async def _put(self, request: PutRequest, caller: Caller) -> bytes:
+    async def _put(self, request: PutRequest, caller: CallContext) -> bytes:
         operation = RequestOp(request_put=request)
         is_plain = not (request.lease or request.ignore_lease or request.ignore_value)
 
@@ -219,7 +219,7 @@ class LeasingKv:
         response.header.CopyFrom(answer.header)
         return response.SerializeToString()
 
-    async def _delete(self, request: DeleteRangeRequest, caller: Caller) -> bytes:
+    async def _delete(self, request: DeleteRangeRequest, caller: CallContext) -> bytes:
         operation = RequestOp(request_delete_range=request)
         if request.range_end:
             answer = await self._write_many([operation], [(request.key, request.range_end)], caller)
@@ -234,7 +234,7 @@ class LeasingKv:
         response.header.CopyFrom(answer.header)
         return response.SerializeToString()
 
-    async def _txn(self, request: TxnRequest, payload: bytes, caller: Caller) -> bytes:
+    async def _txn(self, request: TxnRequest, payload: bytes, caller: CallContext) -> bytes:
         spans = list(written((*request.success, *request.failure)))
         if not spans:
             answer = await ask(
@@ -250,7 +250,7 @@ class LeasingKv:
         self,
         key: bytes,
         operation: RequestOp,
-        caller: Caller,
+        caller: CallContext,
         wrote: Callable[[Held, TxnResponse], bool],
     ) -> TxnResponse:
         """Write one key. `wrote` updates the cached copy, or returns False if it cannot."""
@@ -283,7 +283,7 @@ class LeasingKv:
                         held.free.set()
 
     async def _write_many(
-        self, operations: list[RequestOp], spans: list[Span], caller: Caller
+        self, operations: list[RequestOp], spans: list[Span], caller: CallContext
     ) -> TxnResponse:
         """Write to several ranges, after all holders, including this proxy, have released their keys."""
         while True:
@@ -305,7 +305,7 @@ class LeasingKv:
             for leasing_key in sorted(held_by):
                 await self._take(keys, leasing_key[len(self._prefix) :], caller)
 
-    async def _take(self, keys: LeasedKeys, key: bytes, caller: Caller) -> None:
+    async def _take(self, keys: LeasedKeys, key: bytes, caller: CallContext) -> None:
         """Ask the key's holder to release it, and wait until it has."""
         waiter = keys.wait(key)
         try:
@@ -357,7 +357,7 @@ class LeasingKv:
     def _leasing_span(self, key: bytes, end: bytes) -> Span:
         return prefixed_span(self._prefix, key, end)
 
-    async def _commit(self, txn: TxnRequest, caller: Caller) -> TxnResponse:
+    async def _commit(self, txn: TxnRequest, caller: CallContext) -> TxnResponse:
         payload = txn.SerializeToString()
         return await ask(lambda done: self._kv.begin(TXN, payload, caller, done), TxnResponse, self._loop)
 

@@ -27,7 +27,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeResponse,
 )
 from pyetcd.proxy.broadcasts import Ranges
-from pyetcd.proxy.calls import ENDED, NOBODY, Caller, Done, Handle, Kv, ask
+from pyetcd.proxy.calls import ENDED, NOBODY, CallContext, Done, Handle, Kv, ask
 from pyetcd.proxy.keeper import Keeper
 from pyetcd.proxy.kv import PUT, RANGE
 from pyetcd.proxy.upstream import Upstream, status_text
@@ -49,7 +49,7 @@ class Members:
         self._advertised = advertised
         self._registered = registered
 
-    def list(self, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def list(self, payload: bytes, caller: CallContext, done: Done) -> Handle:
         if not self._advertised:
             return self._upstream.begin(MEMBER_LIST, payload, caller, done, reads=True)
         known = self._registered.members() if self._registered is not None else []

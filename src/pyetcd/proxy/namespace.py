@@ -29,7 +29,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from pyetcd.proxy.cache import Span
-from pyetcd.proxy.calls import Caller, Done, Handle, Kv
+from pyetcd.proxy.calls import CallContext, Done, Handle, Kv
 from pyetcd.proxy.kv import COMPACT, DELETE_RANGE, PUT, RANGE, TXN
 
 Requests = RangeRequest | PutRequest | DeleteRangeRequest | TxnRequest
@@ -63,7 +63,7 @@ class NamespaceKv:
         self._kv = kv
         self._prefix = prefix
 
-    def begin(self, path: str, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def begin(self, path: str, payload: bytes, caller: CallContext, done: Done) -> Handle:
         if path == COMPACT:
             return self._kv.begin(path, payload, caller, done)
         request = strict.parse(_REQUESTS[path], payload)

@@ -7,7 +7,7 @@ is discarded. A Range is then retried at the next endpoint, a bounded number of 
 from __future__ import annotations
 
 from pyetcd.proto.errors import UNKNOWN
-from pyetcd.proxy.calls import Caller, Done, Handle, Kv
+from pyetcd.proxy.calls import CallContext, Done, Handle, Kv
 from pyetcd.proxy.kv import RANGE, TXN, revision_of
 
 ROUNDS = 5  # over all endpoints
@@ -33,7 +33,7 @@ class OrderedKv:
         self._attempts = ROUNDS * endpoints + 1
         self._seen = 0
 
-    def begin(self, path: str, payload: bytes, caller: Caller, done: Done) -> Handle:
+    def begin(self, path: str, payload: bytes, caller: CallContext, done: Done) -> Handle:
         if path not in (RANGE, TXN):
             return self._kv.begin(path, payload, caller, done)
         ordered = _Ordered()

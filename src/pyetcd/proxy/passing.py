@@ -12,7 +12,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.one_request import OneRequest
 from pyetcd.proto.errors import UNKNOWN
-from pyetcd.proxy.calls import ENDED, Caller, Done, Handle
+from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle
 from pyetcd.proxy.front import OpenStream, Unary
 from pyetcd.proxy.namespace import without_foreign_keys
 from pyetcd.proxy.upstream import Line, Upstream
@@ -62,7 +62,7 @@ def passed(upstream: Upstream, namespace: bytes) -> Mapping[str, Unary]:
     """Return the handlers of the forwarded unary methods."""
     handlers = {path: _passing(upstream, path) for path in PASSED}
 
-    def time_to_live(payload: bytes, caller: Caller, done: Done) -> Handle:
+    def time_to_live(payload: bytes, caller: CallContext, done: Done) -> Handle:
         def answered(message: bytes | None, code: int, text: str) -> None:
             done(message and without_foreign_keys(namespace, message), code, text)
 
@@ -74,13 +74,13 @@ def passed(upstream: Upstream, namespace: bytes) -> Mapping[str, Unary]:
 
 
 def _passing(upstream: Upstream, path: str) -> Unary:
-    def begin(payload: bytes, caller: Caller, done: Done) -> Handle:
+    def begin(payload: bytes, caller: CallContext, done: Done) -> Handle:
         return upstream.begin(path, payload, caller, done)
 
     return begin
 
 
-def _not_implemented(payload: bytes, caller: Caller, done: Done) -> Handle:
+def _not_implemented(payload: bytes, caller: CallContext, done: Done) -> Handle:
     """Refuse the call with the same error as etcd's proxy."""
     done(None, UNKNOWN, "not implemented")
     return ENDED
@@ -89,7 +89,7 @@ def _not_implemented(payload: bytes, caller: Caller, done: Done) -> Handle:
 class PassedStream(OneRequest[bytes]):
     """A stream that answers one request."""
 
-    def __init__(self, upstream: Upstream, outbox: Outbox, path: str, call: int, caller: Caller) -> None:
+    def __init__(self, upstream: Upstream, outbox: Outbox, path: str, call: int, caller: CallContext) -> None:
         self._upstream = upstream
         self._outbox = outbox
         self._path = path
@@ -138,7 +138,7 @@ def passed_streams(upstream: Upstream, outbox: Outbox) -> Mapping[str, OpenStrea
         def opened(call: int, meta: Meta) -> PassedStream:
             seconds = meta.timeout_seconds
             deadline = None if seconds is None else upstream.loop.time() + seconds
-            return PassedStream(upstream, outbox, path, call, Caller(meta.token or "", deadline))
+            return PassedStream(upstream, outbox, path, call, CallContext(meta.token or "", deadline))
 
         return opened
 

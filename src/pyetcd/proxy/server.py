@@ -28,7 +28,7 @@ from pyetcd.proxy.cache import RangeCache
 from pyetcd.proxy.calls import NOBODY, Kv, ask
 from pyetcd.proxy.endpoints import Dial
 from pyetcd.proxy.front import Front, OpenStream, Unary
-from pyetcd.proxy.http import Health, ProxyHealth, Routes
+from pyetcd.proxy.http import ProxyHealth, ReadCheck, Routes
 from pyetcd.proxy.kv import DirectKv, KvService, NoRangeStream
 from pyetcd.proxy.leadership import Leadership
 from pyetcd.proxy.leases import KEEP_ALIVE, LeaseStreams
@@ -124,7 +124,7 @@ class GrpcProxy:
             self._server,
             loop,
             config.endpoints,
-            Health(self._upstream, kv),
+            ReadCheck(self._upstream, kv),
             ProxyHealth(own, own_kv),
             Scrapes(registry),
             tls,

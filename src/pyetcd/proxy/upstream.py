@@ -16,7 +16,7 @@ from typing import Final
 from pyetcd._native import Calls, Wake
 from pyetcd.proto import retries
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
-from pyetcd.proxy.calls import ENDED, Caller, Done, Handle, Stream
+from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle, StreamOwner
 from pyetcd.proxy.endpoints import Dial, Endpoint, Endpoints
 
 NEWS_PER_TURN: Final = 512
@@ -50,7 +50,7 @@ class Call:
     )
 
     def __init__(
-        self, upstream: Upstream, path: str, payload: bytes, caller: Caller, done: Done, reads: bool
+        self, upstream: Upstream, path: str, payload: bytes, caller: CallContext, done: Done, reads: bool
     ) -> None:
         self._upstream = upstream
         self.path = path
@@ -80,13 +80,13 @@ class Line:
     __slots__ = ("_calls", "_lines", "endpoint", "number", "owner")
 
     def __init__(
-        self, calls: Calls, lines: dict[int, Line], number: int, endpoint: Endpoint, owner: Stream
+        self, calls: Calls, lines: dict[int, Line], number: int, endpoint: Endpoint, owner: StreamOwner
     ) -> None:
         self._calls = calls
         self._lines = lines
         self.number = number
         self.endpoint = endpoint
-        self.owner: Stream | None = owner
+        self.owner: StreamOwner | None = owner
 
     def send(self, message: bytes) -> bool:
         """Queue a message. Return False if the send buffer is full or the stream has ended."""
@@ -126,7 +126,9 @@ class Upstream:
         self.endpoints = Endpoints(self._calls, dial, loop, self._endpoints_changed)
         self.endpoints.set(endpoints)
 
-    def begin(self, path: str, payload: bytes, caller: Caller, done: Done, *, reads: bool = False) -> Handle:
+    def begin(
+        self, path: str, payload: bytes, caller: CallContext, done: Done, *, reads: bool = False
+    ) -> Handle:
         """Start a unary call. `reads` says that it changes nothing and may be retried freely."""
         if len(payload) > self._sizes.send:
             done(None, RESOURCE_EXHAUSTED, retries.too_large(len(payload), self._sizes.send, sent=True))
@@ -138,7 +140,7 @@ class Upstream:
         self._attempt(call)
         return call
 
-    def open(self, path: str, caller: Caller, owner: Stream, *, has_leader: bool = False) -> Line:
+    def open(self, path: str, caller: CallContext, owner: StreamOwner, *, has_leader: bool = False) -> Line:
         """Open a stream at a ready endpoint. Raise EtcdError if there is none."""
         endpoint = self.endpoints.pick()
         if endpoint is None or endpoint.channel is None:
@@ -240,7 +242,7 @@ class Upstream:
                 call.timer.cancel()
             self._attempt(call)
 
-    def _left(self, caller: Caller) -> float | None:
+    def _left(self, caller: CallContext) -> float | None:
         return None if caller.deadline is None else caller.deadline - self.loop.time()
 
 

@@ -18,10 +18,11 @@ from typing import Final
 from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
+from pyetcd.former_names import renamed
 from pyetcd.proto.errors import CANCELED_CODE, COMPACTED, NO_LEADER, RESOURCE_EXHAUSTED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchRequest
 from pyetcd.proxy.broadcasts import Ranges
-from pyetcd.proxy.calls import Caller, Handle, Kv
+from pyetcd.proxy.calls import CallContext, Handle, Kv
 from pyetcd.proxy.kv import RANGE
 from pyetcd.proxy.leadership import Leadership, wants_leader
 from pyetcd.proxy.upstream import status_text
@@ -35,7 +36,7 @@ SLOW: Final = "failed to put a watch response on the watcher's proxy stream chan
 _log = logs.get("proxy")
 
 
-class Watcher:
+class ProxyWatcher:
     """One watcher of a client."""
 
     def __init__(self, stream: WatchStream, number: int, request: WatchCreateRequest) -> None:
@@ -98,7 +99,7 @@ class WatchStream:
         self._service = service
         self._call = call
         self._token = token
-        self._watchers: dict[int, Watcher] = {}
+        self._watchers: dict[int, ProxyWatcher] = {}
         self._next = 0
         self._waiting: deque[WatchRequest] = deque()
         self._asking: Handle | None = None
@@ -144,7 +145,7 @@ class WatchStream:
         self.on_cancel()
         self._service.finish(self._call, code, text)
 
-    def forget(self, watcher: Watcher) -> None:
+    def forget(self, watcher: ProxyWatcher) -> None:
         """Forget a watcher whose cancellation has been sent."""
         self._watchers.pop(watcher.number, None)
 
@@ -177,7 +178,7 @@ class WatchStream:
         ended_at_once = True
         key, end = (request.key, request.range_end) if request.key else (b"\0", b"\0")
         count = RangeRequest(key=key, range_end=end, serializable=True, count_only=True, limit=1)
-        handle = self._service.kv.begin(RANGE, count.SerializeToString(), Caller(self._token), answered)
+        handle = self._service.kv.begin(RANGE, count.SerializeToString(), CallContext(self._token), answered)
         ended_at_once = False
         if not ended:
             self._asking = handle
@@ -191,7 +192,7 @@ class WatchStream:
         if end and end != b"\0" and end <= key:
             self._refuse("")
             return
-        watcher = self._watchers[self._next] = Watcher(self, self._next, request)
+        watcher = self._watchers[self._next] = ProxyWatcher(self, self._next, request)
         self._next += 1
         self._service.ranges.add(watcher, (key, end), self._token)
         _log.debug("create watcher", {"key": key, "end": end, "watcherId": self._next})
@@ -238,3 +239,6 @@ class WatchService:
 
     def closed(self, stream: WatchStream) -> None:
         self._leadership.streams.discard(stream)
+
+
+__getattr__ = renamed(globals(), Watcher="ProxyWatcher")

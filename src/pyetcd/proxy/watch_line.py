@@ -21,7 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from pyetcd.proxy.calls import Caller
+from pyetcd.proxy.calls import CallContext
 from pyetcd.proxy.upstream import Line, Upstream, status_text
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
@@ -45,7 +45,7 @@ class WatchLine:
 
     def __init__(self, upstream: Upstream, token: str, *, has_leader: bool = False) -> None:
         self._upstream = upstream
-        self._caller = Caller(token)
+        self._caller = CallContext(token)
         self._has_leader = has_leader
         self._watches: dict[int, Watch] = {}
         self._last = 0

@@ -56,20 +56,20 @@ _BEFORE_STORED: Final = (3, 5)  # the last version that did not store its storag
 _VERSION: Final = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?:[-+].*)?")
 
 
-class Reader(Protocol):
+class BucketReader(Protocol):
     """A `Backend` or a `Pinned`."""
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None: ...
 
 
-class Writer(Reader, Protocol):
+class BucketWriter(BucketReader, Protocol):
     """A `Backend`."""
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None: ...
     def create_bucket(self, name: bytes) -> None: ...
 
 
-def create_buckets(backend: Writer) -> None:
+def create_buckets(backend: BucketWriter) -> None:
     """Make the buckets that are missing."""
     for name in ALL_BUCKETS:
         backend.create_bucket(name)
@@ -101,12 +101,12 @@ def parse_lease_key(key: bytes) -> int:
     return int.from_bytes(key, "big", signed=True)
 
 
-def position(backend: Reader) -> tuple[int, int]:
+def position(backend: BucketReader) -> tuple[int, int]:
     """Return the consistent index and term: the last entry applied. A new database has 0, 0."""
     return uint64(backend.get(META, CONSISTENT_INDEX)), uint64(backend.get(META, TERM))
 
 
-def storage_version(backend: Reader) -> tuple[int, int] | None:
+def storage_version(backend: BucketReader) -> tuple[int, int] | None:
     """Return the schema's major and minor version.
 
     etcd 3.6 and later store it. A 3.5 database is recognized by its term. An older or empty database yields
@@ -117,3 +117,9 @@ def storage_version(backend: Reader) -> tuple[int, int] | None:
     if match is not None:
         return int(match[1]), int(match[2])
     return _BEFORE_STORED if uint64(backend.get(META, TERM)) else None
+
+
+Reader = BucketReader  # its former name
+
+
+Writer = BucketWriter  # its former name

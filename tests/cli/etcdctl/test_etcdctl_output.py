@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer
+from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, WatchAnswer
 from pyetcd.cli.etcdctl.output_fields import FieldsPrinter
 from pyetcd.cli.etcdctl.output_json import JsonPrinter
 from pyetcd.cli.etcdctl.output_protobuf import ProtobufPrinter
@@ -244,7 +244,7 @@ def test_what_a_format_cannot_show_ends_with_code_4(printer: Printer) -> None:
 
 
 def test_health_in_every_format_that_shows_it(capsysbinary: pytest.CaptureFixture[bytes]) -> None:
-    healths = [Health("a:1", True, "1.5ms", ""), Health("b:1", False, "2s", "why")]
+    healths = [EndpointHealth("a:1", True, "1.5ms", ""), EndpointHealth("b:1", False, "2s", "why")]
     SimplePrinter("simple", False).endpoint_health(healths)
     JsonPrinter("json", False).endpoint_health(healths)
     FieldsPrinter("fields", False).endpoint_health(healths)

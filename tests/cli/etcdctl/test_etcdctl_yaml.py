@@ -12,7 +12,7 @@ from ctl_runner import Etcdctl
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer
+from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, WatchAnswer
 from pyetcd.cli.etcdctl.output_json import JsonPrinter, Number, dumps
 from pyetcd.cli.etcdctl.output_yaml import YamlPrinter, document
 from pyetcd.proto.lite import Message
@@ -50,7 +50,7 @@ ANSWERS: list[Callable[[Printer], None]] = [
     lambda p: p.user_get("ann", Message("etcdserverpb.AuthUserGetResponse", roles=["on", "y", "07"])),
     lambda p: p.role_list(Message("etcdserverpb.AuthRoleListResponse", roles=["null", "~"])),
     lambda p: p.alarms(Message("etcdserverpb.AlarmResponse", header=HEADER)),
-    lambda p: p.endpoint_health([Health("127.0.0.1:1", False, "1s", "why: because")]),
+    lambda p: p.endpoint_health([EndpointHealth("127.0.0.1:1", False, "1s", "why: because")]),
     lambda p: p.endpoint_health([]),
     lambda p: p.endpoint_status([("a:1", Message("etcdserverpb.StatusResponse", version="3.7.4"))]),
     lambda p: p.endpoint_hash_kv([("a:1", Message("etcdserverpb.HashKVResponse", hash=5))]),

@@ -16,7 +16,7 @@ from typing import Final
 
 from pyetcd.api.gateway import json_tokens as tokens_of
 from pyetcd.api.gateway.fields import BOOL, ENUM, INT, MESSAGE, RAW, STRING, UINT, Field, Table
-from pyetcd.api.gateway.json_tokens import PROTO, Tokens, UnfitValue
+from pyetcd.api.gateway.json_tokens import PROTO, JsonReader, UnfitValue
 from pyetcd.api.gateway.json_values import DEPTH_MAX, SLICE
 from pyetcd.api.gateway.numbers import integer, integer_in
 from pyetcd.proto.splice import varint
@@ -78,7 +78,7 @@ class _Open:
 
 def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
     """Return the encoded message that the JSON value `text` describes. Raises UnfitValue."""
-    tokens = Tokens(text)
+    tokens = JsonReader(text)
     if tokens.next() != tokens_of.OPEN_OBJECT:
         if tokens.is_unfinished:
             yield from tokens.finish()
@@ -140,7 +140,7 @@ def message(table: Table, text: bytes) -> Generator[None, None, bytes]:
                 opened.add(field, field.tag + encoded)
 
 
-def _open(tokens: Tokens, stack: list[_Open], field: Field, in_list: bool) -> None:
+def _open(tokens: JsonReader, stack: list[_Open], field: Field, in_list: bool) -> None:
     """Begin a message whose first token has been read."""
     if len(stack) >= DEPTH_MAX:
         raise UnfitValue(_TOO_DEEP)
@@ -151,7 +151,7 @@ def _open(tokens: Tokens, stack: list[_Open], field: Field, in_list: bool) -> No
     stack.append(_Open(field.message, field, in_list))
 
 
-def _next_of_list(tokens: Tokens, stack: list[_Open], field: Field) -> Generator[None, None, None]:
+def _next_of_list(tokens: JsonReader, stack: list[_Open], field: Field) -> Generator[None, None, None]:
     """Begin the next message of a list, or end the list."""
     if tokens.next() != tokens_of.CLOSE_LIST:
         if tokens.is_unfinished:
@@ -159,7 +159,7 @@ def _next_of_list(tokens: Tokens, stack: list[_Open], field: Field) -> Generator
         _open(tokens, stack, field, True)
 
 
-def _scalars(tokens: Tokens, opened: _Open, field: Field) -> Generator[None, None, None]:
+def _scalars(tokens: JsonReader, opened: _Open, field: Field) -> Generator[None, None, None]:
     """Read a list of scalars. Numbers are packed."""
     values = _Run()
     steps = 0
@@ -181,7 +181,7 @@ def _scalars(tokens: Tokens, opened: _Open, field: Field) -> Generator[None, Non
         opened.fields[field.number] = values
 
 
-def _pass_over(tokens: Tokens) -> Generator[None, None, None]:
+def _pass_over(tokens: JsonReader) -> Generator[None, None, None]:
     """Skip the value of an unknown field."""
     depth = steps = 0
     while True:
@@ -202,13 +202,13 @@ def _pass_over(tokens: Tokens) -> Generator[None, None, None]:
             yield
 
 
-def _check(tokens: Tokens) -> None:
+def _check(tokens: JsonReader) -> None:
     """Validate a misplaced string: a syntax error in it takes precedence over "unexpected token"."""
     if tokens.kind == tokens_of.STRING:
         tokens.string()
 
 
-def _scalar(tokens: Tokens, field: Field, *, omits_zero: bool) -> bytes | None:
+def _scalar(tokens: JsonReader, field: Field, *, omits_zero: bool) -> bytes | None:
     """Return the token's value encoded without a tag, or None to leave the field unset. Raises UnfitValue."""
     kind = tokens.kind
     text = tokens.string() if kind == tokens_of.STRING else ""

@@ -1,7 +1,7 @@
 """The base of unary and streaming gateway requests: ties one HTTP request to the call it makes.
 
 To the dispatcher an exchange is a `Stream`, which is notified when the client disconnects or can take more.
-To the handlers it is a `Caller`, which receives their responses. It ends exactly once: after the last byte of
+To the handlers it is the `LocalReceiver` of their responses. It ends exactly once: after the last byte of
 the response, or when the client disconnects.
 
 Converting a body or a response starts at once, and continues as a job if it takes more than one slice.
@@ -20,7 +20,7 @@ from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.fields import Table
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
-from pyetcd.api.gateway.paths import Rpc
+from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.http_reply import Headers
 from pyetcd.api.local_calls import Body
@@ -56,7 +56,7 @@ class Parts(NamedTuple):
 class Exchange(ABC):
     """One HTTP request. `http` is its call ID on the wire; `headers` go on every response of this port."""
 
-    def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers) -> None:
+    def __init__(self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers) -> None:
         self._parts = parts
         self._http = http
         self._rpc = rpc

@@ -48,7 +48,7 @@ class UnfitValue(Exception):
     """The value does not fit the message; the text is protojson's."""
 
 
-class Tokens:
+class JsonReader:
     """Reads one value. `next` advances; `kind`, `start`, `end` and `raw` describe the current token."""
 
     __slots__ = ("_prepared", "end", "is_unfinished", "kind", "start", "text")
@@ -185,4 +185,4 @@ def _go_quoted(text: bytes) -> str:
     return '"' + "".join(shown) + '"'
 
 
-__getattr__ = renamed(globals(), Refused="UnfitValue")
+__getattr__ = renamed(globals(), Tokens="JsonReader", Refused="UnfitValue")

@@ -9,6 +9,7 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from pyetcd.api.gateway.fields import Table, table_of
 from pyetcd.api.routes import TABLE
+from pyetcd.former_names import renamed
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 
 PATHS: Final = {f"/v3/{path}": rpc.path for rpc in TABLE for path in rpc.json_paths}
@@ -18,7 +19,7 @@ STREAMED: Final = tuple(prefix + path for prefix in PREFIXES for path in _HELD_O
 """Paths whose request body may continue during the response. The wire delivers it as it arrives."""
 
 
-class Rpc(NamedTuple):
+class GatewayMethod(NamedTuple):
     """The gateway's description of a method. `name` is its full gRPC path."""
 
     name: str
@@ -29,7 +30,7 @@ class Rpc(NamedTuple):
 
 
 @cache
-def rpcs() -> dict[str, Rpc]:
+def rpcs() -> dict[str, GatewayMethod]:
     """The RPC of each path. The first request builds the table, in 2 ms."""
     methods = {
         f"/{service.full_name}/{method.name}": method
@@ -41,11 +42,14 @@ def rpcs() -> dict[str, Rpc]:
     return {path: _rpc(name, methods[name], known) for path, name in PATHS.items()}
 
 
-def _rpc(name: str, method: MethodDescriptor, known: dict[str, Table]) -> Rpc:
-    return Rpc(
+def _rpc(name: str, method: MethodDescriptor, known: dict[str, Table]) -> GatewayMethod:
+    return GatewayMethod(
         name,
         table_of(method.input_type, known),
         table_of(method.output_type, known),
         takes_several=method.client_streaming,
         gives_several=method.server_streaming,
     )
+
+
+__getattr__ = renamed(globals(), Rpc="GatewayMethod")

@@ -30,7 +30,7 @@ from pyetcd.api.gateway.exchanges import (
 )
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
-from pyetcd.api.gateway.paths import Rpc
+from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.http_reply import Headers
 from pyetcd.api.local_calls import Body
@@ -45,7 +45,7 @@ _RESULT, _LINE_END = b'{"result":', b"}\n"
 class Answers(Exchange):
     """The response half of a stream. `_begin`, `_put` and `_over` write its lines as an HTTP body."""
 
-    def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers) -> None:
+    def __init__(self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers) -> None:
         super().__init__(parts, http, rpc, meta, headers)
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
@@ -152,7 +152,9 @@ class Answers(Exchange):
 class StreamOfOne(Answers):
     """A server-streaming call. Its one request is validated before the call is opened."""
 
-    def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers, body: bytes) -> None:
+    def __init__(
+        self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
+    ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
         self._run(first_message(rpc.request, body, parts.message_bytes_max), self._ask)
 
@@ -169,7 +171,9 @@ class StreamOfMany(Answers):
     so the client may keep the request open and send more. As in etcd, an invalid value silently ends the
     input."""
 
-    def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers, body: bytes) -> None:
+    def __init__(
+        self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
+    ) -> None:
         """`body` is the whole body if it came with the request. Otherwise it arrives by `on_message`."""
         super().__init__(parts, http, rpc, meta, headers)
         self._heard: deque[bytes] = deque()  # unparsed input; bounded by the wire's read-ahead

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd._native import UNARY, Meta
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, Parts, first_message, joined
-from pyetcd.api.gateway.paths import Rpc
+from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.http_reply import Headers
 from pyetcd.api.local_calls import Body
 from pyetcd.proto.errors import EtcdError
@@ -14,7 +14,9 @@ from pyetcd.proto.errors import EtcdError
 class Unary(Exchange):
     """A unary exchange. The constructor starts it."""
 
-    def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, headers: Headers, body: bytes) -> None:
+    def __init__(
+        self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
+    ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
         self._run(first_message(rpc.request, body, parts.message_bytes_max), self._ask)
 

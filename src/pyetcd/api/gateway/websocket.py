@@ -27,7 +27,7 @@ from pyetcd.api.gateway.exchanges import Parts, check_size, joined
 from pyetcd.api.gateway.handshake import acceptance
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
-from pyetcd.api.gateway.paths import Rpc
+from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import status_json
 from pyetcd.api.gateway.streams import Answers
 from pyetcd.api.http_reply import Headers
@@ -41,7 +41,7 @@ CHUNK_BYTES: Final = 2_048
 class WebSocket(Answers):
     """One open websocket and its call. The constructor accepts the handshake."""
 
-    def __init__(self, parts: Parts, http: int, rpc: Rpc, meta: Meta, request: HttpRequest) -> None:
+    def __init__(self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, request: HttpRequest) -> None:
         super().__init__(parts, http, rpc, meta, ())
         self._frames = Connection(ConnectionType.SERVER)
         self._heard: deque[bytes] = deque()  # unparsed frames; bounded by the wire's read-ahead

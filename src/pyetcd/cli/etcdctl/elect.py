@@ -8,7 +8,7 @@ from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.keeper import HeldLease
 from pyetcd.cli.etcdctl.output import flush
 from pyetcd.cli.etcdctl.session import Session, raw
-from pyetcd.cli.etcdctl.watcher import Watcher
+from pyetcd.cli.etcdctl.watcher import WatchRunner
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
@@ -121,7 +121,7 @@ def _leader(client: Client, prefix: bytes) -> tuple[Message, Message]:
         range_end=prefix_end(prefix),
         start_revision=header.number("revision"),
     )
-    watcher = Watcher(client, request, has_leader=False)
+    watcher = WatchRunner(client, request, has_leader=False)
     try:
         for told in watcher.answers():
             if told.error:
@@ -139,7 +139,7 @@ def _leader(client: Client, prefix: bytes) -> tuple[Message, Message]:
 def _follow(session: Session, key: bytes, revision: int) -> None:
     """Print each update of the leader's key until it is deleted. Raises LineBroken."""
     request = Message("etcdserverpb.WatchCreateRequest", key=key, start_revision=revision)
-    watcher = Watcher(session.client, request, has_leader=False)
+    watcher = WatchRunner(session.client, request, has_leader=False)
     try:
         for told in watcher.answers():
             for event in told.events:

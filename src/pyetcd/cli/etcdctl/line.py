@@ -8,7 +8,7 @@ same keys and protocol, so they can share locks and elections with etcdctl.
 from __future__ import annotations
 
 from pyetcd.cli.etcdctl.client import Deadline
-from pyetcd.cli.etcdctl.watcher import Watcher
+from pyetcd.cli.etcdctl.watcher import WatchRunner
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
 
@@ -97,7 +97,7 @@ def wait_for_turn(client: Client, prefix: bytes, before: int) -> None:
 
 def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
     request = Message("etcdserverpb.WatchCreateRequest", key=key, start_revision=revision)
-    watcher = Watcher(client, request, has_leader=False)
+    watcher = WatchRunner(client, request, has_leader=False)
     try:
         for answer in watcher.answers():
             if any(event.number("type") == DELETED for event in answer.events):

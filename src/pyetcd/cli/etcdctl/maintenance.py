@@ -11,7 +11,7 @@ import time
 
 from pyetcd.cli import gotext
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
-from pyetcd.cli.etcdctl.output import Health, emit, flush
+from pyetcd.cli.etcdctl.output import EndpointHealth, emit, flush
 from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
@@ -131,12 +131,12 @@ def endpoint_health(call: Invocation) -> None:
         raise Exit(ERROR, "unhealthy cluster")
 
 
-def _health(settings: Settings, endpoint: str) -> Health:
+def _health(settings: Settings, endpoint: str) -> EndpointHealth:
     """Check one member. It is healthy if a linearizable read proves a quorum and no alarm is active."""
     try:
         client = Client(settings, [endpoint], "client")
     except Exit as unusable:
-        return Health(endpoint, False, "", unusable.message or "")
+        return EndpointHealth(endpoint, False, "", unusable.message or "")
     started = time.monotonic_ns()
     deadline = Deadline(settings.command_timeout)
     error = ""
@@ -149,7 +149,7 @@ def _health(settings: Settings, endpoint: str) -> Health:
     if not error:
         error = _alarms_of(client, deadline)
     client.close()
-    return Health(endpoint, not error, took, error)
+    return EndpointHealth(endpoint, not error, took, error)
 
 
 def _alarms_of(client: Client, deadline: Deadline) -> str:

@@ -14,7 +14,7 @@ from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.etcdctl.settings import Settings, name_and_password, tls_of
-from pyetcd.cli.etcdctl.watcher import COMPACTED, Watcher
+from pyetcd.cli.etcdctl.watcher import COMPACTED, WatchRunner
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
@@ -124,7 +124,7 @@ class Mirror:
             range_end=prefix_end(self._prefix) if self._prefix else NOTHING,
             start_revision=self._revision + 1,
         )
-        watcher = Watcher(self._source, request, has_leader=False)
+        watcher = WatchRunner(self._source, request, has_leader=False)
         try:
             for answer in watcher.answers():
                 if answer.compact_revision:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 
 from pyetcd.cli.exits import BAD_FEATURE, Exit
+from pyetcd.former_names import renamed
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def flush() -> None:
     sys.stdout.buffer.flush()
 
 
-class Health:
+class EndpointHealth:
     """One result of `endpoint health`. `took` is a Go duration. `error` is empty for a healthy member."""
 
     __slots__ = ("endpoint", "error", "healthy", "took")
@@ -148,7 +149,7 @@ class Printer:
     def alarms(self, answer: Message) -> None:
         raise self.unsupported()
 
-    def endpoint_health(self, healths: list[Health]) -> None:
+    def endpoint_health(self, healths: list[EndpointHealth]) -> None:
         raise self.unsupported()
 
     def endpoint_status(self, statuses: list[tuple[str, Message]]) -> None:
@@ -156,3 +157,6 @@ class Printer:
 
     def endpoint_hash_kv(self, hashes: list[tuple[str, Message]]) -> None:
         raise self.unsupported()
+
+
+__getattr__ = renamed(globals(), Health="EndpointHealth")

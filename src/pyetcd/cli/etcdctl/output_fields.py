@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer, emit
+from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, WatchAnswer, emit
 from pyetcd.cli.etcdctl.rows import boolean
 from pyetcd.cli.gotext import quote
 from pyetcd.proto import lite
@@ -138,7 +138,7 @@ class FieldsPrinter(Printer):
             field("AlarmType", lite.enum_name("etcdserverpb.AlarmType", alarm.number("alarm")))
             emit("\n")
 
-    def endpoint_health(self, healths: list[Health]) -> None:
+    def endpoint_health(self, healths: list[EndpointHealth]) -> None:
         for health in healths:
             field("Endpoint", quote(health.endpoint))
             field("Health", boolean(health.healthy))

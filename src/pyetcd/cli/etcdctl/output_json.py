@@ -7,7 +7,7 @@ responses into hexadecimal strings.
 
 from __future__ import annotations
 
-from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer, emit
+from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, WatchAnswer, emit
 from pyetcd.decoding.json_text import Number as Number
 from pyetcd.decoding.json_text import as_object, dumps
 from pyetcd.proto.lite import Message
@@ -115,7 +115,7 @@ class JsonPrinter(Printer):
         shown["members"] = [_hex_member(member) for member in answer.children("members")]
         return shown
 
-    def endpoint_health(self, healths: list[Health]) -> None:
+    def endpoint_health(self, healths: list[EndpointHealth]) -> None:
         shown: list[Json] = []
         for health in healths:
             item: dict[str, Json] = {

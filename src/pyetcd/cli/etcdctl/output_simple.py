@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from pyetcd.cli.etcdctl import rows
-from pyetcd.cli.etcdctl.output import Health, Printer, WatchAnswer, emit, emit_bytes
+from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, WatchAnswer, emit, emit_bytes
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
 
@@ -159,7 +159,7 @@ class SimplePrinter(Printer):
                 words.append(f"alarm:{lite.enum_name(ALARM_TYPE, alarm.number('alarm'))}")
             emit(" ".join(words) + "\n")
 
-    def endpoint_health(self, healths: list[Health]) -> None:
+    def endpoint_health(self, healths: list[EndpointHealth]) -> None:
         for health in healths:
             if health.error:
                 print(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.cli.etcdctl import rows
-from pyetcd.cli.etcdctl.output import Health, Printer, emit
+from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, emit
 from pyetcd.cli.table import table
 
 TYPE_CHECKING = False
@@ -15,7 +15,7 @@ class TablePrinter(Printer):
     def member_list(self, answer: Message) -> None:
         emit(table(rows.MEMBER_HEADER, rows.member_rows(answer)))
 
-    def endpoint_health(self, healths: list[Health]) -> None:
+    def endpoint_health(self, healths: list[EndpointHealth]) -> None:
         emit(table(rows.HEALTH_HEADER, rows.health_rows(healths)))
 
     def endpoint_status(self, statuses: list[tuple[str, Message]]) -> None:

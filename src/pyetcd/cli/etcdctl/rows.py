@@ -6,7 +6,7 @@ from pyetcd.cli.gotext import bytes_size
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyetcd.cli.etcdctl.output import Health
+    from pyetcd.cli.etcdctl.output import EndpointHealth
     from pyetcd.proto.lite import Message
 
 MEMBER_HEADER = ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"]
@@ -50,7 +50,7 @@ def member_rows(answer: Message) -> list[list[str]]:
     ]
 
 
-def health_rows(healths: list[Health]) -> list[list[str]]:
+def health_rows(healths: list[EndpointHealth]) -> list[list[str]]:
     return [[health.endpoint, boolean(health.healthy), health.took, health.error] for health in healths]
 
 

@@ -16,7 +16,7 @@ from threading import Event, Thread
 
 from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
 from pyetcd.cli.etcdctl.hot_prefixes import HotPrefixes
-from pyetcd.cli.etcdctl.watcher import Watcher
+from pyetcd.cli.etcdctl.watcher import WatchRunner
 from pyetcd.cli.exits import Exit
 from pyetcd.explore.metrics import Rates, counters
 from pyetcd.proto.lite import Message
@@ -163,7 +163,7 @@ class ChangeWatch(Worker):
         self.failure = ""
         self._settings = settings
         self._interval = interval
-        self._watcher: Watcher | None = None
+        self._watcher: WatchRunner | None = None
         self._stopped = Event()
         super().__init__()
 
@@ -183,7 +183,7 @@ class ChangeWatch(Worker):
     def _watch(self) -> None:
         request = Message("etcdserverpb.WatchCreateRequest", key=ALL_KEYS, range_end=ALL_KEYS)
         client = Client(self._settings, logger="")
-        self._watcher = Watcher(client, request, has_leader=False)
+        self._watcher = WatchRunner(client, request, has_leader=False)
         if not self._stopped.is_set():  # `stop` may have run before the watcher existed
             for answer in self._watcher.answers():
                 self.failure = answer.error

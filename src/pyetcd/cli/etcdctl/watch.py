@@ -12,7 +12,7 @@ from pyetcd.cli import command, gotext
 from pyetcd.cli.etcdctl import programs
 from pyetcd.cli.etcdctl.output import WatchAnswer, emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
-from pyetcd.cli.etcdctl.watcher import Watcher
+from pyetcd.cli.etcdctl.watcher import WatchRunner
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INTERRUPTED, INVALID_INPUT, Exit
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
@@ -87,11 +87,11 @@ def watch(call: Invocation) -> None:
         return
     wanted = Wanted(call, keys)
     session = Session(call)
-    _follow(session, Watcher(session.client, wanted.request()), wanted.program)
+    _follow(session, WatchRunner(session.client, wanted.request()), wanted.program)
     raise Exit(INTERRUPTED, "watch is canceled by the server")
 
 
-def _follow(session: Session, watcher: Watcher, program: list[str]) -> None:
+def _follow(session: Session, watcher: WatchRunner, program: list[str]) -> None:
     """Print the watcher's responses until it ends."""
     for answer in watcher.answers():
         if answer.canceled:
@@ -129,7 +129,7 @@ def _interactive(call: Invocation, keys: list[str]) -> None:
     from threading import Thread
 
     session = Session(call)
-    watchers: list[Watcher] = []
+    watchers: list[WatchRunner] = []
     threads: list[Thread] = []
     try:
         for line in _stdin_lines():
@@ -137,7 +137,7 @@ def _interactive(call: Invocation, keys: list[str]) -> None:
             if wanted is None:
                 continue
             try:
-                watcher = Watcher(session.client, wanted.request())
+                watcher = WatchRunner(session.client, wanted.request())
             except Exit as refused:
                 _complain(f"Invalid command {line} ({refused.message})")
                 continue
@@ -166,7 +166,7 @@ def _stdin_lines() -> Iterator[str]:
     raise Exit(INVALID_INPUT, "error reading watch request line: EOF")
 
 
-def _command_in(line: str, keys: list[str], watchers: list[Watcher]) -> Wanted | None:
+def _command_in(line: str, keys: list[str], watchers: list[WatchRunner]) -> Wanted | None:
     """Handle one input line. Return the watch that it requests, or None for any other line."""
     from pyetcd.cli.etcdctl import words
     from pyetcd.cli.etcdctl.tree import watch_command
@@ -190,7 +190,7 @@ def _command_in(line: str, keys: list[str], watchers: list[Watcher]) -> Wanted |
     return None
 
 
-def _follow_in_background(session: Session, watcher: Watcher, program: list[str]) -> None:
+def _follow_in_background(session: Session, watcher: WatchRunner, program: list[str]) -> None:
     try:
         _follow(session, watcher, program)
     except Exit as error:

@@ -7,6 +7,7 @@ import time
 from pyetcd._native import RpcError
 from pyetcd.cli.etcdctl.client import CallError, Deadline
 from pyetcd.cli.etcdctl.output import WatchAnswer
+from pyetcd.former_names import renamed
 from pyetcd.proto import lite
 from pyetcd.proto.lite import Message
 from pyetcd.proto.retries import UNAVAILABLE, may_reopen
@@ -25,7 +26,7 @@ RECONNECT_SECONDS = (0.001, 0.1)  # the first pause and the longest
 KEEPALIVE_SECONDS_MIN = 10.0  # gRPC's own lower bound, whatever --keepalive-time says
 
 
-class Watcher:
+class WatchRunner:
     """Runs the watch that `request`, a WatchCreateRequest, describes."""
 
     def __init__(self, client: Client, request: Message, *, has_leader: bool = True) -> None:
@@ -134,3 +135,6 @@ def _cancellation(answer: Message) -> Iterator[WatchAnswer]:
             error=COMPACTED,
             reason=reason,
         )
+
+
+__getattr__ = renamed(globals(), Watcher="WatchRunner")

@@ -19,7 +19,7 @@ from pyetcd.archive.replay import Replay, Wish, rebuild, scratch_database
 from pyetcd.archive.times import parse_time, shown
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.progress import Progress
+from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.mvcc.answer import finish
@@ -150,7 +150,7 @@ def _read_all(catalog: Catalog) -> None:
     if bases and bases[-1].segment > max(numbers, default=0):
         catalog.damage.append(f"{name_of(bases[-1].segment)} is missing")
     done = 0
-    progress = Progress("verifying", sum(catalog.log_sizes.values()) + sum(base.size for base in bases))
+    progress = ByteProgress("verifying", sum(catalog.log_sizes.values()) + sum(base.size for base in bases))
     for base in bases:
         catalog.is_sound(base)
         progress.reached(done := done + base.size)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.places import check_is_there, database_in, open_to_write, said
-from pyetcd.cli.etcdutl.progress import Progress
+from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.defrag import defragment_now
@@ -25,7 +25,7 @@ def defrag(call: Invocation) -> None:
         raise Exit(ERROR, failed.format(missing))
     log_setup.to_console()
     backend = open_to_write(files, path, call)
-    progress = Progress("copying the database", backend.size_bytes)
+    progress = ByteProgress("copying the database", backend.size_bytes)
     try:
         defragment_now(files, backend, progress.reached)
     except DatabaseError as error:

@@ -7,13 +7,14 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.cli.progress_bar import ProgressBar
+from pyetcd.former_names import renamed
 
 EVERY_SECONDS: Final = 10.0
 
 _log = logs.get("etcdutl")
 
 
-class Progress:
+class ByteProgress:
     """The progress towards `total` bytes. It closes itself on reaching them."""
 
     def __init__(self, what: str, total: int) -> None:
@@ -38,3 +39,6 @@ class Progress:
     def close(self) -> None:
         """End the bar's line. Call this before writing other output."""
         self._bar.close()
+
+
+__getattr__ = renamed(globals(), Progress="ByteProgress")

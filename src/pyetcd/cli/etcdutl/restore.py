@@ -25,7 +25,7 @@ from pyetcd.cli.etcdutl import log_setup
 from pyetcd.cli.etcdutl.mangled import HASH_BYTES, with_cause, with_shortfall
 from pyetcd.cli.etcdutl.new_member import BadStart, NewMember, new_member
 from pyetcd.cli.etcdutl.places import database_in, join, reason, said
-from pyetcd.cli.etcdutl.progress import Progress
+from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, metadata
 from pyetcd.cluster.membership import MEMBERS, REMOVED, Membership
@@ -212,7 +212,7 @@ class Restoration:
     def _copy_bytes(self, source: int, target: str, length: int) -> bytes:
         """Copy `length` bytes and return their SHA-256."""
         files, digest = self._files, hashlib.sha256()
-        progress = Progress("copying the snapshot", length)
+        progress = ByteProgress("copying the snapshot", length)
         copy = files.open(target, create=True, truncate=True)
         try:
             for at in range(0, length, COPY_BYTES):

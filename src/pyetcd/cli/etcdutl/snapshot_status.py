@@ -17,6 +17,7 @@ from pyetcd.cli.etcdutl.output import Column, chosen_format, show
 from pyetcd.cli.etcdutl.places import check_is_there, open_to_read
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.versions import Version
+from pyetcd.former_names import renamed
 from pyetcd.mvcc.record import key_of
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import DatabaseCorrupt, Pin
@@ -24,7 +25,7 @@ from pyetcd.storage.files import OsFiles
 
 
 @dataclass(frozen=True, slots=True)
-class Status:
+class SnapshotSummary:
     """`revision` is the last one stored, and `keys` counts the live keys. `version` is empty before 3.6."""
 
     hash: int
@@ -64,7 +65,7 @@ def status(call: Invocation) -> None:
     )
 
 
-def status_of(pin: Pin) -> Status:
+def status_of(pin: Pin) -> SnapshotSummary:
     """Read the whole database. Raise ValueError if a record or its key is malformed."""
     crc = 0
     revision = 0
@@ -82,7 +83,7 @@ def status_of(pin: Pin) -> Status:
                     alive.discard(_key_of(stored, record))
                 else:
                     alive.add(_key_of(stored, record))
-    return Status(crc, revision, len(alive), pin.size, _version_of(pin))
+    return SnapshotSummary(crc, revision, len(alive), pin.size, _version_of(pin))
 
 
 def _revision_of(stored: bytes) -> tuple[int, bool]:
@@ -108,3 +109,6 @@ def _version_of(pin: Pin) -> str:
         return str(Version.parse(stored))
     except ValueError:
         return ""
+
+
+__getattr__ = renamed(globals(), Status="SnapshotSummary")

@@ -40,7 +40,7 @@ from pyetcd.storage.wal.frames import (
     marker_bytes,
     state_bytes,
 )
-from pyetcd.storage.wal.replay import Log, Replay, read_log
+from pyetcd.storage.wal.replay import LogContent, Replay, read_log
 from pyetcd.storage.wal.scan import E, EntryFactory
 from pyetcd.storage.wal.segments import Segment
 
@@ -215,7 +215,7 @@ class Wal:
         wal._resume(log)
         return wal, log.replay
 
-    def _resume(self, log: Log[E]) -> None:
+    def _resume(self, log: LogContent[E]) -> None:
         for name in self._files.listdir(self._directory):
             if name in seg.LEFTOVER_NAMES:
                 self._files.unlink(f"{self._directory}/{name}")

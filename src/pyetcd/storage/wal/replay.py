@@ -18,6 +18,7 @@ from typing import Generic, NamedTuple
 
 from pyetcd import logs
 from pyetcd.cold_dataclass import cold_dataclass
+from pyetcd.former_names import renamed
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal.errors import WalCorrupt, WalError
 from pyetcd.storage.wal.frames import HardState, Marker, read_state
@@ -70,7 +71,7 @@ class Replay(Generic[E]):
 
 
 @cold_dataclass()
-class Log(Generic[E]):
+class LogContent(Generic[E]):
     """The content of a log, and the position at which appending continues."""
 
     replay: Replay[E]
@@ -107,7 +108,7 @@ def read_log(
     durable: int,
     accept: Callable[[Replay[E]], None] | None,
     repair: bool,
-) -> Log[E]:
+) -> LogContent[E]:
     """Read the log from `marker` on (None: the newest valid one). See `Wal.open` for `durable` and `accept`.
 
     `descriptor` opens a segment, and locks it if the log will be written. With `repair` a torn end is cut
@@ -151,7 +152,7 @@ def read_log(
         if repair:
             _cut(files, last.segment, descriptor(last.segment), last.stop.offset)
     newest = next((each.last_index for each in reversed(contents) if each.runs), 0)
-    return Log(
+    return LogContent(
         replay,
         [each.segment for each in contents],
         last.stop.offset,
@@ -266,3 +267,6 @@ def read_only(
     finally:
         for segment in segments:
             close(files, segment)
+
+
+__getattr__ = renamed(globals(), Log="LogContent")

@@ -13,6 +13,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
+from pyetcd.former_names import renamed
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import Pin
@@ -25,7 +26,7 @@ ADVICE: Final = (
 _COMPACTIONS: Final = (schema.FINISHED_COMPACT, schema.SCHEDULED_COMPACT)
 
 
-class History:
+class HistoryCheck:
     """Checks records one by one, in revision order."""
 
     def __init__(self, report: Report, compacted: int, scheduled: int, leases: Iterable[int]) -> None:
@@ -132,7 +133,7 @@ def check_history(report: Report, pin: Pin, leases: Iterable[int]) -> None:
     compacted, scheduled = (_compaction(report, pin, key) for key in _COMPACTIONS)
     if scheduled > compacted:
         report.note(WHERE, f"a compaction to {scheduled} is not finished", "The next start goes on with it.")
-    history = History(report, compacted, scheduled, leases)
+    history = HistoryCheck(report, compacted, scheduled, leases)
     for keys, values in pin.leaves(schema.KEY):
         for stored, record in zip(keys, values, strict=True):
             history.take(stored, record)
@@ -151,3 +152,6 @@ def _compaction(report: Report, pin: Pin, key: bytes) -> int:
     except ValueError as error:
         report.damage("bucket meta", f"{key.decode()}: {error}", ADVICE)
         return 0
+
+
+__getattr__ = renamed(globals(), History="HistoryCheck")

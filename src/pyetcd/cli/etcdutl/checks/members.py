@@ -27,7 +27,7 @@ REMOVED: Final = (
 
 def check_members(report: Report, files: Files, place: DataDir, contents: Contents, log: LogState) -> None:
     cluster, owner = contents.cluster, log.member_id
-    history = old_members.History(log.marker, log.entries, contents.consistent_index)
+    history = old_members.LogTail(log.marker, log.entries, contents.consistent_index)
     is_foreign = bool(contents.members) and owner not in contents.members | contents.removed | _added(log)
     if is_foreign and (cluster is None or not old_members.lists_only_former(cluster, history)):
         report.damage(WHERE, f"the log is that of member {owner:x}, whom the database does not know", FOREIGN)
