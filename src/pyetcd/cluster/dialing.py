@@ -2,8 +2,6 @@
 
 The typed client, etcdctl, the gRPC proxy and the discovery client share this module, and the retry rules
 in `proto.retries`.
-
-etcdctl loads this module on every run, so it does not import `typing`.
 """
 
 from __future__ import annotations
@@ -11,11 +9,8 @@ from __future__ import annotations
 import time
 
 from pyetcd._native import Channel, RpcError
+from pyetcd.cluster.endpoints import Target
 from pyetcd.proto.retries import DEADLINE_EXCEEDED, HEALTH, UNAVAILABLE
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.cluster.endpoints import Target
 
 # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
 AROUND_TOKEN = "\ufeff\udcff\udcfe \t\r\n"

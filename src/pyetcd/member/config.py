@@ -8,11 +8,10 @@ and a property named `effective_…` or `…_limit` gives the value to use. `con
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd.cluster.urls import Url, parse_urls
-from pyetcd.cold_dataclass import cold_dataclass
 from pyetcd.member.features import FeatureGates
 
 DEFAULT_NAME: Final = "default"
@@ -35,7 +34,7 @@ NO_URLS: Final[tuple[Url, ...]] = ()
 DEFAULT_FEATURES: Final = FeatureGates()
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class TlsConfig:
     """TLS settings for clients or for peers. File names are kept as given; empty means not set."""
 
@@ -58,7 +57,7 @@ class TlsConfig:
         return not self.cert_file and not self.key_file
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class LogConfig:
     """Where and how lines are logged."""
 
@@ -70,7 +69,7 @@ class LogConfig:
     rotation_json: str = DEFAULT_LOG_ROTATION
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class AuditConfig:
     """Settings of the audit log. An empty path disables it."""
 
@@ -78,7 +77,7 @@ class AuditConfig:
     rotation_json: str = DEFAULT_AUDIT_ROTATION
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ArchiveConfig:
     """Settings of the continuous archive. An empty place disables it."""
 
@@ -91,7 +90,7 @@ class ArchiveConfig:
     source: str = "leader"  # or "follower"
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class DiscoveryConfig:
     """How to find the other first members: through an etcd cluster (`endpoints`, `token`) or DNS (`srv`)."""
 
@@ -112,7 +111,7 @@ class DiscoveryConfig:
     srv_name: str = ""
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class TracingConfig:
     """Distributed tracing (OpenTelemetry)."""
 
@@ -123,7 +122,7 @@ class TracingConfig:
     sampling_rate_per_million: int = 0
 
 
-@cold_dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class ServerConfig:
     """Settings of one member. URLs are parsed; times are float seconds unless the name says ms."""
 

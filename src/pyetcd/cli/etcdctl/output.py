@@ -10,10 +10,7 @@ import sys
 
 from pyetcd.cli.exits import BAD_FEATURE, Exit
 from pyetcd.former_names import renamed
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from pyetcd.proto.lite import Message
+from pyetcd.proto.lite import Message
 
 
 def emit(text: str) -> None:
