@@ -16,9 +16,9 @@ from google.protobuf.message_factory import GetMessageClass
 
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.json_tokens import Refused
+from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
-from pyetcd.api.gateway.paths import Rpc, rpcs
+from pyetcd.api.gateway.paths import GatewayMethod, rpcs
 from pyetcd.proto import rpc_pb2
 
 Result = TypeVar("Result")
@@ -59,7 +59,7 @@ def gateway() -> Target:
     )
 
 
-def _check(rpc: Rpc, text: bytes) -> None:
+def _check(rpc: GatewayMethod, text: bytes) -> None:
     try:
         end = _finished(value_end(text, 0))
     except BadJson:
@@ -71,7 +71,7 @@ def _check(rpc: Rpc, text: bytes) -> None:
     assert _is_json(text[:end]) is not False, "invalid JSON is accepted"
     try:
         payload = _finished(decode.message(rpc.request, text[:end].strip(_SPACE)))
-    except Refused:
+    except UnfitValue:
         return
     method = rpc_pb2.DESCRIPTOR.pool.FindMethodByName(rpc.name[1:].replace("/", "."))
     try:

@@ -18,6 +18,7 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 from unittest import mock
 
+from direct_storage import DirectAppender
 from google.protobuf.message import Message as Request
 from simulator.surroundings import idle_process
 from simulator.wire import GrpcCall, Server, Wake
@@ -33,7 +34,7 @@ from pyetcd.metrics import Registry
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer.calls import CallFailed
 from pyetcd.peer.endpoints import Endpoints
-from pyetcd.peer.seams import Database, Refused
+from pyetcd.peer.seams import PeerRefusal, SnapshotSource
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
@@ -81,25 +82,7 @@ class UnsyncedFiles(OsFiles):
     def fsync_dir(self, path: str) -> None: ...
 
 
-class NowAppender:
-    """Writes and syncs at once, through `Files`."""
-
-    def __init__(self, files: Files) -> None:
-        self._files = files
-        self._sequence = 0
-
-    def append(self, fd: int, offset: int, data: bytes | Sequence[bytes], sync: bool = True) -> int:
-        self._files.pwrite(fd, data if isinstance(data, bytes) else b"".join(data), offset)
-        if sync:
-            self._files.fdatasync(fd)
-        self._sequence += 1
-        return self._sequence
-
-    def completed(self) -> int:
-        return self._sequence
-
-
-class LaterAppender(NowAppender):
+class LaterAppender(DirectAppender):
     """Writes one turn later, with one sync for all queued appends, as the log thread does."""
 
     def __init__(self, files: Files) -> None:
@@ -190,7 +173,7 @@ class Network:
         self.on_sent: Callable[[Message], object] = lambda message: None  # also sees dropped messages
         self.pause_seconds = 0.0  # before each chunk of a snapshot
         self.on_chunk: Callable[[int, bytes], bytes] = lambda offset, chunk: chunk
-        self.refused: list[Refused] = []
+        self.refused: list[PeerRefusal] = []
         self.snapshots = 0  # how many have arrived
         self.tasks: set[asyncio.Task[None]] = set()
 
@@ -214,28 +197,28 @@ class Network:
         member = self._receiver(message)
         if member is None:
             return
-        with suppress(Refused, InvalidMessage, ProposalDropped):
+        with suppress(PeerRefusal, InvalidMessage, ProposalDropped):
             member.peers.process(message)
             member.turn.run()
 
-    def carry(self, message: Message, database: Database) -> None:
+    def carry(self, message: Message, database: SnapshotSource) -> None:
         task = asyncio.get_running_loop().create_task(self._carry(message, database))
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
 
-    async def _carry(self, message: Message, database: Database) -> None:
+    async def _carry(self, message: Message, database: SnapshotSource) -> None:
         sender = self.members[message.from_]
         arrived = False
         try:
             arrived = await self._over(message, database)
-        except Refused as error:
+        except PeerRefusal as error:
             self.refused.append(error)
         finally:
             database.close()
             sender.peers.report_snapshot(message.to, arrived)
             sender.turn.run()
 
-    async def _over(self, message: Message, database: Database) -> bool:
+    async def _over(self, message: Message, database: SnapshotSource) -> bool:
         receiver = self._receiver(message)
         if receiver is None:
             return False
@@ -289,7 +272,7 @@ class Line:
         for message in messages:
             loop.call_soon(self._network.deliver, message)
 
-    def send_snapshot(self, message: Message, database: Database) -> None:
+    def send_snapshot(self, message: Message, database: SnapshotSource) -> None:
         self._network.carry(message, database)
 
 

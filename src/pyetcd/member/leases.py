@@ -37,7 +37,7 @@ Run = Callable[[], object]
 Fail = Callable[[Exception], object]
 
 
-class Backend(Protocol):
+class CommittingBackend(Protocol):
     @property
     def commits(self) -> int: ...
 
@@ -52,7 +52,7 @@ class Propose(Protocol):
     ) -> None: ...
 
 
-class Log(Protocol):
+class LogIndexes(Protocol):
     """The log's commit and applied indexes."""
 
     @property
@@ -102,8 +102,8 @@ class Leases:
         self,
         config: ServerConfig,
         lessor: Lessor,
-        backend: Backend,
-        log: Log,
+        backend: CommittingBackend,
+        log: LogIndexes,
         loop: Loop,
         *,
         propose: Propose,
@@ -215,3 +215,9 @@ def _tell(told: Told, answer: Answer | None, error: Exception | None) -> None:
 def min_ttl_seconds(config: ServerConfig) -> int:
     """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
     return -(-(3 * config.election_ticks // 2) * config.heartbeat_interval_ms // 1000)
+
+
+Backend = CommittingBackend  # its former name
+
+
+Log = LogIndexes  # its former name

@@ -25,9 +25,9 @@ from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.old_members import settle_received
 from pyetcd.member.opening import check_contents
-from pyetcd.member.state import Database
+from pyetcd.member.state import LoadedDatabase
 from pyetcd.mvcc.restore import restore
-from pyetcd.peer.seams import Refused, SnapshotSink
+from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.raft import Message, Snapshot
 from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage import snap
@@ -55,15 +55,15 @@ class Incoming:
         self.sync_seconds: list[float] = []
 
     def receive(self, message: Message) -> SnapshotSink:
-        """Return a sink for the database that follows this MsgSnap. Raises Refused."""
+        """Return a sink for the database that follows this MsgSnap. Raises PeerRefusal."""
         if message.snapshot is None or not message.snapshot.index:
-            raise Refused(BAD_REQUEST, "snapshot message without a snapshot")
+            raise PeerRefusal(BAD_REQUEST, "snapshot message without a snapshot")
         self._attempts += 1
         index, attempt = message.snapshot.index, self._attempts
         try:
             received = ReceivedDatabase(self._files, self._place.snap, index, attempt)
         except OSError as error:
-            raise Refused(FAILED, f"failed to save KV snapshot ({error})") from None
+            raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
         return _Sink(received, self._executor, self.save_seconds, self.sync_seconds)
 
 
@@ -113,7 +113,7 @@ class _Sink:
         try:
             await asyncio.shield(self._work)
         except (OSError, NotTheSnapshot) as error:
-            raise Refused(FAILED, f"failed to save KV snapshot ({error})") from None
+            raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
 
 
 class Installer:
@@ -134,7 +134,7 @@ class Installer:
         jobs: Jobs,
         executor: Executor,
         spawn: Callable[[Coroutine[None, None, None]], None],
-        adopt: Callable[[Database, Snapshot], None],
+        adopt: Callable[[LoadedDatabase, Snapshot], None],
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._config = config
@@ -190,7 +190,7 @@ class Installer:
                     fresh.discard()
                     raise
                 replaced = [self._backend.database]
-                self._adopt(Database(fresh, restored, leases), snapshot)
+                self._adopt(LoadedDatabase(fresh, restored, leases), snapshot)
                 # The last reference frees the file and its map: a third of a second for a gigabyte.
                 await in_thread(self._executor, replaced.clear)
         except FAILURES as error:  # it may be half installed; the next start recovers from the log

@@ -23,7 +23,7 @@ from pyetcd.peer.message_in import MessageReceiver
 from pyetcd.peer.peer import Peer
 from pyetcd.peer.picker import UrlPicker
 from pyetcd.peer.remote import Remote
-from pyetcd.peer.seams import Database, Raft
+from pyetcd.peer.seams import RaftReceiver, SnapshotSource
 from pyetcd.peer.served import Served
 from pyetcd.peer.snapshot_in import SnapshotReceiver
 from pyetcd.peer.status import PeerStatus
@@ -49,7 +49,7 @@ class Transport:
         cluster_id: int,
         advertised: Sequence[str],
         wire: PeerWire,
-        raft: Raft,
+        raft: RaftReceiver,
         loop: asyncio.AbstractEventLoop,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
@@ -127,9 +127,6 @@ class Transport:
         peer = self._peers.get(id)
         return None if peer is None else peer.link.status.since
 
-    def active_peers(self) -> int:
-        return sum(peer.link.status.active for peer in self._peers.values())
-
     def send(self, messages: Sequence[Message]) -> None:
         """Queue messages; they go out with `flush`."""
         for message in messages:
@@ -159,7 +156,7 @@ class Transport:
         """Hand the queued output of all streams to the wire."""
         self.outbox.flush()
 
-    def send_snapshot(self, message: Message, database: Database) -> None:
+    def send_snapshot(self, message: Message, database: SnapshotSource) -> None:
         """Send a snapshot to a peer and report the outcome to raft. The database is always closed, even if
         the receiver is not a peer and nothing is sent."""
         peer = self._peers.get(message.to)

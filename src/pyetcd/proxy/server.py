@@ -17,7 +17,7 @@ from pyetcd._native import ClientTls, Limits, Server, Wake
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.grpc_metrics import CALLER_HEADER, GrpcMetrics
 from pyetcd.api.http_metrics import Scrapes
-from pyetcd.api.metrics_port import CONNECTIONS_MAX, handle_events, metrics_server
+from pyetcd.api.metrics_port import handle_events, metrics_server
 from pyetcd.listen import Entrance
 from pyetcd.metrics import Registry
 from pyetcd.proto.errors import EtcdError
@@ -28,7 +28,7 @@ from pyetcd.proxy.cache import RangeCache
 from pyetcd.proxy.calls import NOBODY, Kv, ask
 from pyetcd.proxy.endpoints import Dial
 from pyetcd.proxy.front import Front, OpenStream, Unary
-from pyetcd.proxy.http import Health, ProxyHealth, Routes
+from pyetcd.proxy.http import ProxyHealth, ReadCheck, Routes
 from pyetcd.proxy.kv import DirectKv, KvService, NoRangeStream
 from pyetcd.proxy.leadership import Leadership
 from pyetcd.proxy.leases import KEEP_ALIVE, LeaseStreams
@@ -45,7 +45,6 @@ from pyetcd.proxy.watch_news import News
 RECEIVED_BYTES_MAX: Final = 4 << 20  # grpc-go's default limit for a client's message
 STREAM_BACKLOG_BYTES: Final = 1 << 20
 RETRY_SECONDS: Final = 1.0
-METRICS_CONNECTIONS_MAX: Final = CONNECTIONS_MAX
 MAX_INT32: Final = (1 << 31) - 1
 
 _log = logs.get("grpcproxy")
@@ -125,7 +124,7 @@ class GrpcProxy:
             self._server,
             loop,
             config.endpoints,
-            Health(self._upstream, kv),
+            ReadCheck(self._upstream, kv),
             ProxyHealth(own, own_kv),
             Scrapes(registry),
             tls,

@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 
 from pyetcd.cli.exits import BAD_FEATURE, Exit
+from pyetcd.former_names import renamed
 from pyetcd.proto.lite import Message
 
 
@@ -25,7 +26,7 @@ def flush() -> None:
     sys.stdout.buffer.flush()
 
 
-class Health:
+class EndpointHealth:
     """One result of `endpoint health`. `took` is a Go duration. `error` is empty for a healthy member."""
 
     __slots__ = ("endpoint", "error", "healthy", "took")
@@ -145,7 +146,7 @@ class Printer:
     def alarms(self, answer: Message) -> None:
         raise self.unsupported()
 
-    def endpoint_health(self, healths: list[Health]) -> None:
+    def endpoint_health(self, healths: list[EndpointHealth]) -> None:
         raise self.unsupported()
 
     def endpoint_status(self, statuses: list[tuple[str, Message]]) -> None:
@@ -153,3 +154,6 @@ class Printer:
 
     def endpoint_hash_kv(self, hashes: list[tuple[str, Message]]) -> None:
         raise self.unsupported()
+
+
+__getattr__ = renamed(globals(), Health="EndpointHealth")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.etcdctl.output import Health
+from pyetcd.cli.etcdctl.output import EndpointHealth
 from pyetcd.cli.gotext import bytes_size
 from pyetcd.proto.lite import Message
 
@@ -47,7 +47,7 @@ def member_rows(answer: Message) -> list[list[str]]:
     ]
 
 
-def health_rows(healths: list[Health]) -> list[list[str]]:
+def health_rows(healths: list[EndpointHealth]) -> list[list[str]]:
     return [[health.endpoint, boolean(health.healthy), health.took, health.error] for health in healths]
 
 
