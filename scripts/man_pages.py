@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pyetcd.cli.command import Command
-from pyetcd.cli.etcd.flag_table import FLAGS, SECTIONS
 from pyetcd.cli.etcd.help import feature_lines
 from pyetcd.cli.etcdctl.tree import root as etcdctl_root
 from pyetcd.cli.etcdutl.tree import root as etcdutl_root
 from pyetcd.cli.flag import Flag
+from pyetcd.config.flag_table import FLAGS, SECTIONS
 from pyetcd.version import SERVER_VERSION
 
 SEE_ALSO = ("etcd", "etcdctl", "etcdutl")

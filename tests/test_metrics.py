@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from prometheus_client.parser import text_string_to_metric_families
 
 from pyetcd import metrics
-from pyetcd.member.features import FeatureGates
+from pyetcd.config.features import FeatureGates
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.member.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry, exponential, go_number

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.etcd.config_file import nested_keys
-from pyetcd.cli.etcd.flag_table import FLAGS, SECTIONS, UNSAFE, Flag, Kind
-from pyetcd.cli.etcd.no_effect import FLAGS as WITHOUT_EFFECT
-from pyetcd.member.features import FEATURES
+from pyetcd.config.config_file import nested_keys
+from pyetcd.config.features import FEATURES
+from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE, Flag, Kind
+from pyetcd.config.no_effect import FLAGS as WITHOUT_EFFECT
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from reference.markdown import code, prose, table
 
 HEAD = """# etcd: flags, variables, configuration file
 
-*Generated from the table of flags (`src/pyetcd/cli/etcd/flag_table.py`).*
+*Generated from the table of flags (`src/pyetcd/config/flag_table.py`).*
 
 A setting comes from a flag, from its environment variable, or from the YAML or JSON file that
 `--config-file` (or `ETCD_CONFIG_FILE`) names.

@@ -29,18 +29,18 @@ from types import TracebackType
 from typing import Final, Self
 
 from pyetcd import logs
-from pyetcd.cli.etcd.assemble import from_settings, with_defaults
-from pyetcd.cli.etcd.data_dir import DataDirError, look_at_data_dir
-from pyetcd.cli.etcd.flags import FlagError, HelpWanted, parse_arguments
-from pyetcd.cli.etcd.log_setup import set_up_logs
-from pyetcd.cli.etcd.no_effect import warn_of_no_effect
-from pyetcd.cli.etcd.run import run
+from pyetcd.config.assemble import from_settings, with_defaults
+from pyetcd.config.checks import ConfigError, check_start, validate
+from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
+from pyetcd.config.no_effect import warn_of_no_effect
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.daemon_pool import DaemonPool
 from pyetcd.forks import kept_from_children
 from pyetcd.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, command_line
 from pyetcd.loop import Loop
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.config_check import ConfigError, check_start, validate
+from pyetcd.server.data_dir import DataDirError, look_at_data_dir
+from pyetcd.server.log_setup import set_up_logs
+from pyetcd.server.run import run
 from pyetcd.storage.files import OsFiles
 
 START_SECONDS: Final = 60.0

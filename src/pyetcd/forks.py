@@ -20,7 +20,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 
 _DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
 _DESCRIPTORS_TRIED: Final = 1 << 14

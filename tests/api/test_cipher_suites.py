@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.api.certificates import BadCertificate, Certificates
-from pyetcd.member.config import ServerConfig, TlsConfig
+from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.storage.files import OsFiles
 
 CERTS = Path(__file__).parent.parent / "native" / "certs"

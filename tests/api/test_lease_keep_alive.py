@@ -16,9 +16,9 @@ from pyetcd._native import Meta
 from pyetcd.api.keep_alive import BACKLOG_BYTES, OVERRUN, WAITING_MAX, Answers, KeepAlive
 from pyetcd.api.leadership import Leadership
 from pyetcd.api.watch import MALFORMED
+from pyetcd.config.features import FeatureGates
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Lessor
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.features import FeatureGates
 from pyetcd.member.leases import CHECKPOINT, REVOKE, Leases, min_ttl_seconds
 from pyetcd.member.renewals import Renewals
 from pyetcd.mvcc.answer import Answer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.cli.etcd.descriptors import RESERVED, TooFewDescriptors, connections
+from pyetcd.server.descriptors import RESERVED, TooFewDescriptors, connections
 
 
 def test_many_idle_clients_fit_into_a_usual_limit() -> None:

@@ -11,11 +11,11 @@ import pytest
 
 from pyetcd import logs
 from pyetcd.cli.etcd import main
-from pyetcd.cli.etcd.assemble import with_fields
-from pyetcd.cli.etcd.flag_table import BY_NAME, FLAGS, SECTIONS, Kind
-from pyetcd.cli.etcd.host import Host
+from pyetcd.config.assemble import with_fields
+from pyetcd.config.flag_table import BY_NAME, FLAGS, SECTIONS, Kind
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.sinks import Writer
-from pyetcd.member.config import ServerConfig
+from pyetcd.server.host import Host
 
 CLIENT = ["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:0"]
 
@@ -61,9 +61,9 @@ def etcd(
 ) -> Iterator[Etcd]:
     monkeypatch.chdir(tmp_path)
     runner = Etcd(capfd)
-    module = ModuleType("pyetcd.cli.etcd.run")
+    module = ModuleType("pyetcd.server.run")
     module.run = runner.run  # type: ignore[attr-defined]
-    monkeypatch.setitem(sys.modules, "pyetcd.cli.etcd.run", module)
+    monkeypatch.setitem(sys.modules, "pyetcd.server.run", module)
     logs.setup("info", "json", [Writer(2)])
     yield runner
     logs.setup("info", "json", [Writer(2)])
@@ -308,7 +308,7 @@ def test_a_name_alone_names_data_directory_and_cluster(etcd: Etcd) -> None:
 def test_listening_everywhere_advertises_the_machines_address(
     etcd: Etcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pyetcd.cli.etcd.default_host.default_host", lambda: ("10.1.2.3", ""))
+    monkeypatch.setattr("pyetcd.server.default_host.default_host", lambda: ("10.1.2.3", ""))
     config = etcd.started("--name=a", "--listen-peer-urls=http://0.0.0.0:2480")
     assert [url.text for url in config.initial_advertise_peer_urls] == ["http://10.1.2.3:2480"]
     assert config.initial_cluster == "a=http://10.1.2.3:2480"

@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd import logs
-from pyetcd.cli.etcd.config_file import UrlKeyError, parse_file
+from pyetcd.config.checks import ConfigError, compaction_retention_ns, validate
+from pyetcd.config.config_file import UrlKeyError, parse_file
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.sinks import Writer
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.config_check import ConfigError, compaction_retention_ns, validate
 
 DECODING = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "
 

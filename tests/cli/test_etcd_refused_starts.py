@@ -14,7 +14,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).parents[1] / "interop"))
 from servers import ETCD, free_port
 
-from pyetcd.cli.etcd.refusals import REFUSALS, heading
+from pyetcd.server.refusals import REFUSALS, heading
 
 
 def refused(

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.cli.etcd.local_address import local_address
 from pyetcd.cluster.urls import parse_url
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.features import FeatureGates
+from pyetcd.config.features import FeatureGates
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.server.local_address import local_address
 
 
 def config(gate: bool, *urls: str) -> ServerConfig:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cli.etcd.memory_lock import lock_memory
+from pyetcd.server.memory_lock import lock_memory
 
 sys.path.append(str(Path(__file__).parents[1] / "interop"))
 from servers import Etcd

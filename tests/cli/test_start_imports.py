@@ -15,7 +15,7 @@ import pyetcd
 PROGRAM = """
 import signal, sys
 from pyetcd.cli.etcd import main
-from pyetcd.cli.etcd.host import OwnProcess
+from pyetcd.server.host import OwnProcess
 
 class Host(OwnProcess):
     def started(self, loop, end):

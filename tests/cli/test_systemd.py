@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd import logs
-from pyetcd.cli.etcd.systemd import notify_ready
 from pyetcd.logs.sinks import Writer
+from pyetcd.server.systemd import notify_ready
 
 sys.path.append(str(Path(__file__).parents[1] / "interop"))
 from servers import ETCD, Etcd, free_port

@@ -20,7 +20,7 @@ Prepare = Callable[..., None]
 
 _context = multiprocessing.get_context("forkserver")
 _context.set_forkserver_preload(
-    ["pyetcd.cli.etcd.run", "pyetcd.cli.etcd.data_dir", "pyetcd.cli.etcd.config_file", "subprocess"]
+    ["pyetcd.server.run", "pyetcd.server.data_dir", "pyetcd.config.config_file", "subprocess"]
 )
 
 

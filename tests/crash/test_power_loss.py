@@ -22,8 +22,8 @@ from crash_power import Image, PowerAppender, PowerFiles
 from google.protobuf.message import Message
 
 from pyetcd.cluster.datadir import DataDirError
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import retention
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.opening import CannotOpen, open_member
 from pyetcd.mvcc.answer import Answer, finish

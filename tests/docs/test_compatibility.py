@@ -19,9 +19,9 @@ from servers import Etcd
 from pyetcd.api import routes
 from pyetcd.api.gateway.paths import PATHS
 from pyetcd.api.server import STREAMS, UNARY
-from pyetcd.cli.etcd import no_effect
-from pyetcd.cli.etcd.flag_table import BY_NAME, FLAGS, Kind
-from pyetcd.member.features import FEATURES
+from pyetcd.config import no_effect
+from pyetcd.config.features import FEATURES
+from pyetcd.config.flag_table import BY_NAME, FLAGS, Kind
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
 REAL_FLAGS = set(names_of_etcd("flags"))  # the flags that Go etcd accepts

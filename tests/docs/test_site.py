@@ -18,9 +18,9 @@ from pyetcd.api.gateway.paths import PATHS
 from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcd import proxies
-from pyetcd.cli.etcd.flag_table import FLAGS, Kind
 from pyetcd.cli.etcdctl import tree as etcdctl_tree
 from pyetcd.cli.etcdutl import tree as etcdutl_tree
+from pyetcd.config.flag_table import FLAGS, Kind
 from pyetcd.proto.errors import EtcdError
 
 ROOT = Path(__file__).parents[2]

@@ -22,7 +22,7 @@ from whole_members import KINDS, configured, opened, running
 
 from pyetcd.auth.caller import Caller
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, Beginning
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened
 from pyetcd.mvcc.answer import Answer, finish

@@ -7,8 +7,8 @@ import json
 import pytest
 
 from pyetcd import logs
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.sinks import Writer
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_log import log_start
 
 

@@ -17,10 +17,10 @@ from member_seams import Network
 from whole_members import ask, running
 
 from pyetcd._native import Appender, Wake
+from pyetcd.config.features import FeatureGates
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease import lessor as lessor_module
 from pyetcd.lease.lease import Lease
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.features import FeatureGates
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.mvcc.answer import Answer

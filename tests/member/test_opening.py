@@ -12,7 +12,7 @@ from member_seams import UnsyncedFiles
 from whole_members import configured, content, opened, put, serving
 
 from pyetcd.cluster.datadir import DataDirError
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.opening import CannotOpen
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

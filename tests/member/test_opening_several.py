@@ -12,7 +12,7 @@ from whole_members import configured
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.urls import parse_urls
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.opening import CannotOpen
 from pyetcd.raft import HardState
 from pyetcd.storage.backend import Backend

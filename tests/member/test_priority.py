@@ -9,7 +9,7 @@ import virtual_time
 from member_seams import UnsyncedFiles
 from whole_members import configured, put, serving
 
-from pyetcd.member.features import FeatureGates
+from pyetcd.config.features import FeatureGates
 from pyetcd.member.member import Member
 from pyetcd.member.writes import MAX_APPLY_GAP, MAX_PRIORITY_GAP
 from pyetcd.proto import errors

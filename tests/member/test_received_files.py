@@ -14,8 +14,8 @@ from test_received_snapshots import fall_behind, installed, same, with_two, writ
 from whole_members import configured, leading, learner_of, level, running, until
 
 from pyetcd.cluster.datadir import DataDir
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import retention, snapshot_out
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.snapshot_in import Incoming
 from pyetcd.peer.seams import PeerRefusal

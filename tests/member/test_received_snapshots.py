@@ -14,8 +14,8 @@ from member_seams import Network, UnsyncedFiles
 from watching_clients import Streams
 from whole_members import ask, configured, content, delete, leading, learner_of, level, put, running, until
 
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import snapshot_out
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.change import Change

@@ -14,7 +14,7 @@ from small_cluster import member, membership
 
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.versions import SERVER
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.reconfigure import HEALTH_SECONDS, Reconfiguration
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError

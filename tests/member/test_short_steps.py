@@ -21,8 +21,8 @@ from loop_steps import LEASE, Steps, fill, key
 from member_seams import LaterAppender, Network, UnsyncedFiles
 from whole_members import ask, configured, leading, learner_of, level, put, running, serving
 
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import snapshot_out
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest
 

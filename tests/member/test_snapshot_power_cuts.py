@@ -18,8 +18,8 @@ from test_received_snapshots import BEHIND, Journal, State, fall_behind, same, w
 from whole_members import configured, content, leading, learner_of, level, running, until
 
 from pyetcd.cluster.bootstrap import Beginning
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import snapshot_out
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.storage.bolt import database
 from pyetcd.storage.files import Data

@@ -37,8 +37,8 @@ from simulator.loop import Loop
 from pyetcd._native import Appender
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
 from pyetcd.cluster.urls import parse_urls
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import member as member_module
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened, open_member
 from pyetcd.mvcc.answer import Answer, finish

@@ -15,9 +15,9 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 import man_pages
 
 from pyetcd.cli.command import Command
-from pyetcd.cli.etcd.flag_table import FLAGS
 from pyetcd.cli.etcdctl.tree import root as etcdctl_root
 from pyetcd.cli.etcdutl.tree import root as etcdutl_root
+from pyetcd.config.flag_table import FLAGS
 
 NAMES = ("etcd.1", "etcdctl.1", "etcdutl.1")
 

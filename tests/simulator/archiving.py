@@ -10,7 +10,7 @@ from typing import Any
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.replay import Wish
 from pyetcd.archive.times import shown
-from pyetcd.member.config import ArchiveConfig
+from pyetcd.config.server_config import ArchiveConfig
 from pyetcd.mvcc.answer import finish
 from simulator.machine import Machine
 from simulator.stage import Schedule, Stage, failure_of

@@ -169,7 +169,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "the loop waits for the file that it logs to",
-        ("cli/etcd/run.py", "    undo.enter_context(logs.aside())\n", ""),
+        ("server/run.py", "    undo.enter_context(logs.aside())\n", ""),
         schedule="slow_file_of_the_log",
     ),
     _defect(

@@ -11,14 +11,14 @@ from pathlib import Path
 
 from history import Violation
 
-from pyetcd.cli.etcd.run import run
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.cluster.members import from_json
 from pyetcd.cluster.membership import MEMBERS
 from pyetcd.cluster.urls import parse_urls
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.raft import Entry
+from pyetcd.server.run import run
 from simulator.disk import Disk
 from simulator.loop import TURN_SECONDS
 from simulator.network import Network

@@ -25,7 +25,6 @@ import bcrypt
 
 from pyetcd import logs
 from pyetcd.api import dispatch, metrics_port, server
-from pyetcd.cli.etcd import run
 from pyetcd.cluster.urls import Url
 from pyetcd.listen import Sockets
 from pyetcd.logs import lines
@@ -33,6 +32,7 @@ from pyetcd.member import loop_lag
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened, open_member
 from pyetcd.peer import wire as peer_wire
+from pyetcd.server import run
 from pyetcd.storage import threads
 from simulator import limits
 from simulator.surroundings import RUNNING, current

@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from pyetcd.member.config import ArchiveConfig
-from pyetcd.member.features import FeatureGates
+from pyetcd.config.features import FeatureGates
+from pyetcd.config.server_config import ArchiveConfig
 from simulator import faults, limits
 from simulator.cluster import MACHINES
 

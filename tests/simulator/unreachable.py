@@ -58,7 +58,7 @@ GO = "only a Go member does that"
 DISCOVERY = "discovery uses the system's resolver or the native gRPC client, which are not simulated"
 CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
-EMBEDDED = "only tests and embedding programs pass such arguments; `cli/etcd/run.py` does not"
+EMBEDDED = "only tests and embedding programs pass such arguments; `server/run.py` does not"
 
 UNREACHABLE: tuple[Unreachable, ...] = (
     *_broken_invariants(),
@@ -182,10 +182,10 @@ UNREACHABLE: tuple[Unreachable, ...] = (
 
 # The modules of `member` that only configure, log or count. All others decide something.
 DECIDE_NOTHING: tuple[str, ...] = (
-    "member/config.py",
-    "member/config_check.py",
+    "config/server_config.py",
+    "config/checks.py",
     "member/config_log.py",
-    "member/features.py",
+    "config/features.py",
     "member/instruments.py",
     "member/loop_lag.py",
     "member/metrics.py",
@@ -195,5 +195,5 @@ DECIDE_NOTHING: tuple[str, ...] = (
     "member/request_text.py",
     "member/request_times.py",
     "member/slow_requests.py",
-    "member/tls_choice.py",
+    "config/tls_choice.py",
 )

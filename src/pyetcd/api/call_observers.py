@@ -12,7 +12,7 @@ from pyetcd.api.dispatch import (
 )
 from pyetcd.api.request_stats import EVERY_CALL_SECONDS, RequestStats
 from pyetcd.api.rpcs import METHODS
-from pyetcd.member.config_check import TracingUnavailable as TracingUnavailable
+from pyetcd.config.checks import TracingUnavailable as TracingUnavailable
 from pyetcd.member.member import Member
 
 if TYPE_CHECKING:

@@ -18,9 +18,9 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd._native import FAILURES, ClientTls, Tls
+from pyetcd.config.server_config import ServerConfig, TlsConfig
+from pyetcd.config.tls_choice import UnknownSuite, suite_numbers, suites_not_offered, version_numbers
 from pyetcd.logs.gotext import os_error
-from pyetcd.member.config import ServerConfig, TlsConfig
-from pyetcd.member.tls_choice import UnknownSuite, suite_numbers, suites_not_offered, version_numbers
 from pyetcd.storage.files import Files
 
 PERIOD_SECONDS: Final = 0.25

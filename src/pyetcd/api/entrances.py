@@ -19,8 +19,8 @@ from pyetcd import logs
 from pyetcd._native import Tls
 from pyetcd.api.certificates import BadCertificate, Certificates, describe
 from pyetcd.cluster.urls import Url
+from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.listen import Entrance, Sockets
-from pyetcd.member.config import ServerConfig, TlsConfig
 
 _log = logs.get("api")
 

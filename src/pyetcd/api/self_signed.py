@@ -16,7 +16,7 @@ from dataclasses import replace
 from pyetcd import logs
 from pyetcd.cluster.datadir import make_directory
 from pyetcd.cluster.urls import Url
-from pyetcd.member.config import ServerConfig, TlsConfig
+from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.storage.files import Files
 
 _log = logs.get("embed")

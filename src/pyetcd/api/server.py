@@ -46,8 +46,8 @@ from pyetcd.api.watch import Watch
 from pyetcd.api.wire_metrics import bind_wire
 from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
+from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.listen import Entrance
-from pyetcd.member.config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.metrics import Registry

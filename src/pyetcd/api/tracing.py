@@ -20,8 +20,8 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.span_attributes import Inner, inner_of_message, inner_of_unary
 from pyetcd.api.stream_interceptor import StreamInterceptor
-from pyetcd.member.config import TracingConfig
-from pyetcd.member.config_check import TracingUnavailable as TracingUnavailable
+from pyetcd.config.checks import TracingUnavailable as TracingUnavailable
+from pyetcd.config.server_config import TracingConfig
 from pyetcd.proto import errors
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pyetcd.archive.catalog import Catalog
 from pyetcd.archive.layout import Base, number_in, timelines
 from pyetcd.archive.objects import Objects
-from pyetcd.member.config import ArchiveConfig
+from pyetcd.config.server_config import ArchiveConfig
 
 
 def promised_seconds(catalogs: Sequence[Catalog]) -> float:

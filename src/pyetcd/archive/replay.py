@@ -22,8 +22,8 @@ from pyetcd.archive.layout import Base
 from pyetcd.archive.objects import open_objects
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cluster.membership import Membership
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.features import FeatureGates
+from pyetcd.config.features import FeatureGates
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.position import Position
 from pyetcd.member.state import Effect, NoRequest, ReplicatedState, decode
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 
+from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.automatic import Disarming, promote_learners
 from pyetcd.member.compactor import ByRevision, Periodic, Size
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.config_check import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.member.corruption import Corruption
 from pyetcd.member.reconfigure import Reconfiguration
 from pyetcd.member.retention import Retention

@@ -22,7 +22,7 @@ from pyetcd.cluster.same_urls import (
     unresolved,
 )
 from pyetcd.cluster.urls import Url, UrlError, cluster_text, parse_cluster
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 
 RESOLVE_SECONDS: Final = 30.0
 RETRY_SECONDS: Final = 1.0

@@ -26,7 +26,7 @@ from pyetcd.cluster.members import Member
 from pyetcd.cluster.same_urls import address_text, duplicate
 from pyetcd.cluster.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
 from pyetcd.cluster.versions import LOWEST, SERVER, Version, is_too_old
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.initial import Comparison, Initial, check_existing, check_new, discovers, from_flags, texts
 from pyetcd.peer.calls import (
     MEMBERS,

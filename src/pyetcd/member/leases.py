@@ -16,13 +16,13 @@ from typing import Final, Protocol
 
 from google.protobuf.message import Message
 
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.checkpointer import Checkpointer
 from pyetcd.lease.checkpointer import Done as Told
 from pyetcd.lease.deadlines import Loop
 from pyetcd.lease.lease import Lease
 from pyetcd.lease.lessor import Lessor
 from pyetcd.lease.revoker import Revoker
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.requests import Done, Token
 from pyetcd.mvcc.answer import Answer, Job
 from pyetcd.proto import errors

@@ -18,13 +18,13 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import configuration
 from pyetcd.member.alarms import name_of
 from pyetcd.member.apply import Applier
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
 from pyetcd.member.chores import chores
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.corruption import Corruption
 from pyetcd.member.identity import Identity

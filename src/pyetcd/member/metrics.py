@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from pyetcd.member.features import FEATURES
+from pyetcd.config.features import FEATURES
 from pyetcd.metrics import Counter, Gauge, Histogram, Registry, exponential
 from pyetcd.version import SERVER_VERSION
 

@@ -54,9 +54,9 @@ from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
 from pyetcd.cluster.urls import parse_cluster
 from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.amnesia import Amnesia
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.forcing import force, is_removed, kept
 from pyetcd.member.log_behind import begin_anew, must_reach
 from pyetcd.member.old_entries import warn_of_v2_keys

@@ -21,7 +21,7 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.urls import UrlError, parse_urls
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import AnyConfChange, ConfChange, Entry, EntryType, Node, ProposalDropped

@@ -44,8 +44,8 @@ from pyetcd import logs
 from pyetcd._native import FAILURES
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.v2store import membership_json
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import duration
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.roster import conf_state_of
 from pyetcd.raft import Compacted, Entry, MemoryStorage, Node

@@ -20,8 +20,8 @@ from pyetcd._native import FAILURES
 from pyetcd.cluster.datadir import DataDir, place_received
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import check_not_newer
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Lessor
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.old_members import settle_received
 from pyetcd.member.opening import check_contents

@@ -29,10 +29,10 @@ from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
 from pyetcd.cluster.membership import Applied as AppliedChange
 from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import LOWEST, Downgrade, Version
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Held, Lessor
 from pyetcd.member import configuration
 from pyetcd.member.alarms import Alarms
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.leases import min_ttl_seconds
 from pyetcd.member.position import Position
 from pyetcd.member.quota import cost_of

@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable
 
 from pyetcd import logs
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs import duration
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.consensus import is_sole_voter
 from pyetcd.member.opening import Opened
 from pyetcd.member.reads import Reads

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable
 
 from pyetcd._native import FAILURES
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.auto_defrag import AutoDefrag
 from pyetcd.member.background import Background
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.opening import Opened
 from pyetcd.member.snapshot_out import PinnedDatabase

@@ -15,8 +15,8 @@ from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.auth.caller import Caller
 from pyetcd.cluster.bootstrap import publish
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.background import Background
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.consensus import WAITING_BYTES_MAX, Consensus
 from pyetcd.member.identity import Identity
 from pyetcd.member.quota import Quota

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from pyetcd import logs
-from pyetcd.cli.etcd.host import OwnProcess
 from pyetcd.member.member import Member
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import EtcdError
+from pyetcd.server.host import OwnProcess
 from pyetcd.testing.channel import OPENED, POLL_SECONDS, READY, Channel
 
 _log = logs.get("testing")

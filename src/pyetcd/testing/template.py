@@ -9,13 +9,14 @@ import sys
 import time
 from typing import NoReturn
 
-# `serve` imports these late. The template imports them once for all members.
-import pyetcd.cli.etcd.data_dir
-import pyetcd.cli.etcd.default_host
-import pyetcd.cli.etcd.run
 import pyetcd.loop  # noqa: F401
-from pyetcd.cli.etcd.flags import FlagError, HelpWanted, parse_arguments
-from pyetcd.cli.etcd.process import serve
+
+# `serve` imports these late. The template imports them once for all members.
+import pyetcd.server.data_dir
+import pyetcd.server.default_host
+import pyetcd.server.run
+from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
+from pyetcd.server.process import serve
 from pyetcd.testing.channel import PID, Channel, Launch
 from pyetcd.testing.control import Control
 

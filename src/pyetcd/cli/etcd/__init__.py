@@ -10,11 +10,11 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from pyetcd.cli.etcd.flags import FlagError, HelpWanted, parse_arguments
-from pyetcd.cli.etcd.process import serve
+from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
+from pyetcd.server.process import serve
 
 if TYPE_CHECKING:
-    from pyetcd.cli.etcd.host import Host
+    from pyetcd.server.host import Host
 
 
 def main(

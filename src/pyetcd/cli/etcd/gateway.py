@@ -12,9 +12,7 @@ from urllib.parse import urlsplit
 
 from pyetcd import logs
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcd.descriptors import raise_limit
 from pyetcd.cli.etcd.signals import until_stopped
-from pyetcd.cli.etcd.systemd import notify_ready
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
 from pyetcd.cluster.urls import Url, UrlError, split_host_port
@@ -22,6 +20,8 @@ from pyetcd.listen import Sockets
 from pyetcd.proxy.discovered import NothingDiscovered, discover
 from pyetcd.proxy.remotes import Remote, Remotes
 from pyetcd.proxy.tcp import TcpProxy
+from pyetcd.server.descriptors import raise_limit
+from pyetcd.server.systemd import notify_ready
 
 DEFAULT_RETRY_SECONDS = 300.0  # for --retry-delay=0
 PORT_MAX = 65535

@@ -14,27 +14,27 @@ from pyetcd.api.certificates import BadCertificate, Certificates, describe
 from pyetcd.api.http_profiles import PREFIX
 from pyetcd.api.self_signed import CannotSign, generated
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcd.descriptors import raise_limit
 from pyetcd.cli.etcd.signals import until_stopped
-from pyetcd.cli.etcd.systemd import notify_ready
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
 from pyetcd.cli.gotext import UINT32_MAX
 from pyetcd.cluster.dialing import Tls, open_channel, uses_tls
 from pyetcd.cluster.endpoints import Target
 from pyetcd.cluster.urls import Url, UrlError, parse_url, split_host_port
+from pyetcd.config.server_config import ServerConfig, TlsConfig
+from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.listen import Entrance, Sockets
 from pyetcd.logs.sinks import Writer
 from pyetcd.loop import run as run_loop
-from pyetcd.member.config import ServerConfig, TlsConfig
 from pyetcd.member.process_metrics import ProcessMetrics
-from pyetcd.member.tls_choice import VERSIONS
 from pyetcd.metrics import Registry
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 from pyetcd.proxy.discovered import NothingDiscovered, discover
 from pyetcd.proxy.endpoints import Dial
 from pyetcd.proxy.server import GrpcProxy, ProxyConfig
 from pyetcd.proxy.upstream import Sizes
+from pyetcd.server.descriptors import raise_limit
+from pyetcd.server.systemd import notify_ready
 from pyetcd.storage.files import Files, OsFiles
 
 DIAL_SECONDS = 5.0

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.etcd.flag_table import FLAGS, SECTIONS, UNSAFE
-from pyetcd.member.features import FEATURES
+from pyetcd.config.features import FEATURES
+from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE
 from pyetcd.version import IN_PLACE_OF_GO, OS, PROCESSOR, SERVER_VERSION
 
 USAGE = """Usage:

@@ -6,7 +6,7 @@ from typing import Final
 
 from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
-from pyetcd.cli.remedies import REPLACE
+from pyetcd.server.remedies import REPLACE
 from pyetcd.storage.bolt.meta import Meta
 from pyetcd.storage.files import Files
 from pyetcd.storage.inspection import BadPage, Inspection, Visit, Walked

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
+from pyetcd.config.checks import ConfigError
+from pyetcd.config.server_config import LogConfig
 from pyetcd.logs.gotext import os_error
 from pyetcd.logs.sinks import Sink, Writer
-from pyetcd.member.config import LogConfig
-from pyetcd.member.config_check import ConfigError
 
 if TYPE_CHECKING:
     from pyetcd.logs.files import Rotation
@@ -77,7 +77,7 @@ def _reason(error: OSError) -> str:
 
 
 def _rotation(config: LogConfig, outputs: tuple[str, ...]) -> Rotation:
-    from pyetcd.cli.etcd.rotation_config import rotation_of
+    from pyetcd.config.rotation_config import rotation_of
 
     files = [output for output in outputs if output not in ("default", "stderr", "stdout")]
     if len(files) > 1 or (len(outputs) == 1 and not files):

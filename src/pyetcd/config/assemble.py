@@ -12,11 +12,11 @@ from dataclasses import replace
 from typing import Any, TypeVar, cast
 
 from pyetcd import logs
-from pyetcd.cli.etcd.flag_table import BY_NAME
-from pyetcd.cli.etcd.flags import Settings
 from pyetcd.cluster.urls import Url, join_urls, parse_url
-from pyetcd.logs import quote
-from pyetcd.member.config import (
+from pyetcd.config.checks import ConfigError
+from pyetcd.config.flag_table import BY_NAME
+from pyetcd.config.flags import Settings
+from pyetcd.config.server_config import (
     DEFAULT_CLIENT_URL,
     DEFAULT_INITIAL_CLUSTER,
     DEFAULT_NAME,
@@ -29,7 +29,7 @@ from pyetcd.member.config import (
     TlsConfig,
     TracingConfig,
 )
-from pyetcd.member.config_check import ConfigError
+from pyetcd.logs import quote
 
 RAFT_TIMEOUT_SECONDS_MIN = 5.0
 DEFAULT_WARNING_UNARY_SECONDS = 0.3

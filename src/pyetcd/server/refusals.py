@@ -14,15 +14,15 @@ from pyetcd.api.certificates import BadCertificate
 from pyetcd.api.entrances import Unclaimed
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.auth.tokens import BadTokenOptions
-from pyetcd.cli.etcd.audit_log import CannotAudit
-from pyetcd.cli.remedies import REPLACE
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
+from pyetcd.config.checks import TracingUnavailable
 from pyetcd.listen import CannotListen
-from pyetcd.member.config_check import TracingUnavailable
 from pyetcd.member.corruption import Inconsistent
 from pyetcd.member.opening import CannotOpen
+from pyetcd.server.audit_log import CannotAudit
+from pyetcd.server.remedies import REPLACE
 from pyetcd.storage.bolt import DatabaseCorrupt, DatabaseError
 from pyetcd.storage.wal import WalCorrupt, WalError
 

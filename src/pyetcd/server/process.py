@@ -12,9 +12,10 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from pyetcd import logs
-from pyetcd.cli.etcd.assemble import from_settings, with_defaults
-from pyetcd.cli.etcd.environment import cleaned
-from pyetcd.cli.etcd.flags import (
+from pyetcd.config.assemble import from_settings, with_defaults
+from pyetcd.config.checks import ConfigError, UnsetAdvertiseClientUrls, check_start, validate
+from pyetcd.config.environment import cleaned
+from pyetcd.config.flags import (
     SECRETS,
     Settings,
     UrlKeyError,
@@ -22,14 +23,13 @@ from pyetcd.cli.etcd.flags import (
     VariableShadowed,
     add_environment,
 )
-from pyetcd.cli.etcd.log_setup import set_up_logs
-from pyetcd.cli.etcd.no_effect import warn_of_no_effect
+from pyetcd.config.no_effect import warn_of_no_effect
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import os_error
-from pyetcd.member.config import ServerConfig
-from pyetcd.member.config_check import ConfigError, UnsetAdvertiseClientUrls, check_start, validate
+from pyetcd.server.log_setup import set_up_logs
 
 if TYPE_CHECKING:
-    from pyetcd.cli.etcd.host import Host
+    from pyetcd.server.host import Host
 
 _DEPRECATED = {
     "max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
@@ -65,7 +65,7 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
             config = from_settings(settings)
         set_up_logs(config.logging)
         if config.audit.path:
-            from pyetcd.cli.etcd.rotation_config import rotation_of
+            from pyetcd.config.rotation_config import rotation_of
 
             rotation_of(config.audit.rotation_json)
         validate(config)
@@ -97,7 +97,7 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
 
 
 def _from_file(path: str) -> ServerConfig:
-    from pyetcd.cli.etcd.config_file import parse_file
+    from pyetcd.config.config_file import parse_file
     from pyetcd.storage.files import OsFiles
 
     try:
@@ -135,11 +135,11 @@ def _run(config: ServerConfig, process: Host | None) -> int:
     faulthandler.enable()  # reports the SIGBUS when the disk cannot read a page of the mapped database
     faulthandler.register(signal.SIGQUIT, chain=True)
 
-    from pyetcd.cli.etcd.data_dir import DataDirError, look_at_data_dir
-    from pyetcd.cli.etcd.default_host import default_host
-    from pyetcd.cli.etcd.host import OwnProcess
-    from pyetcd.cli.etcd.run import run
     from pyetcd.loop import run as run_loop
+    from pyetcd.server.data_dir import DataDirError, look_at_data_dir
+    from pyetcd.server.default_host import default_host
+    from pyetcd.server.host import OwnProcess
+    from pyetcd.server.run import run
     from pyetcd.storage.files import OsFiles
 
     host, why_not = default_host()

@@ -15,14 +15,14 @@ from dataclasses import replace
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cli.etcd.assemble import finished, with_fields
-from pyetcd.cli.etcd.flag_table import FLAGS, Kind
-from pyetcd.cli.etcd.flags import UrlKeyError, parse_unique_urls
-from pyetcd.cli.etcd.go_yaml import NotYaml, load
 from pyetcd.cluster.urls import UrlError, parse_urls
-from pyetcd.member.config import DEFAULT_INITIAL_CLUSTER, ServerConfig
-from pyetcd.member.config_check import ConfigError
-from pyetcd.member.features import FeatureError, FeatureGates
+from pyetcd.config.assemble import finished, with_fields
+from pyetcd.config.checks import ConfigError
+from pyetcd.config.features import FeatureError, FeatureGates
+from pyetcd.config.flag_table import FLAGS, Kind
+from pyetcd.config.flags import UrlKeyError, parse_unique_urls
+from pyetcd.config.go_yaml import NotYaml, load
+from pyetcd.config.server_config import DEFAULT_INITIAL_CLUSTER, ServerConfig
 
 _log = logs.get("embed")
 

@@ -13,8 +13,8 @@ import socket
 from collections.abc import Callable
 from typing import Protocol
 
-from pyetcd.cli.etcd.descriptors import raise_limit
-from pyetcd.cli.etcd.systemd import notify_ready, passed_sockets
+from pyetcd.server.descriptors import raise_limit
+from pyetcd.server.systemd import notify_ready, passed_sockets
 
 End = Callable[[int], None]
 

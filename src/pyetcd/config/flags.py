@@ -12,8 +12,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cli.etcd.flag_table import BY_NAME, FLAGS, Flag, Kind
 from pyetcd.cluster.urls import Url, UrlError, parse_urls
+from pyetcd.config.features import FeatureError, FeatureGates
+from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, Kind
 from pyetcd.logs import quote
 from pyetcd.logs.gotext import (
     GoRangeError,
@@ -23,7 +24,6 @@ from pyetcd.logs.gotext import (
     parse_int,
     parse_uint,
 )
-from pyetcd.member.features import FeatureError, FeatureGates
 
 Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGates
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cli.etcd.flag_table import BY_NAME
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.flag_table import BY_NAME
+from pyetcd.config.server_config import ServerConfig
 
 _OWN_MEMBER: Final = "the gateway does not connect to its own member"
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from pyetcd.member.config import DEFAULT_AUDIT_ROTATION
+from pyetcd.config.server_config import DEFAULT_AUDIT_ROTATION
 
 
 class Kind(Enum):

@@ -8,8 +8,8 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from pyetcd.config.checks import ConfigError
 from pyetcd.logs.files import Rotation
-from pyetcd.member.config_check import ConfigError
 
 _STRUCT: Final = "logRotationConfig"
 _KEYS: Final = {

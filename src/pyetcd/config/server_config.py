@@ -3,7 +3,7 @@
 `cli.etcd` builds a `ServerConfig` from flags, the environment or a file. Tests and embedders build one
 directly. It is frozen, and its defaults are those of etcd 3.7.5. Fields are named after the flags, and times
 carry their unit. Where etcd reads zero as "use the default", the field keeps the zero, which the log shows,
-and a property named `effective_…` or `…_limit` gives the value to use. `config_check` validates the whole.
+and a property named `effective_…` or `…_limit` gives the value to use. `config.checks` validates the whole.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd.cluster.urls import Url, parse_urls
-from pyetcd.member.features import FeatureGates
+from pyetcd.config.features import FeatureGates
 
 DEFAULT_NAME: Final = "default"
 DEFAULT_PEER_URL: Final = "http://localhost:2380"

@@ -7,8 +7,8 @@ from concurrent.futures import Executor
 from typing import TYPE_CHECKING
 
 from pyetcd import logs
+from pyetcd.config.server_config import AuditConfig
 from pyetcd.logs.gotext import os_error
-from pyetcd.member.config import AuditConfig
 
 if TYPE_CHECKING:
     from pyetcd.api.audit_writer import AuditWriter
@@ -25,7 +25,7 @@ def open_audit(
     if not config.path:
         return None
     from pyetcd.api.audit_writer import AuditWriter
-    from pyetcd.cli.etcd.rotation_config import rotation_of
+    from pyetcd.config.rotation_config import rotation_of
     from pyetcd.logs.files import File
 
     try:

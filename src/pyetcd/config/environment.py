@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cli.etcd.flag_table import FLAGS
-from pyetcd.cli.etcd.flags import SECRETS
+from pyetcd.config.flag_table import FLAGS
+from pyetcd.config.flags import SECRETS
 
 _BYTE_ORDER_MARK: Final = "\ufeff"
 _MATCHED_EXACTLY: Final = SECRETS | {"name", "initial-cluster-token", "discovery-token"}

@@ -24,16 +24,10 @@ from pyetcd.api.permissions import peer_refusal
 from pyetcd.api.self_signed import CannotSign, with_certificates
 from pyetcd.api.server import ClientServer
 from pyetcd.auth.provider import make_tokens
-from pyetcd.cli.etcd.audit_log import open_audit
-from pyetcd.cli.etcd.descriptors import RESERVED, TOO_LOW, Connections, TooFewDescriptors, connections
-from pyetcd.cli.etcd.host import Host
-from pyetcd.cli.etcd.local_address import local_address
-from pyetcd.cli.etcd.refusals import REFUSALS, UNFORESEEN, heading, told
-from pyetcd.cli.etcd.taking_over import once_free
 from pyetcd.cluster.datadir import DataDirError
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.listen import Sockets
-from pyetcd.member.config import ServerConfig
 from pyetcd.member.config_log import log_start
 from pyetcd.member.initial import Initial
 from pyetcd.member.instruments import Instruments
@@ -49,6 +43,12 @@ from pyetcd.peer import replies
 from pyetcd.peer.endpoints import Endpoints
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.wire import RAFT_PATH, PeerWire
+from pyetcd.server.audit_log import open_audit
+from pyetcd.server.descriptors import RESERVED, TOO_LOW, Connections, TooFewDescriptors, connections
+from pyetcd.server.host import Host
+from pyetcd.server.local_address import local_address
+from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, told
+from pyetcd.server.taking_over import once_free
 from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.files import Files, OsFiles
@@ -87,7 +87,7 @@ async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] |
         hashing = undo.enter_context(pool(os.cpu_count(), "etcd-hash"))
         try:
             if config.memory_mlock:
-                from pyetcd.cli.etcd.memory_lock import lock_memory
+                from pyetcd.server.memory_lock import lock_memory
 
                 lock_memory()
             tracing = None

@@ -10,7 +10,7 @@ from __future__ import annotations
 from ipaddress import ip_address
 
 from pyetcd import logs
-from pyetcd.member.config import ServerConfig
+from pyetcd.config.server_config import ServerConfig
 
 _log = logs.get("embed")
 
