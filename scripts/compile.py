@@ -39,7 +39,7 @@ HOT = (
     "storage/wal/{frames,log,scan}.py",
     "peer/{context,counters,frames,headers,msgappv2,peer,picker,status,stream_in,stream_out,wire}.py",
     "member/{alarms,amnesia,apply,consensus,identity,leases,member,pacing,pause_guard,peers,phases,position,proposals,quota,reads,renewals,request_times,requests,slow_disks,state,thinning,ticker,token_waits,turn,writes}.py",
-    "histogram.py",
+    "metrics/histogram.py",
     "api/{dispatch,keep_alive,kv,leadership,lease,local_calls,watch}.py",
     "proto/{deep,plain_put,splice,strict}.py",
     "archive/{backlog,batches}.py",

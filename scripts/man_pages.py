@@ -15,7 +15,7 @@ from pyetcd.cli.etcdctl.tree import root as etcdctl_root
 from pyetcd.cli.etcdutl.tree import root as etcdutl_root
 from pyetcd.cli.flag import Flag
 from pyetcd.config.flag_table import FLAGS, SECTIONS
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 SEE_ALSO = ("etcd", "etcdctl", "etcdutl")
 

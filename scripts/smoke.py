@@ -59,7 +59,7 @@ def serving(data_dir: str) -> Iterator[str]:
 
 def main(expected: str) -> None:
     import pyetcd.mvcc.store as hot
-    from pyetcd.version import SERVER_VERSION
+    from pyetcd.runtime.version import SERVER_VERSION
 
     found = "interpreted" if str(hot.__file__).endswith(".py") else "compiled"
     assert found == expected, f"{hot.__file__} is {found}, not {expected}"

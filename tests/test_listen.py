@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import Tls
-from pyetcd.cluster.urls import Url, parse_urls
-from pyetcd.listen import Entrance, Sockets
+from pyetcd.net.listen import Entrance, Sockets
+from pyetcd.net.urls import Url, parse_urls
 
 
 def pem(name: str) -> bytes:
@@ -73,7 +73,7 @@ def test_where_there_is_no_ipv6_all_addresses_are_those_of_ipv4(
                 raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
             super().__init__(family, kind)
 
-    monkeypatch.setattr("pyetcd.listen.socket.socket", Ipv4)
+    monkeypatch.setattr("pyetcd.net.listen.socket.socket", Ipv4)
     bound += Sockets().bind(urls("http://:0"))
     assert bound[0].socket.family == socket.AF_INET
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from pyetcd.loop import Loop, run
+from pyetcd.runtime.loop import Loop, run
 
 
 def test_timers_are_never_early() -> None:

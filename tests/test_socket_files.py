@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import Limits, Server, Wake
-from pyetcd.cluster.urls import parse_urls
-from pyetcd.listen import Sockets
+from pyetcd.net.listen import Sockets
+from pyetcd.net.urls import parse_urls
 
 PATIENCE_SECONDS = 10.0
 

@@ -40,8 +40,19 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.cli.etcdctl.kubernetes_tables": ("pyetcd.decoding.kubernetes_tables", {}),
     "pyetcd.cli.etcdctl.metrics": ("pyetcd.explore.metrics", {}),
     "pyetcd.cli.remedies": ("pyetcd.server.remedies", {}),
-    "pyetcd.client.dialing": ("pyetcd.cluster.dialing", {}),
+    "pyetcd.client.dialing": ("pyetcd.net.dialing", {}),
+    "pyetcd.cluster.dns": ("pyetcd.net.dns", {}),
+    "pyetcd.cluster.endpoints": ("pyetcd.net.endpoints", {}),
+    "pyetcd.cluster.same_urls": ("pyetcd.net.same_urls", {}),
+    "pyetcd.cluster.urls": ("pyetcd.net.urls", {}),
     "pyetcd.cold_dataclass": ("pyetcd.sses", {"cold_dataclass": "dataclass"}),
+    "pyetcd.compiler_hints": ("pyetcd.runtime.compiler_hints", {}),
+    "pyetcd.daemon_pool": ("pyetcd.embed.daemon_pool", {}),
+    "pyetcd.forks": ("pyetcd.embed.forks", {}),
+    "pyetcd.histogram": ("pyetcd.metrics.histogram", {}),
+    "pyetcd.launching": ("pyetcd.server.launching", {}),
+    "pyetcd.listen": ("pyetcd.net.listen", {}),
+    "pyetcd.loop": ("pyetcd.runtime.loop", {}),
     "pyetcd.member.config": ("pyetcd.config.server_config", {}),
     "pyetcd.member.config_check": ("pyetcd.config.checks", {}),
     "pyetcd.member.elsewhere": ("pyetcd.member.leader_leases", {"Elsewhere": "LeaderLeases"}),
@@ -53,6 +64,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.tls_choice": ("pyetcd.config.tls_choice", {}),
     "pyetcd.mvcc.membership": ("pyetcd.mvcc.births_and_deaths", {"Membership": "BirthsAndDeaths"}),
     "pyetcd.proxy.gotext": ("pyetcd.proxy.dial_errors", {}),
+    "pyetcd.version": ("pyetcd.runtime.version", {}),
 }
 """For each former module: the module that replaces it, and the names that changed in it."""
 

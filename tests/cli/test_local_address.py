@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.cluster.urls import parse_url
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.net.urls import parse_url
 from pyetcd.server.local_address import local_address
 
 

@@ -9,7 +9,7 @@ from issued import Form, issue
 from servers import Etcd
 
 import pyetcd
-from pyetcd.cluster import dns
+from pyetcd.net import dns
 
 
 @pytest.fixture(autouse=True)

@@ -139,7 +139,7 @@ def test_an_update_runs_again_after_a_conflict_until_its_timeout(client, other, 
     def interfere_slowly(_):
         other.put("k", "theirs")
         later = SimpleNamespace(monotonic=lambda: time.monotonic() + 30)
-        monkeypatch.setattr("pyetcd.cluster.dialing.time", later)
+        monkeypatch.setattr("pyetcd.net.dialing.time", later)
         return "ours"
 
     assert client.update("k", lambda item: "lost" if other.create("k", "1") else item.text + "2") == b"12"

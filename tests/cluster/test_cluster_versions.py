@@ -19,7 +19,7 @@ from pyetcd.cluster.versions import (
     parse_target,
 )
 from pyetcd.proto import errors
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 V36, V37 = Version(3, 6), Version(3, 7)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cluster import dns
+from pyetcd.net import dns
 
 IN_A_POD = """# written by kubelet
 search default.svc.cluster.local svc.cluster.local cluster.local

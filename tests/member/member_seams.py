@@ -26,11 +26,11 @@ from simulator.wire import GrpcCall, Server, Wake
 from pyetcd._native import CANCEL, UNARY, Meta
 from pyetcd.api import server as server_module
 from pyetcd.api.server import ClientServer
-from pyetcd.cluster.urls import Url
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.member.peer_service import PeerService
 from pyetcd.metrics import Registry
+from pyetcd.net.urls import Url
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer.calls import CallFailed
 from pyetcd.peer.endpoints import Endpoints

@@ -14,13 +14,13 @@ from test_reconfiguration import LEARNER, World
 from pyetcd._native import Meta
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.store import AuthStore
-from pyetcd.cluster.urls import parse_urls
 from pyetcd.config.checks import ConfigError, check_start
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.identity import Identity
 from pyetcd.member.proposals import SUCCESSION_TICKS, Proposals
 from pyetcd.member.reconfigure import connected_since
 from pyetcd.member.token_waits import TokenWaits
+from pyetcd.net.urls import parse_urls
 from pyetcd.proto import errors
 from pyetcd.raft import (
     Config,

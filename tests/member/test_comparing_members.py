@@ -13,10 +13,10 @@ from member_seams import Network, SlowDisk, UnsyncedFiles
 from virtual_time import run
 from whole_members import ask, config_of, put, running, until, voting
 
-from pyetcd.cluster.urls import Url
 from pyetcd.member.corruption import Corruption, Inconsistent
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
+from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed, PeerHash
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest
 from pyetcd.storage import schema

@@ -9,9 +9,9 @@ import pytest
 from small_cluster import member, membership
 from virtual_time import run
 
-from pyetcd.cluster.urls import Url
 from pyetcd.member.corruption import Corruption, Inconsistent
 from pyetcd.mvcc.hash import KeyValueHash
+from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed, PeerHash
 from pyetcd.proto import errors
 from pyetcd.storage.bolt import DatabaseError

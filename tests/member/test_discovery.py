@@ -7,11 +7,11 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 
 import pytest
 
-from pyetcd.cluster import dns
-from pyetcd.cluster.dns import LookupFailed, Record
-from pyetcd.cluster.urls import parse_urls
 from pyetcd.member import dns_members
 from pyetcd.member.discovery import Compacted, Discovery, DiscoveryFailed, Registered, RegistryError
+from pyetcd.net import dns
+from pyetcd.net.dns import LookupFailed, Record
+from pyetcd.net.urls import parse_urls
 
 SIZE = "/_etcd/registry/token/_config/size"
 MEMBERS = "/_etcd/registry/token/members"

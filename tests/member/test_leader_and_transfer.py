@@ -11,10 +11,10 @@ import virtual_time
 from small_cluster import member, membership
 
 from pyetcd.cluster.members import Member
-from pyetcd.cluster.urls import Url
 from pyetcd.member.leader import ASKED_AT_ONCE, Leader, WeLead
 from pyetcd.member.leader_leases import LeaderLeases
 from pyetcd.member.transfer import TOOK_TOO_LONG, Transfer
+from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed
 from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX
 from pyetcd.proto import errors

@@ -11,9 +11,9 @@ from whole_members import configured
 
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
-from pyetcd.cluster.urls import parse_urls
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.opening import CannotOpen
+from pyetcd.net.urls import parse_urls
 from pyetcd.raft import HardState
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles

@@ -16,8 +16,8 @@ from pyetcd.member.version_keeper import DOWNGRADE_INFO_SET, SLICE_ENTRIES, Vers
 from pyetcd.proto.membership_pb2 import DowngradeInfoSetRequest
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Entry
+from pyetcd.runtime.version import SERVER_VERSION
 from pyetcd.storage.schema import META, STORAGE_VERSION
-from pyetcd.version import SERVER_VERSION
 
 CHECK_SECONDS = 5.0
 NEWER = InternalRaftRequest()

@@ -36,12 +36,12 @@ from simulator.loop import Loop
 
 from pyetcd._native import Appender
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
-from pyetcd.cluster.urls import parse_urls
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import member as member_module
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened, open_member
 from pyetcd.mvcc.answer import Answer, finish
+from pyetcd.net.urls import parse_urls
 from pyetcd.peer.calls import Calls
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

@@ -37,8 +37,8 @@ from pyetcd._native import (
     Tls,
     Wake,
 )
-from pyetcd.cluster.urls import parse_url
-from pyetcd.listen import Sockets
+from pyetcd.net.listen import Sockets
+from pyetcd.net.urls import parse_url
 
 CERTS = Path(__file__).parent / "certs"
 METHODS = [

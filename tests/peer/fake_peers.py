@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from pyetcd.cluster.members import Member
-from pyetcd.cluster.urls import Url, parse_url
+from pyetcd.net.urls import Url, parse_url
 from pyetcd.peer.calls import PeerHash, Versions
 from pyetcd.peer.endpoints import Endpoints, LeaseLife
 from pyetcd.peer.wire import Unreachable

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from pyetcd._native import CANCEL, FAILED, HALF_CLOSE, HTTP, MESSAGE, RESPONSE, WRITABLE
-from pyetcd.cluster.urls import Url, parse_url
+from pyetcd.net.urls import Url, parse_url
 from pyetcd.peer import wire
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport

@@ -10,8 +10,8 @@ import random
 from collections.abc import Callable, Sequence
 
 from pyetcd._native import HttpRequest, Meta
-from pyetcd.cluster.urls import Url, parse_urls
-from pyetcd.listen import Sockets
+from pyetcd.net.listen import Sockets
+from pyetcd.net.urls import Url, parse_urls
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire

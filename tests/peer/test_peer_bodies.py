@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from test_peer_sockets import CLUSTER_ID, Member, free_port, until
 
-from pyetcd.cluster.urls import parse_url
+from pyetcd.net.urls import parse_url
 from pyetcd.peer import message_in
 from pyetcd.peer.wire import REQUEST_BYTES
 from pyetcd.raft import Entry, Message, MessageType

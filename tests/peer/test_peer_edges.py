@@ -19,7 +19,7 @@ from virtual_time import run
 
 from pyetcd._native import MESSAGE
 from pyetcd.cluster import members
-from pyetcd.cluster.urls import parse_url
+from pyetcd.net.urls import parse_url
 from pyetcd.peer import message_in, prober
 from pyetcd.peer.frames import encode_framed
 from pyetcd.peer.wire import PeerWire

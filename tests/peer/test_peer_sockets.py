@@ -14,8 +14,8 @@ from go_cluster import free_port
 from peer_fakes import Data, FakeRaft
 
 from pyetcd._native import ClientTls, HttpRequest, Meta, Tls
-from pyetcd.cluster.urls import Url, parse_url
-from pyetcd.listen import Sockets
+from pyetcd.net.listen import Sockets
+from pyetcd.net.urls import Url, parse_url
 from pyetcd.peer.context import Timeouts
 from pyetcd.peer.headers import Identity, hex_id
 from pyetcd.peer.port import PeerPort

@@ -12,7 +12,7 @@ from peer_fakes import FakeRequest, Member, Net, pair
 from virtual_time import run
 
 from pyetcd._native import CANCEL
-from pyetcd.cluster.urls import parse_url
+from pyetcd.net.urls import parse_url
 from pyetcd.peer import stream_out
 from pyetcd.peer.frames import LINK_HEARTBEAT, MessageEncoder, encode_framed
 from pyetcd.peer.seams import PeerRefusal

@@ -12,7 +12,7 @@ from go_programs import go_program
 from raft_member import RaftMember
 
 from pyetcd.cluster.bootstrap import new_cluster
-from pyetcd.cluster.urls import parse_urls
+from pyetcd.net.urls import parse_urls
 from pyetcd.proto import rpc_pb2 as rpc
 from pyetcd.raft import ConfState, Message, MessageType, Role, Snapshot, SnapshotMetadata
 

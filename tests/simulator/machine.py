@@ -14,9 +14,9 @@ from history import Violation
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.cluster.members import from_json
 from pyetcd.cluster.membership import MEMBERS
-from pyetcd.cluster.urls import parse_urls
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.net.urls import parse_urls
 from pyetcd.raft import Entry
 from pyetcd.server.run import run
 from simulator.disk import Disk

@@ -25,12 +25,12 @@ import bcrypt
 
 from pyetcd import logs
 from pyetcd.api import dispatch, metrics_port, server
-from pyetcd.cluster.urls import Url
-from pyetcd.listen import Sockets
 from pyetcd.logs import lines
 from pyetcd.member import loop_lag
 from pyetcd.member.member import Member
 from pyetcd.member.opening import Opened, open_member
+from pyetcd.net.listen import Sockets
+from pyetcd.net.urls import Url
 from pyetcd.peer import wire as peer_wire
 from pyetcd.server import run
 from pyetcd.storage import threads

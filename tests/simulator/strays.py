@@ -16,7 +16,7 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.raft.codec import encode_message
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 from simulator.cluster import Cluster
 from simulator.machine import PEER_PORT, Machine
 from simulator.surroundings import Surroundings

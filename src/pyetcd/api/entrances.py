@@ -18,9 +18,9 @@ from typing import NamedTuple
 from pyetcd import logs
 from pyetcd._native import Tls
 from pyetcd.api.certificates import BadCertificate, Certificates, describe
-from pyetcd.cluster.urls import Url
 from pyetcd.config.server_config import ServerConfig, TlsConfig
-from pyetcd.listen import Entrance, Sockets
+from pyetcd.net.listen import Entrance, Sockets
+from pyetcd.net.urls import Url
 
 _log = logs.get("api")
 

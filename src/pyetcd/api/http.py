@@ -31,7 +31,7 @@ from pyetcd.api.permissions import HTTP_PATHS, METRICS_PATHS, client_refusal, re
 from pyetcd.api.routes import ARCHIVE_REPORT
 from pyetcd.former_names import renamed
 from pyetcd.logs import quote
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta

@@ -16,7 +16,6 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.range_stream import RangeStream
 from pyetcd.auth.caller import NOBODY, Caller
-from pyetcd.compiler_hints import mypyc_attr
 from pyetcd.member.member import Member
 from pyetcd.member.quota import cost_of, put_cost, txn_cost
 from pyetcd.member.requests import Done
@@ -26,6 +25,7 @@ from pyetcd.proto import deep, errors, strict
 from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_puts, plain_update
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from pyetcd.runtime.compiler_hints import mypyc_attr
 
 PUT: Final = InternalRaftRequest.PUT_FIELD_NUMBER
 DELETE_RANGE: Final = InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER

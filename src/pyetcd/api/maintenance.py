@@ -30,9 +30,9 @@ from pyetcd.proto.rpc_pb2 import (
     StatusRequest,
     StatusResponse,
 )
+from pyetcd.runtime.version import SERVER_VERSION
 from pyetcd.storage.backend import BackendFailed
 from pyetcd.storage.bolt import DatabaseError
-from pyetcd.version import SERVER_VERSION
 
 ALARM = InternalRaftRequest.ALARM_FIELD_NUMBER
 

@@ -16,8 +16,8 @@ from pyetcd.api.http import HttpRoutes
 from pyetcd.api.http_health import HealthChecks, HealthSource
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_reply import Reply
-from pyetcd.listen import Entrance
 from pyetcd.logs.rejected import log_rejected
+from pyetcd.net.listen import Entrance
 
 EVENTS_PER_TURN = 64
 CONNECTIONS_MAX = 64

@@ -15,8 +15,8 @@ from dataclasses import replace
 
 from pyetcd import logs
 from pyetcd.cluster.datadir import make_directory
-from pyetcd.cluster.urls import Url
 from pyetcd.config.server_config import ServerConfig, TlsConfig
+from pyetcd.net.urls import Url
 from pyetcd.storage.files import Files
 
 _log = logs.get("embed")

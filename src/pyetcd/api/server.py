@@ -47,11 +47,11 @@ from pyetcd.api.wire_metrics import bind_wire
 from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
-from pyetcd.listen import Entrance
 from pyetcd.member.member import Member
 from pyetcd.member.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.net.listen import Entrance
 
 if TYPE_CHECKING:
     from pyetcd.api.audit import Lines

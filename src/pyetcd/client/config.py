@@ -7,8 +7,8 @@ from typing import TypedDict, cast
 from pyetcd._native import ClientTls, plain_pem
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.errors import Unavailable
-from pyetcd.cluster.dialing import AROUND_TOKEN, Tls, split_user
-from pyetcd.cluster.endpoints import TLS_NEVER, Target
+from pyetcd.net.dialing import AROUND_TOKEN, Tls, split_user
+from pyetcd.net.endpoints import TLS_NEVER, Target
 from pyetcd.proto.retries import UNAVAILABLE
 
 DEFAULT_ENDPOINT = "127.0.0.1:2379"
@@ -146,7 +146,7 @@ def _environment() -> Options:
 
 
 def _discover(domain: str, options: Options) -> list[str]:
-    from pyetcd.cluster import dns
+    from pyetcd.net import dns
 
     try:
         found = dns.client_endpoints(domain, options.get("discovery_srv_name") or "", dns.name_servers())

@@ -20,7 +20,7 @@ from pyetcd.cluster.members import (
     to_learner_json,
     to_promotion_json,
 )
-from pyetcd.cluster.urls import parse_urls
+from pyetcd.net.urls import parse_urls
 from pyetcd.proto import errors
 from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeType
 

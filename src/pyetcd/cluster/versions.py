@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from pyetcd import logs
 from pyetcd.proto import errors
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 _log = logs.get("cluster")
 

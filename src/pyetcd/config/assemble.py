@@ -12,7 +12,6 @@ from dataclasses import replace
 from typing import Any, TypeVar, cast
 
 from pyetcd import logs
-from pyetcd.cluster.urls import Url, join_urls, parse_url
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.flag_table import BY_NAME
 from pyetcd.config.flags import Settings
@@ -30,6 +29,7 @@ from pyetcd.config.server_config import (
     TracingConfig,
 )
 from pyetcd.logs import quote
+from pyetcd.net.urls import Url, join_urls, parse_url
 
 RAFT_TIMEOUT_SECONDS_MIN = 5.0
 DEFAULT_WARNING_UNARY_SECONDS = 0.3

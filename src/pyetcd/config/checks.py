@@ -11,10 +11,10 @@ import re
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.urls import UrlError, check_bindable, check_has_host, join_urls
 from pyetcd.config.server_config import DEFAULT_NAME, ArchiveConfig, ServerConfig
 from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.logs.gotext import GoValueError, parse_duration_ns
+from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
 
 ELECTION_MS_MAX: Final = 50_000
 ARCHIVE_INTERVAL_SECONDS_MIN: Final = 0.01

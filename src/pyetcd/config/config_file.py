@@ -15,7 +15,6 @@ from dataclasses import replace
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.urls import UrlError, parse_urls
 from pyetcd.config.assemble import finished, with_fields
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.features import FeatureError, FeatureGates
@@ -23,6 +22,7 @@ from pyetcd.config.flag_table import FLAGS, Kind
 from pyetcd.config.flags import UrlKeyError, parse_unique_urls
 from pyetcd.config.go_yaml import NotYaml, load
 from pyetcd.config.server_config import DEFAULT_INITIAL_CLUSTER, ServerConfig
+from pyetcd.net.urls import UrlError, parse_urls
 
 _log = logs.get("embed")
 

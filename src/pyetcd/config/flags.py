@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.urls import Url, UrlError, parse_urls
 from pyetcd.config.features import FeatureError, FeatureGates
 from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, Kind
 from pyetcd.logs import quote
@@ -24,6 +23,7 @@ from pyetcd.logs.gotext import (
     parse_int,
     parse_uint,
 )
+from pyetcd.net.urls import Url, UrlError, parse_urls
 
 Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGates
 

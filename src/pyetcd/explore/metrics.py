@@ -5,13 +5,13 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
-from pyetcd.cluster.endpoints import Target
 from pyetcd.logs import gotext
+from pyetcd.net.endpoints import Target
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from pyetcd.cluster.dialing import Tls
+    from pyetcd.net.dialing import Tls
 
 PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
 FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))

@@ -15,9 +15,9 @@ from threading import Condition, Thread
 from pyetcd.client.admin_results import Member, Status
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, PermissionDenied, Unavailable
-from pyetcd.cluster.endpoints import Target
 from pyetcd.explore import metrics
 from pyetcd.explore.work import Refused
+from pyetcd.net.endpoints import Target
 
 WAIT_SECONDS = 0.5
 READ_SECONDS = 1.0

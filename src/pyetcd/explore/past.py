@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import Compacted, Unavailable
 from pyetcd.client.results import KeyValue
-from pyetcd.cluster.dialing import Deadline
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.retries import TOO_LATE, UNAVAILABLE
 
 DELETIONS_MAX = 100_000  # held in memory at a time

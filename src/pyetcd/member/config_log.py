@@ -10,14 +10,14 @@ import os
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.urls import Url, cluster_text
 from pyetcd.config.checks import compaction_retention_ns
 from pyetcd.config.server_config import DEFAULT_QUOTA_BYTES, ServerConfig
 from pyetcd.logs import duration, duration_ns
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.initial import Initial, from_flags
 from pyetcd.member.process_metrics import usable_processors
-from pyetcd.version import OS, PROCESSOR, PYTHON_VERSION, SERVER_VERSION
+from pyetcd.net.urls import Url, cluster_text
+from pyetcd.runtime.version import OS, PROCESSOR, PYTHON_VERSION, SERVER_VERSION
 
 RECOMMENDED_REQUEST_BYTES: Final = 10 << 20
 MAX_QUOTA_BYTES: Final = 8 << 30

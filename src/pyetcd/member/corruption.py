@@ -28,9 +28,9 @@ from typing import NamedTuple
 from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
-from pyetcd.cluster.urls import UrlError, parse_url
 from pyetcd.logs.gotext import duration
 from pyetcd.mvcc.hash import KeyValueHash
+from pyetcd.net.urls import UrlError, parse_url
 from pyetcd.peer.calls import CallFailed, Calls, OtherCluster, PeerHash
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple, Protocol
 
 from pyetcd import logs
 from pyetcd.cluster.bootstrap import BadCluster
-from pyetcd.cluster.urls import UrlError, parse_cluster
+from pyetcd.net.urls import UrlError, parse_cluster
 
 PREFIX: Final = "/_etcd/registry"
 BACKOFF_DOUBLINGS_MAX: Final = 8

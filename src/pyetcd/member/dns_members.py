@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from pyetcd import logs
-from pyetcd.cluster import dns
-from pyetcd.cluster.dns import LookupFailed, Record
-from pyetcd.cluster.same_urls import address_text
-from pyetcd.cluster.urls import Url
+from pyetcd.net import dns
+from pyetcd.net.dns import LookupFailed, Record
+from pyetcd.net.same_urls import address_text
+from pyetcd.net.urls import Url
 
 Lookup = Callable[[str], list[Record]]  # returns a name's SRV records; raises LookupFailed
 

@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 
 from pyetcd import logs
 from pyetcd.cluster.bootstrap import BadCluster
-from pyetcd.cluster.same_urls import (
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.net.same_urls import (
     advertising_problem,
     duplicate,
     lengths_differ,
@@ -21,8 +22,7 @@ from pyetcd.cluster.same_urls import (
     to_resolve,
     unresolved,
 )
-from pyetcd.cluster.urls import Url, UrlError, cluster_text, parse_cluster
-from pyetcd.config.server_config import ServerConfig
+from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster
 
 RESOLVE_SECONDS: Final = 30.0
 RETRY_SECONDS: Final = 1.0

@@ -18,16 +18,16 @@ from concurrent.futures import Executor
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster import dns
 from pyetcd.cluster.bootstrap import BadCluster, Beginning, NewCluster, new_cluster
 from pyetcd.cluster.changes import check_learners
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member
-from pyetcd.cluster.same_urls import address_text, duplicate
-from pyetcd.cluster.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
 from pyetcd.cluster.versions import LOWEST, SERVER, Version, is_too_old
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.initial import Comparison, Initial, check_existing, check_new, discovers, from_flags, texts
+from pyetcd.net import dns
+from pyetcd.net.same_urls import address_text, duplicate
+from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
 from pyetcd.peer.calls import (
     MEMBERS,
     BadClusterId,

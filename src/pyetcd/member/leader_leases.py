@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import NamedTuple, TypeVar
 
 from pyetcd._native import FAILURES
-from pyetcd.cluster.urls import Url
 from pyetcd.member.leader import Leader, WeLead
 from pyetcd.member.leases import Fail, Leases, Run
+from pyetcd.net.urls import Url
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX
 from pyetcd.proto import errors

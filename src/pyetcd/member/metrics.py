@@ -13,7 +13,7 @@ from typing import Final
 
 from pyetcd.config.features import FEATURES
 from pyetcd.metrics import Counter, Gauge, Histogram, Registry, exponential
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 MILLISECONDS_UP: Final = exponential(0.001, 2, 14)
 _TENTHS_UP: Final = exponential(0.1, 2, 13)

@@ -52,7 +52,6 @@ from pyetcd.cluster.datadir import (
 )
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
-from pyetcd.cluster.urls import parse_cluster
 from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import decimal_size
@@ -64,6 +63,7 @@ from pyetcd.member.old_members import LogTail, lists_only_former, settle
 from pyetcd.member.position import Position
 from pyetcd.member.raft_log import RaftLog
 from pyetcd.member.roster import conf_state_of
+from pyetcd.net.urls import parse_cluster
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import (
     Config,

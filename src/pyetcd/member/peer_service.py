@@ -15,7 +15,7 @@ from pyetcd.peer.endpoints import LeaseLife, NotPrimary
 from pyetcd.peer.lease_batch import ASK_ALONE
 from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 
 class PeerService:

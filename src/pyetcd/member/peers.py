@@ -30,11 +30,11 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.datadir import Forgotten
 from pyetcd.cluster.members import BadMember, Member
 from pyetcd.cluster.membership import Applied, Membership
-from pyetcd.cluster.urls import Url, UrlError, parse_urls
 from pyetcd.member.amnesia import Amnesia
 from pyetcd.member.snapshot_in import Incoming
 from pyetcd.member.snapshot_out import SnapshotSender
 from pyetcd.member.thinning import Thinning
+from pyetcd.net.urls import Url, UrlError, parse_urls
 from pyetcd.peer.calls import CallFailed, Calls
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.proto.raft_pb2 import ConfChange

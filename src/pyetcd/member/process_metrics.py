@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from pyetcd.metrics import Family, Number, Registry, go_number
+from pyetcd.runtime.version import IN_PLACE_OF_GO
 from pyetcd.storage.files import Files
-from pyetcd.version import IN_PLACE_OF_GO
 
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")

@@ -20,8 +20,8 @@ from pyetcd import logs
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
-from pyetcd.cluster.urls import UrlError, parse_urls
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import AnyConfChange, ConfChange, Entry, EntryType, Node, ProposalDropped

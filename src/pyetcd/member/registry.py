@@ -19,11 +19,11 @@ from typing import Final, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from pyetcd._native import Channel, ClientStream, RpcError
-from pyetcd.cluster.dialing import Tls, open_channel, silence, split_user, uses_tls
-from pyetcd.cluster.endpoints import Target
 from pyetcd.config.server_config import DiscoveryConfig
 from pyetcd.logs.gotext import os_error
 from pyetcd.member.discovery import Compacted, Registered, RegistryError
+from pyetcd.net.dialing import Tls, open_channel, silence, split_user, uses_tls
+from pyetcd.net.endpoints import Target
 from pyetcd.proto import errors, retries
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import (

@@ -36,7 +36,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Entry, Node
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 INTERVAL_SECONDS = 5.0
 OLD_MEMBERS_SECONDS = 1.0

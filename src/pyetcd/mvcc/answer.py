@@ -14,7 +14,7 @@ from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
-from pyetcd.compiler_hints import mypyc_attr
+from pyetcd.runtime.compiler_hints import mypyc_attr
 
 Result = TypeVar("Result")
 

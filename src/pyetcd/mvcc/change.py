@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from pyetcd.compiler_hints import mypyc_attr
+from pyetcd.runtime.compiler_hints import mypyc_attr
 
 UNKNOWN: Final = -1
 

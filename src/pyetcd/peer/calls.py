@@ -23,7 +23,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd.cluster.members import BadMember, Member, from_fields
-from pyetcd.cluster.urls import Url, UrlError, parse_url
+from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
 from pyetcd.peer.place_release import PLACE_RELEASE, Release, encode_release

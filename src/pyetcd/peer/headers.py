@@ -15,7 +15,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from pyetcd import logs
-from pyetcd.version import MIN_CLUSTER_VERSION, SERVER_VERSION
+from pyetcd.runtime.version import MIN_CLUSTER_VERSION, SERVER_VERSION
 
 Headers = Sequence[tuple[str, str]]
 

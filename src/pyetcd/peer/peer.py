@@ -16,7 +16,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd._native import FAILURES
-from pyetcd.cluster.urls import Url
+from pyetcd.net.urls import Url
 from pyetcd.peer import kinds, pipeline
 from pyetcd.peer.context import Link
 from pyetcd.peer.headers import hex_id

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd.cluster.urls import Url
+from pyetcd.net.urls import Url
 
 
 class UrlPicker:

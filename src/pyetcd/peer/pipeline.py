@@ -11,7 +11,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd._native import FAILED, RESPONSE
-from pyetcd.cluster.urls import Url
+from pyetcd.net.urls import Url
 from pyetcd.peer.context import Link
 from pyetcd.peer.headers import hex_id
 from pyetcd.peer.posting import PostFailed, check_post_response

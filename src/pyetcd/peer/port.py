@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from pyetcd import logs
 from pyetcd._native import CANCEL, FAILURES
-from pyetcd.listen import Entrance
+from pyetcd.net.listen import Entrance
 from pyetcd.peer import replies
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.peer.transport import Transport

@@ -12,8 +12,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
-from pyetcd.cluster.urls import Url
 from pyetcd.logs import duration
+from pyetcd.net.urls import Url
 from pyetcd.peer.clock import parse_time, wall_time
 from pyetcd.peer.context import Link
 from pyetcd.peer.counters import observe

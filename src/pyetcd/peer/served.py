@@ -25,7 +25,7 @@ from pyetcd.peer.snapshot_in import SnapshotReceiver
 from pyetcd.peer.wire import RAFT_PATH, SNAPSHOT_PATH, PeerWire
 from pyetcd.raft import InvalidMessage, ProposalDropped
 from pyetcd.raft.codec import decode_message
-from pyetcd.version import SERVER_VERSION
+from pyetcd.runtime.version import SERVER_VERSION
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
 from pyetcd._native import CANCEL, FAILED, FAILURES, RESPONSE, WRITABLE
-from pyetcd.cluster.urls import Url
 from pyetcd.logs.gotext import decimal_size
+from pyetcd.net.urls import Url
 from pyetcd.peer.context import Link
 from pyetcd.peer.counters import observe
 from pyetcd.peer.frames import LENGTH_BYTES, encode_framed

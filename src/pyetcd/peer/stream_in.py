@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd import logs
 from pyetcd._native import FAILED, HALF_CLOSE, MESSAGE, RESPONSE
-from pyetcd.cluster.urls import Url
 from pyetcd.logs import quote
+from pyetcd.net.urls import Url
 from pyetcd.peer import kinds
 from pyetcd.peer.context import Link
 from pyetcd.peer.frames import BadStream, MessageDecoder

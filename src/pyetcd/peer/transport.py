@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pyetcd import logs
-from pyetcd.cluster.urls import Url
+from pyetcd.net.urls import Url
 from pyetcd.peer import replies
 from pyetcd.peer.context import Link, Timeouts
 from pyetcd.peer.counters import Counters

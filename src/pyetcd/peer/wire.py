@@ -35,8 +35,8 @@ from pyetcd._native import (
     Server,
     Wake,
 )
-from pyetcd.cluster.urls import Url
 from pyetcd.logs.rejected import log_rejected
+from pyetcd.net.urls import Url
 
 EVENTS_PER_TURN = 512
 STREAM_BACKLOG_BYTES: Final = 1 << 20  # unsent bytes of a call beyond which its sender should wait

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 
-from pyetcd.cluster.urls import join_host_port
+from pyetcd.net.urls import join_host_port
 
 
 def dial_error(host: str, port: int, error: OSError) -> str:

@@ -10,8 +10,8 @@ import socket
 from dataclasses import dataclass, field
 
 from pyetcd import logs
-from pyetcd.cluster.dns import LookupFailed, Record, client_endpoints, name_servers
 from pyetcd.logs.gotext import os_error
+from pyetcd.net.dns import LookupFailed, Record, client_endpoints, name_servers
 from pyetcd.proxy.dial_errors import dial_error
 
 CHECK_SECONDS = 5.0

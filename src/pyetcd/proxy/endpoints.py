@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd._native import Calls, Channel
-from pyetcd.cluster.dialing import cannot_dial
-from pyetcd.cluster.endpoints import Target
+from pyetcd.net.dialing import cannot_dial
+from pyetcd.net.endpoints import Target
 from pyetcd.proto.retries import HEALTH, never_sent
 
 PROBE_SECONDS: Final = 20.0

@@ -20,8 +20,8 @@ from pyetcd.api.failures import Failures
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.http_profiles import PREFIX, Profiles
 from pyetcd.api.http_reply import NOT_ALLOWED, NOT_FOUND, Reply
-from pyetcd.cluster.endpoints import Target
 from pyetcd.former_names import renamed
+from pyetcd.net.endpoints import Target
 from pyetcd.proto.errors import PERMISSION_DENIED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchResponse
 from pyetcd.proxy.calls import CallContext, Kv, ask

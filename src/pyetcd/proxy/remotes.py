@@ -10,7 +10,7 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-from pyetcd.cluster.urls import join_host_port
+from pyetcd.net.urls import join_host_port
 
 UNWEIGHTED_ONE_IN = 100  # the odds of an unweighted endpoint when weighted ones exist
 

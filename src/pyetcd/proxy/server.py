@@ -18,8 +18,8 @@ from pyetcd.api.dispatch import Outbox
 from pyetcd.api.grpc_metrics import CALLER_HEADER, GrpcMetrics
 from pyetcd.api.http_metrics import Scrapes
 from pyetcd.api.metrics_port import handle_events, metrics_server
-from pyetcd.listen import Entrance
 from pyetcd.metrics import Registry
+from pyetcd.net.listen import Entrance
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import MemberListRequest, MemberListResponse, RangeRequest, RangeResponse
 from pyetcd.proxy import kv as kv_paths

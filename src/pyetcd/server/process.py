@@ -135,7 +135,7 @@ def _run(config: ServerConfig, process: Host | None) -> int:
     faulthandler.enable()  # reports the SIGBUS when the disk cannot read a page of the mapped database
     faulthandler.register(signal.SIGQUIT, chain=True)
 
-    from pyetcd.loop import run as run_loop
+    from pyetcd.runtime.loop import run as run_loop
     from pyetcd.server.data_dir import DataDirError, look_at_data_dir
     from pyetcd.server.default_host import default_host
     from pyetcd.server.host import OwnProcess

@@ -18,9 +18,9 @@ from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
 from pyetcd.config.checks import TracingUnavailable
-from pyetcd.listen import CannotListen
 from pyetcd.member.corruption import Inconsistent
 from pyetcd.member.opening import CannotOpen
+from pyetcd.net.listen import CannotListen
 from pyetcd.server.audit_log import CannotAudit
 from pyetcd.server.remedies import REPLACE
 from pyetcd.storage.bolt import DatabaseCorrupt, DatabaseError

@@ -27,7 +27,6 @@ from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
-from pyetcd.listen import Sockets
 from pyetcd.member.config_log import log_start
 from pyetcd.member.initial import Initial
 from pyetcd.member.instruments import Instruments
@@ -39,6 +38,7 @@ from pyetcd.member.opening import CannotOpen, open_member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.member.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
+from pyetcd.net.listen import Sockets
 from pyetcd.peer import replies
 from pyetcd.peer.endpoints import Endpoints
 from pyetcd.peer.port import PeerPort

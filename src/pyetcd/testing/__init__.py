@@ -10,7 +10,7 @@
 Every wait has a deadline.
 """
 
-from pyetcd.launching import Setting, free_port
+from pyetcd.server.launching import Setting, free_port
 from pyetcd.testing.channel import READY
 from pyetcd.testing.clusters import Cluster, cluster
 from pyetcd.testing.process import LINES_KEPT, NotReady

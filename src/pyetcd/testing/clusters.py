@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Unpack, cast
 
-from pyetcd.launching import Setting
+from pyetcd.server.launching import Setting
 from pyetcd.testing.channel import OPENED
 from pyetcd.testing.server import LEADER_SECONDS, START_SECONDS, Server
 

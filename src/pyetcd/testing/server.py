@@ -15,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, Unpack
 
-from pyetcd.launching import Addressed, Setting, command_line, free_port
+from pyetcd.server.launching import Addressed, Setting, command_line, free_port
 from pyetcd.testing.channel import READY
 from pyetcd.testing.process import NoAnswer, NotReady, Process
 

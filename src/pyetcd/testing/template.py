@@ -9,7 +9,7 @@ import sys
 import time
 from typing import NoReturn
 
-import pyetcd.loop  # noqa: F401
+import pyetcd.runtime.loop  # noqa: F401
 
 # `serve` imports these late. The template imports them once for all members.
 import pyetcd.server.data_dir

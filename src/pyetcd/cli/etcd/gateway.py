@@ -15,8 +15,8 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcd.signals import until_stopped
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
-from pyetcd.cluster.urls import Url, UrlError, split_host_port
-from pyetcd.listen import Sockets
+from pyetcd.net.listen import Sockets
+from pyetcd.net.urls import Url, UrlError, split_host_port
 from pyetcd.proxy.discovered import NothingDiscovered, discover
 from pyetcd.proxy.remotes import Remote, Remotes
 from pyetcd.proxy.tcp import TcpProxy

@@ -18,21 +18,21 @@ from pyetcd.cli.etcd.signals import until_stopped
 from pyetcd.cli.exits import ERROR, Exit
 from pyetcd.cli.flag import SECOND_NS
 from pyetcd.cli.gotext import UINT32_MAX
-from pyetcd.cluster.dialing import Tls, open_channel, uses_tls
-from pyetcd.cluster.endpoints import Target
-from pyetcd.cluster.urls import Url, UrlError, parse_url, split_host_port
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.config.tls_choice import VERSIONS
-from pyetcd.listen import Entrance, Sockets
 from pyetcd.logs.sinks import Writer
-from pyetcd.loop import run as run_loop
 from pyetcd.member.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
+from pyetcd.net.dialing import Tls, open_channel, uses_tls
+from pyetcd.net.endpoints import Target
+from pyetcd.net.listen import Entrance, Sockets
+from pyetcd.net.urls import Url, UrlError, parse_url, split_host_port
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 from pyetcd.proxy.discovered import NothingDiscovered, discover
 from pyetcd.proxy.endpoints import Dial
 from pyetcd.proxy.server import GrpcProxy, ProxyConfig
 from pyetcd.proxy.upstream import Sizes
+from pyetcd.runtime.loop import run as run_loop
 from pyetcd.server.descriptors import raise_limit
 from pyetcd.server.systemd import notify_ready
 from pyetcd.storage.files import Files, OsFiles

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE
-from pyetcd.version import IN_PLACE_OF_GO, OS, PROCESSOR, SERVER_VERSION
+from pyetcd.runtime.version import IN_PLACE_OF_GO, OS, PROCESSOR, SERVER_VERSION
 
 USAGE = """Usage:
 

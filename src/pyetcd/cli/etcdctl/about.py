@@ -6,7 +6,7 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.tree import help_of
 from pyetcd.cli.usage import explain, flags_text
-from pyetcd.version import API_VERSION, SERVER_VERSION
+from pyetcd.runtime.version import API_VERSION, SERVER_VERSION
 
 
 def version(call: Invocation) -> None:

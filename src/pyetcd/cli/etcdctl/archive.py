@@ -12,8 +12,8 @@ from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
 from pyetcd.cli.table import table
-from pyetcd.cluster.endpoints import Target
 from pyetcd.explore.metrics import Unknown, fetch
+from pyetcd.net.endpoints import Target
 
 OFF: dict[str, object] = {"state": "off"}
 DETAILS = {

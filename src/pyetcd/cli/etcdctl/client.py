@@ -17,9 +17,9 @@ from pyetcd._native import Channel, ClientStream, RpcError
 from pyetcd.cli.etcdctl import notes
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, Exit
-from pyetcd.cluster.dialing import Deadline as Deadline
-from pyetcd.cluster.dialing import cannot_dial, open_channel, silence
-from pyetcd.cluster.endpoints import Target
+from pyetcd.net.dialing import Deadline as Deadline
+from pyetcd.net.dialing import cannot_dial, open_channel, silence
+from pyetcd.net.endpoints import Target
 from pyetcd.proto import lite, retries
 from pyetcd.proto.retries import AUTHENTICATE, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE
 

@@ -10,7 +10,7 @@ from pyetcd.cli.etcdctl.output import emit
 from pyetcd.cli.etcdctl.session import Session, printer_for
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
-from pyetcd.cluster.urls import UrlError, parse_urls
+from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto.lite import Message
 
 MAINTENANCE = "/etcdserverpb.Maintenance"

@@ -21,9 +21,9 @@ from pyetcd.cli.etcdctl.output import emit, flush
 from pyetcd.cli.etcdctl.tree import FORMATS
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, BAD_FEATURE, CANCELED_PROMPT, ERROR, Exit
 from pyetcd.cli.flag import Flag
-from pyetcd.cluster.dialing import AROUND_TOKEN, split_user, uses_tls
-from pyetcd.cluster.dialing import Tls as Tls
 from pyetcd.logs.gotext import os_error
+from pyetcd.net.dialing import AROUND_TOKEN, split_user, uses_tls
+from pyetcd.net.dialing import Tls as Tls
 from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 
 PREFIX = "ETCDCTL_"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.cli.exits import ERROR, Exit
-from pyetcd.cluster.dns import LookupFailed, client_endpoints, name_servers
+from pyetcd.net.dns import LookupFailed, client_endpoints, name_servers
 
 
 def endpoints(domain: str, service_name: str, servers: list[tuple[str, int]] | None = None) -> list[str]:

@@ -8,7 +8,7 @@ from pyetcd._native import RpcError
 from pyetcd.cli.etcdctl.client import REDIAL_SECONDS, CallError, Client, Deadline
 from pyetcd.cli.etcdctl.session import Session
 from pyetcd.cli.exits import ERROR, Exit
-from pyetcd.cluster.dialing import NOT_CONNECTED
+from pyetcd.net.dialing import NOT_CONNECTED
 from pyetcd.proto import lite
 from pyetcd.proto.retries import DEADLINE_EXCEEDED, TOO_LATE, UNAVAILABLE
 

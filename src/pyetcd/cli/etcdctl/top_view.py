@@ -12,9 +12,9 @@ from pyetcd.cli.etcdctl.top_samples import Seen
 from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
-from pyetcd.cluster.endpoints import Target
 from pyetcd.explore.metrics import PUTS, READS
 from pyetcd.explore.overview import role_of
+from pyetcd.net.endpoints import Target
 from pyetcd.proto.lite import Message
 
 Cells = dict[str, str]  # by the title of their column

@@ -17,7 +17,7 @@ from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, PermissionDenied
-from pyetcd.listen import PORT_MAX
+from pyetcd.net.listen import PORT_MAX
 from pyetcd.ui.actions import start_action
 from pyetcd.ui.context import Context
 from pyetcd.ui.server import PageServer

@@ -7,7 +7,7 @@ import sys
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.completion_scripts import script
 from pyetcd.cli.usage import explain, usage_text
-from pyetcd.version import API_VERSION, SERVER_VERSION
+from pyetcd.runtime.version import API_VERSION, SERVER_VERSION
 
 
 def version(call: Invocation) -> None:

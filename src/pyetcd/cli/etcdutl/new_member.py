@@ -10,13 +10,13 @@ from dataclasses import dataclass
 
 from pyetcd.cluster.bootstrap import BadCluster, NewCluster, new_cluster
 from pyetcd.cluster.members import Member
-from pyetcd.cluster.same_urls import (
+from pyetcd.net.same_urls import (
     address_text,
     advertising_problem,
     duplicate,
     same,
 )
-from pyetcd.cluster.urls import Url, UrlError, cluster_text, parse_cluster, parse_urls
+from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster, parse_urls
 
 
 class BadStart(ValueError):
@@ -68,7 +68,7 @@ def _differ(own: Sequence[Url], initial: Sequence[Url]) -> str | None:
 
 async def _resolved(url: Url) -> str:
     """Resolve the URL's host. Blocking is fine, because the loop has nothing else to do."""
-    from pyetcd.cluster import dns
+    from pyetcd.net import dns
 
     return address_text(dns.address(url.hostname, int(url.port or 0)), url.port)
 

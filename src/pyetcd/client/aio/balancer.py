@@ -35,8 +35,8 @@ from pyetcd.client.aio import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.log import logger
 from pyetcd.client.policy import HAS_QUORUM, Probe, is_electing, is_healthy
-from pyetcd.cluster.dialing import Deadline, open_channel
-from pyetcd.cluster.endpoints import Target
+from pyetcd.net.dialing import Deadline, open_channel
+from pyetcd.net.endpoints import Target
 from pyetcd.proto import retries
 
 NEVER = float("-inf")

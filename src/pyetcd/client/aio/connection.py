@@ -18,7 +18,7 @@ from pyetcd.client.aio.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.arguments import to_seconds
 from pyetcd.client.config import Config
 from pyetcd.client.policy import Probe, Reply, Rpc
-from pyetcd.cluster.dialing import Deadline
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, LEADER_CHANGED, UNAVAILABLE
 

@@ -21,7 +21,7 @@ from pyetcd.client.aio.connection import Connection
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
-from pyetcd.cluster.dialing import Deadline
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import COMPACTED, OK, OUT_OF_RANGE, UNAVAILABLE
 

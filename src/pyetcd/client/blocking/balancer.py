@@ -36,8 +36,8 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.log import logger
 from pyetcd.client.policy import HAS_QUORUM, Probe, is_electing, is_healthy
-from pyetcd.cluster.dialing import Deadline, open_channel
-from pyetcd.cluster.endpoints import Target
+from pyetcd.net.dialing import Deadline, open_channel
+from pyetcd.net.endpoints import Target
 from pyetcd.proto import retries
 
 NEVER = float("-inf")

@@ -19,7 +19,7 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.config import Config
 from pyetcd.client.policy import Probe, Reply, Rpc
-from pyetcd.cluster.dialing import Deadline
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, LEADER_CHANGED, UNAVAILABLE
 

@@ -20,7 +20,7 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
-from pyetcd.cluster.dialing import Deadline
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.errors import LEASE_EXISTS, LEASE_NOT_FOUND
 
 GRANT = Rpc("Lease/LeaseGrant", repeatable=True)  # the client chooses the ID, so a duplicate is refused

@@ -23,7 +23,7 @@ from pyetcd.client.blocking.leases import Lease, OnLost, to_callback
 from pyetcd.client.blocking.watch import Watch
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.client.results import KeyValue, RangeResult
-from pyetcd.cluster.dialing import Deadline
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE
 
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence

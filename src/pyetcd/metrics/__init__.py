@@ -18,7 +18,7 @@ from functools import cached_property
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.histogram import Histogram as Histogram
+from pyetcd.metrics.histogram import Histogram as Histogram
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"
 SERIES_MAX: Final = 10_000  # per family; further label values get a cell that is not exposed

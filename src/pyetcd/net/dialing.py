@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 
 from pyetcd._native import Channel, RpcError
-from pyetcd.cluster.endpoints import Target
+from pyetcd.net.endpoints import Target
 from pyetcd.proto.retries import DEADLINE_EXCEEDED, HEALTH, UNAVAILABLE
 
 # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyetcd._native import Server, Tls
-from pyetcd.cluster.urls import Url, join_host_port
+from pyetcd.net.urls import Url, join_host_port
 
 BACKLOG: Final = 4096
 PORT_MAX: Final = 65535

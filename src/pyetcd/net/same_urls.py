@@ -11,8 +11,8 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 
-from pyetcd.cluster.urls import Url, UrlError, cluster_text, join_urls, split_host_port
 from pyetcd.logs.gotext import quote
+from pyetcd.net.urls import Url, UrlError, cluster_text, join_urls, split_host_port
 
 
 def same(ours: Sequence[Url], theirs: Sequence[Url]) -> bool:

@@ -34,11 +34,11 @@ from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
 from pyetcd.config.no_effect import warn_of_no_effect
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.daemon_pool import DaemonPool
-from pyetcd.forks import kept_from_children
-from pyetcd.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, command_line
-from pyetcd.loop import Loop
+from pyetcd.embed.daemon_pool import DaemonPool
+from pyetcd.embed.forks import kept_from_children
+from pyetcd.runtime.loop import Loop
 from pyetcd.server.data_dir import DataDirError, look_at_data_dir
+from pyetcd.server.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, command_line
 from pyetcd.server.log_setup import set_up_logs
 from pyetcd.server.run import run
 from pyetcd.storage.files import OsFiles

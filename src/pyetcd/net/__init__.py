@@ -1,0 +1,1 @@
+"""Addresses and connections: URLs, their look-up in DNS, listening, and dialling a cluster."""
