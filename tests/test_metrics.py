@@ -13,8 +13,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pyetcd import metrics
 from pyetcd.config.features import FeatureGates
-from pyetcd.member.metrics import MemberMetrics
-from pyetcd.member.process_metrics import ProcessMetrics
+from pyetcd.member.telemetry.metrics import MemberMetrics
+from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry, exponential, go_number
 from pyetcd.storage.files import OsFiles
 

@@ -6,7 +6,7 @@ from pyetcd.config.config_file import nested_keys
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE, Flag, Kind
 from pyetcd.config.no_effect import FLAGS as WITHOUT_EFFECT
-from pyetcd.member.metrics import MemberMetrics
+from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from reference.markdown import code, prose, table
 
@@ -28,7 +28,7 @@ A setting comes from a flag, from its environment variable, or from the YAML or 
 
 METRICS_HEAD = """# Metrics of a member
 
-*Generated from the table of metrics (`src/pyetcd/member/metrics.py`).*
+*Generated from the table of metrics (`src/pyetcd/member/telemetry/metrics.py`).*
 
 Names, types and labels are etcd's; names that begin with `pyetcd_` are ours.
 [The full list](support.md#metrics) also has the metrics of gRPC calls, peers and the process.

@@ -19,8 +19,8 @@ from pyetcd.api.watch import MALFORMED
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Lessor
-from pyetcd.member.leases import CHECKPOINT, REVOKE, Leases, min_ttl_seconds
-from pyetcd.member.renewals import Renewals
+from pyetcd.member.leasing.leases import CHECKPOINT, REVOKE, Leases, min_ttl_seconds
+from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import errors
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError

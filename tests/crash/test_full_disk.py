@@ -46,7 +46,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 def small_segments(segment_bytes: int) -> None:
     """The log reserves 64 MB at a time; here that would be all there is."""
-    from pyetcd.member.opening import open_member
+    from pyetcd.member.bootstrap.opening import open_member
 
     assert open_member.__kwdefaults__ is not None
     open_member.__kwdefaults__["segment_bytes"] = segment_bytes

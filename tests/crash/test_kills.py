@@ -18,8 +18,8 @@ SNAPSHOT_COUNT = 150
 
 def small_segments() -> None:
     """Have the log change its file, and files removed, many times in a second instead of once in hours."""
-    from pyetcd.member import retention
-    from pyetcd.member.opening import open_member
+    from pyetcd.member.bootstrap.opening import open_member
+    from pyetcd.member.replication import retention
 
     assert open_member.__kwdefaults__ is not None
     assert retention.PURGE_SECONDS > 1

@@ -23,9 +23,9 @@ from google.protobuf.message import Message
 
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import retention
+from pyetcd.member.bootstrap.opening import CannotOpen, open_member
 from pyetcd.member.member import Member
-from pyetcd.member.opening import CannotOpen, open_member
+from pyetcd.member.replication import retention
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import EtcdError

@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd import embed
 from pyetcd.cluster.versions import SERVER, Version
-from pyetcd.member.version_keeper import VersionKeeper
+from pyetcd.member.admin.version_keeper import VersionKeeper
 
 
 def test_a_member_serves_only_after_a_late_decision(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

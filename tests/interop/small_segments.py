@@ -9,7 +9,7 @@ import functools
 import sys
 
 from pyetcd.cli.etcd import main
-from pyetcd.member import opening
+from pyetcd.member.bootstrap import opening
 
 if __name__ == "__main__":
     opening.open_member = functools.partial(opening.open_member, segment_bytes=int(sys.argv[1]))

@@ -7,7 +7,7 @@ from pathlib import Path
 from servers import Etcd
 
 from pyetcd import connect
-from pyetcd.member.compactor import SIZE_CHECK_SECONDS
+from pyetcd.member.admin.compactor import SIZE_CHECK_SECONDS
 
 
 def test_a_stalled_snapshot_does_not_cost_the_history_that_fits(tmp_path: Path) -> None:

@@ -23,8 +23,8 @@ from whole_members import KINDS, configured, opened, running
 from pyetcd.auth.caller import Caller
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, Beginning
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.member import Member
-from pyetcd.member.opening import Opened
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.proto.plain_put import plain_put_of_entry
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

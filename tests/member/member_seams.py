@@ -27,8 +27,8 @@ from pyetcd._native import CANCEL, UNARY, Meta
 from pyetcd.api import server as server_module
 from pyetcd.api.server import ClientServer
 from pyetcd.member.member import Member
-from pyetcd.member.metrics import MemberMetrics
 from pyetcd.member.peer_service import PeerService
+from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.urls import Url
 from pyetcd.peer import wire as wire_module

@@ -17,8 +17,8 @@ from whole_members import configured, opened
 
 from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_directory
 from pyetcd.cluster.members import Member
-from pyetcd.member.amnesia import CERTAIN_SECONDS
-from pyetcd.member.peers import UNANSWERED_SECONDS
+from pyetcd.member.replication.amnesia import CERTAIN_SECONDS
+from pyetcd.member.replication.peers import UNANSWERED_SECONDS
 from pyetcd.raft import InvalidMessage, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
 

@@ -15,7 +15,7 @@ from pyetcd.auth.caller import Caller
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import new_member
 from pyetcd.lease.lease import MANY_KEYS
-from pyetcd.member.writes import MAX_APPLY_GAP
+from pyetcd.member.client_requests.writes import MAX_APPLY_GAP
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.reader import MissingRecord
 from pyetcd.proto import errors

@@ -11,7 +11,7 @@ import asyncio
 import pytest
 from virtual_time import run
 
-from pyetcd.member.compactor import ByRevision, Periodic
+from pyetcd.member.admin.compactor import ByRevision, Periodic
 from pyetcd.proto import errors
 
 MINUTE = 60.0

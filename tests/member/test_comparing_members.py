@@ -13,7 +13,7 @@ from member_seams import Network, SlowDisk, UnsyncedFiles
 from virtual_time import run
 from whole_members import ask, config_of, put, running, until, voting
 
-from pyetcd.member.corruption import Corruption, Inconsistent
+from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.net.urls import Url

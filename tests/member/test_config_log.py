@@ -9,7 +9,7 @@ import pytest
 from pyetcd import logs
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.sinks import Writer
-from pyetcd.member.config_log import log_start
+from pyetcd.member.telemetry.config_log import log_start
 
 
 @pytest.mark.parametrize(

@@ -14,9 +14,9 @@ import pytest
 
 from pyetcd._native import Appender, Wake
 from pyetcd.cluster.bootstrap import metadata
-from pyetcd.member.consensus import APPLY_SECONDS, WAITING_BYTES_MAX, Consensus
-from pyetcd.member.pacing import Pacing
-from pyetcd.member.phases import Phases
+from pyetcd.member.replication.consensus import APPLY_SECONDS, WAITING_BYTES_MAX, Consensus
+from pyetcd.member.replication.pacing import Pacing
+from pyetcd.member.telemetry.phases import Phases
 from pyetcd.raft import (
     ConfChange,
     ConfChangeType,

@@ -9,7 +9,7 @@ import pytest
 from small_cluster import member, membership
 from virtual_time import run
 
-from pyetcd.member.corruption import Corruption, Inconsistent
+from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed, PeerHash

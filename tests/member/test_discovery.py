@@ -7,8 +7,8 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 
 import pytest
 
-from pyetcd.member import dns_members
-from pyetcd.member.discovery import Compacted, Discovery, DiscoveryFailed, Registered, RegistryError
+from pyetcd.member.bootstrap import dns_members
+from pyetcd.member.bootstrap.discovery import Compacted, Discovery, DiscoveryFailed, Registered, RegistryError
 from pyetcd.net import dns
 from pyetcd.net.dns import LookupFailed, Record
 from pyetcd.net.urls import parse_urls

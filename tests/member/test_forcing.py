@@ -18,8 +18,8 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
 from pyetcd.cluster.datadir import Forgotten, note
 from pyetcd.cluster.members import Member
-from pyetcd.member.forcing import DEFAULT_PEER_URLS, committed, entries_for_one
-from pyetcd.member.opening import CannotOpen
+from pyetcd.member.bootstrap.forcing import DEFAULT_PEER_URLS, committed, entries_for_one
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import Entry, EntryType, HardState
 from pyetcd.raft.codec import conf_change_of

@@ -13,10 +13,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from virtual_time import run
 from whole_members import ask, configured, put, serving
 
-from pyetcd.member.instruments import Instruments
 from pyetcd.member.member import Member
-from pyetcd.member.metrics import MemberMetrics
-from pyetcd.member.process_metrics import Pauses, ProcessMetrics
+from pyetcd.member.telemetry.instruments import Instruments
+from pyetcd.member.telemetry.metrics import MemberMetrics
+from pyetcd.member.telemetry.process_metrics import Pauses, ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.proto.rpc_pb2 import CompactionRequest, LeaseGrantRequest, PutRequest
 from pyetcd.storage.files import OsFiles

@@ -11,9 +11,9 @@ import virtual_time
 from small_cluster import member, membership
 
 from pyetcd.cluster.members import Member
-from pyetcd.member.leader import ASKED_AT_ONCE, Leader, WeLead
-from pyetcd.member.leader_leases import LeaderLeases
-from pyetcd.member.transfer import TOOK_TOO_LONG, Transfer
+from pyetcd.member.admin.transfer import TOOK_TOO_LONG, Transfer
+from pyetcd.member.client_requests.leader import ASKED_AT_ONCE, Leader, WeLead
+from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed
 from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX

@@ -15,8 +15,8 @@ from random_encodings import LOGGED, Encoded, random_encoding, random_request
 from virtual_time import run
 from whole_members import voting
 
+from pyetcd.member.applying.state import decode
 from pyetcd.member.member import Member
-from pyetcd.member.state import decode
 from pyetcd.proto import strict
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_internal_pb2 import EmptyResponse, InternalRaftRequest

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from pyetcd.member.loop_lag import INTERVAL_SECONDS, LoopLag
+from pyetcd.member.telemetry.loop_lag import INTERVAL_SECONDS, LoopLag
 from pyetcd.metrics import Registry
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.member.old_entries import V2Request, v2_request
+from pyetcd.member.applying.old_entries import V2Request, v2_request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import PutRequest
 from pyetcd.proto.splice import varint

@@ -25,7 +25,7 @@ from pyetcd.cluster.datadir import DataDir, DataDirError, make_directory
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import CLUSTER, MEMBERS, REMOVED, Membership
 from pyetcd.cluster.v2store import membership_json
-from pyetcd.member.opening import CannotOpen
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import ConfState, Entry, EntryType
 from pyetcd.raft.codec import encode_conf_state
@@ -257,7 +257,7 @@ def test_the_conf_state_of_the_cluster_before_a_restore_is_replaced(tmp_path: Pa
 
 
 def test_the_database_of_an_old_leader_is_corrected_from_its_message(tmp_path: Path) -> None:
-    from pyetcd.member.old_members import settle_received
+    from pyetcd.member.bootstrap.old_members import settle_received
 
     write(tmp_path, "3.5", bucket=[OWN, LEARNER, FORMER], v2=[OWN])
     path = DataDir(str(tmp_path)).database

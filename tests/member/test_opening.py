@@ -13,8 +13,8 @@ from whole_members import configured, content, opened, put, serving
 
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.member import Member
-from pyetcd.member.opening import CannotOpen
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest
 from pyetcd.storage.wal import WalCorrupt

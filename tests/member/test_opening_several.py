@@ -12,7 +12,7 @@ from whole_members import configured
 from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.opening import CannotOpen
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net.urls import parse_urls
 from pyetcd.raft import HardState
 from pyetcd.storage.backend import Backend

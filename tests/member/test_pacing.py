@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.member.pacing import PATIENCE_SECONDS, Pacing
+from pyetcd.member.replication.pacing import PATIENCE_SECONDS, Pacing
 
 
 class Leader:

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from virtual_time import run, stand_still
 
-from pyetcd.member.pause_guard import LISTEN_SECONDS, STILL_SECONDS, TURN_SECONDS, PauseGuard
+from pyetcd.member.replication.pause_guard import LISTEN_SECONDS, STILL_SECONDS, TURN_SECONDS, PauseGuard
 
 
 @pytest.mark.parametrize(("idle", "delay"), [(0.0, 0.0), (STILL_SECONDS, LISTEN_SECONDS)])

@@ -14,7 +14,7 @@ from whole_members import Served, Three, delete, put, three_members, until
 
 from pyetcd.api.local_client import LocalClient
 from pyetcd.api.lock_queue import created_at, only_if
-from pyetcd.member.abandoned_places import release_here
+from pyetcd.member.client_requests.abandoned_places import release_here
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.place_release import Release, decode_release, encode_release
 from pyetcd.proto.election_pb2 import CampaignRequest, CampaignResponse

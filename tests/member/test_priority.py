@@ -10,8 +10,8 @@ from member_seams import UnsyncedFiles
 from whole_members import configured, put, serving
 
 from pyetcd.config.features import FeatureGates
+from pyetcd.member.client_requests.writes import MAX_APPLY_GAP, MAX_PRIORITY_GAP
 from pyetcd.member.member import Member
-from pyetcd.member.writes import MAX_APPLY_GAP, MAX_PRIORITY_GAP
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import LeaseRevokeRequest, PutRequest

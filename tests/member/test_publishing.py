@@ -9,7 +9,7 @@ import pytest
 from virtual_time import run
 from whole_members import voting
 
-from pyetcd.member.writes import PUBLISH_RETRY_SECONDS
+from pyetcd.member.client_requests.writes import PUBLISH_RETRY_SECONDS
 from pyetcd.proto import errors
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd import logs
 from pyetcd.logs.sinks import Writer
-from pyetcd.member.raft_log import RaftLog, leader_line
+from pyetcd.member.telemetry.raft_log import RaftLog, leader_line
 
 
 class Kept:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pyetcd.member.phases import Phases
-from pyetcd.member.reads import RETRY_SECONDS, Reads
-from pyetcd.member.slow_requests import SlowRequests
+from pyetcd.member.client_requests.reads import RETRY_SECONDS, Reads
+from pyetcd.member.telemetry.phases import Phases
+from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.proto import errors
 from pyetcd.raft import ReadState
 

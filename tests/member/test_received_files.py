@@ -15,9 +15,9 @@ from whole_members import configured, leading, learner_of, level, running, until
 
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import retention, snapshot_out
 from pyetcd.member.member import Member
-from pyetcd.member.snapshot_in import Incoming
+from pyetcd.member.replication import retention, snapshot_out
+from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.storage import schema

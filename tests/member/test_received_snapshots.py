@@ -15,8 +15,8 @@ from watching_clients import Streams
 from whole_members import ask, configured, content, delete, leading, learner_of, level, put, running, until
 
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import snapshot_out
 from pyetcd.member.member import Member
+from pyetcd.member.replication import snapshot_out
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.change import Change
 from pyetcd.mvcc.index import KeyIndex

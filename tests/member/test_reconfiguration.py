@@ -15,7 +15,7 @@ from small_cluster import member, membership
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.versions import SERVER
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.reconfigure import HEALTH_SECONDS, Reconfiguration
+from pyetcd.member.admin.reconfigure import HEALTH_SECONDS, Reconfiguration
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import AnyConfChange, ConfChange, ConfChangeType, ProposalDropped

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from pyetcd.member.phases import Phases
-from pyetcd.member.request_text import proposal_text, request_text
-from pyetcd.member.request_times import GATHERED_MAX, RequestTimes
-from pyetcd.member.slow_requests import SlowRequests
+from pyetcd.member.telemetry.phases import Phases
+from pyetcd.member.telemetry.request_text import proposal_text, request_text
+from pyetcd.member.telemetry.request_times import GATHERED_MAX, RequestTimes
+from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.metrics import HistogramVec, Registry
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest, RequestHeader

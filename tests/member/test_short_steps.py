@@ -22,8 +22,8 @@ from member_seams import LaterAppender, Network, UnsyncedFiles
 from whole_members import ask, configured, leading, learner_of, level, put, running, serving
 
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import snapshot_out
 from pyetcd.member.member import Member
+from pyetcd.member.replication import snapshot_out
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest
 
 KEYS = int(os.environ.get("STEPS_KEYS", "120000"))

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from pyetcd.member.phases import BATCHES_MAX, Phases, Spent
-from pyetcd.member.slow_requests import LINES_PER_SECOND, SlowRequests
+from pyetcd.member.telemetry.phases import BATCHES_MAX, Phases, Spent
+from pyetcd.member.telemetry.slow_requests import LINES_PER_SECOND, SlowRequests
 from pyetcd.proto.plain_put import PlainPut
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, RangeRequest, TxnRequest

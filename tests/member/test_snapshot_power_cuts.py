@@ -19,8 +19,8 @@ from whole_members import configured, content, leading, learner_of, level, runni
 
 from pyetcd.cluster.bootstrap import Beginning
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import snapshot_out
 from pyetcd.member.member import Member
+from pyetcd.member.replication import snapshot_out
 from pyetcd.storage.bolt import database
 from pyetcd.storage.files import Data
 

@@ -16,8 +16,8 @@ from whole_members import configured, content, put, serving
 from pyetcd.cluster.bootstrap import set_version
 from pyetcd.cluster.versions import Version
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import retention
 from pyetcd.member.member import Member
+from pyetcd.member.replication import retention
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.raft_pb2 import ConfState
 from pyetcd.raft import Entry

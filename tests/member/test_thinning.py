@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.member.thinning import Thinning
+from pyetcd.member.replication.thinning import Thinning
 from pyetcd.raft import Entry, Message, MessageType
 
 HEARTBEAT_RESPONSE = Message(MessageType.MsgHeartbeatResp, to=1, term=3)

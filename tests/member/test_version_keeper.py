@@ -11,8 +11,8 @@ import virtual_time
 from small_cluster import Buckets, member, membership
 
 from pyetcd.cluster.versions import Downgrade, Version
-from pyetcd.member.position import Position
-from pyetcd.member.version_keeper import DOWNGRADE_INFO_SET, SLICE_ENTRIES, VersionKeeper
+from pyetcd.member.admin.version_keeper import DOWNGRADE_INFO_SET, SLICE_ENTRIES, VersionKeeper
+from pyetcd.member.applying.position import Position
 from pyetcd.proto.membership_pb2 import DowngradeInfoSetRequest
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Entry

@@ -17,8 +17,8 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import Applied
-from pyetcd.member.amnesia import Amnesia
-from pyetcd.member.peers import INTRODUCTION_SECONDS, Peers
+from pyetcd.member.replication.amnesia import Amnesia
+from pyetcd.member.replication.peers import INTRODUCTION_SECONDS, Peers
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.seams import PeerRefusal

@@ -15,8 +15,8 @@ from whole_members import LEARNER_URL, SEGMENT_BYTES, ask, configured, put, serv
 
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member
-from pyetcd.member.compactor import REVISION_INTERVAL_SECONDS
-from pyetcd.member.opening import CannotOpen
+from pyetcd.member.admin.compactor import REVISION_INTERVAL_SECONDS
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
 
 

@@ -38,8 +38,8 @@ from pyetcd._native import Appender
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member import member as member_module
+from pyetcd.member.bootstrap.opening import Opened, open_member
 from pyetcd.member.member import Member
-from pyetcd.member.opening import Opened, open_member
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.net.urls import parse_urls
 from pyetcd.peer.calls import Calls

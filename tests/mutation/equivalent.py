@@ -13,7 +13,7 @@ EQUIVALENT: dict[str, str] = {
     "lease/lessor.py:Lessor.take_checkpoints:c619b4": "discarding from a tick that it has left does nothing",
     "lease/revoker.py:Revoker._pump:6dd6e7": "with no room, `take_expired` takes nothing",
     "lease/revoker.py:Revoker._wait:29a86f": TUNING,
-    "member/snapshot_in.py:Installer._open:c68d0d": "only the version is read of this membership",
+    "member/replication/snapshot_in.py:Installer._open:c68d0d": "only the version is read of this membership",
     "mvcc/events.py:EventReader.read:4f9999": "it is read only after a row has set it",
     "mvcc/watch_index.py:_mix:3dec97": "the priorities are as random, by their upper bits",
     "peer/clock.py:parse_time:26ec65": "`fromisoformat` ignores digits after the sixth",

@@ -11,7 +11,7 @@ from peer_fakes import Data, FakeRequest, Member, Net, Sink, pair
 from virtual_time import run
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE
-from pyetcd.member.peer_metrics import PeerMetrics
+from pyetcd.member.telemetry.peer_metrics import PeerMetrics
 from pyetcd.metrics import Registry
 from pyetcd.peer import snapshot_in, snapshot_out
 from pyetcd.peer.frames import encode_framed

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from history import Violation
 
 from pyetcd.config.features import FeatureGates
-from pyetcd.member.corruption import Inconsistent
+from pyetcd.member.admin.corruption import Inconsistent
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import CompactionRequest, CompactionResponse, PutRequest
 from pyetcd.storage import schema

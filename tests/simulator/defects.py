@@ -58,7 +58,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a transaction that exceeds this member's quota is not applied",
         (
-            "member/apply.py",
+            "member/applying/apply.py",
             "return Unfinished(self._without_room(outcome.steps))",
             "outcome.steps.close()\n"
             "            self._quota.on_exceeded()\n            raise errors.NO_SPACE()",
@@ -68,7 +68,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "keys that are being deleted count for what a user may do",
         (
-            "member/state.py",
+            "member/applying/state.py",
             "return self.store.existing(lease.keys if lease is not None else ())",
             "return Existing(lease.keys if lease is not None else (), None)",
         ),
@@ -76,7 +76,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "votes are asked for before the own vote is on disk",
-        ("member/consensus.py", "ready.hold_vote_requests()", "pass"),
+        ("member/replication/consensus.py", "ready.hold_vote_requests()", "pass"),
         schedule="vote_on_a_slow_disk",
     ),
     _defect(
@@ -100,7 +100,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a single member campaigns again before its vote is on disk",
         (
-            "member/consensus.py",
+            "member/replication/consensus.py",
             "if not node.is_leader and self._appending:\n                pass",
             "if not node.is_leader and self._is_alone():\n                node.campaign()",
         ),
@@ -109,7 +109,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a new member is not heard by who does not know it yet",
         (
-            "member/peers.py",
+            "member/replication/peers.py",
             "return self._may_be_needed(id) and self._transport.has_remote(id)",
             "return False",
         ),
@@ -146,12 +146,12 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "what followers forwarded to a cut-off leader is done later",
         (
-            "member/proposals.py",
+            "member/replication/proposals.py",
             "if self._awaits_successor():\n            return []",
             "if node.lead == NONE:\n            return []",
         ),
         (
-            "member/proposals.py",
+            "member/replication/proposals.py",
             "return forwarded if successor != NONE and node.lead == successor else []",
             "return forwarded",
         ),
@@ -159,7 +159,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a write that its client has given up is done later",
-        ("member/proposals.py", "self._withdrawn.update(proposals)", "pass"),
+        ("member/replication/proposals.py", "self._withdrawn.update(proposals)", "pass"),
         schedule="write_that_was_given_up",
     ),
     _defect(
@@ -175,7 +175,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a member that has lost its disk votes",
         (
-            "member/joining.py",
+            "member/bootstrap/joining.py",
             "await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS, founded)",
             "False",
         ),
@@ -184,7 +184,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     _defect(
         "a leader whose disk hangs goes on leading",
         (
-            "member/slow_disks.py",
+            "member/replication/slow_disks.py",
             "elif self._node.is_leader and not self._node.transferee:",
             "elif False:",
         ),
@@ -197,13 +197,13 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "an old change of members is applied to a snapshot's configuration",
-        ("member/consensus.py", "superseded = self.node.restoring_index", "superseded = 0"),
+        ("member/replication/consensus.py", "superseded = self.node.restoring_index", "superseded = 0"),
         schedule="snapshot_over_waiting_changes",
     ),
     _defect(
         "the log is trimmed by bytes, and leaves no snapshot to send",
         (
-            "member/retention.py",
+            "member/replication/retention.py",
             "        self._note(index)\n",
             "        if index > self._storage.snapshot().index + COMPACT_EVERY_ENTRIES:\n"
             "            self._note(index)\n",
@@ -211,19 +211,35 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a sole voter answers reads at once while it promotes a learner",
-        ("member/reads.py", "is_sole_voter(node) and not node.config.learners", "is_sole_voter(node)"),
-        ("member/reads.py", "needed = node.pending_change_index", "needed = 0"),
+        (
+            "member/client_requests/reads.py",
+            "is_sole_voter(node) and not node.config.learners",
+            "is_sole_voter(node)",
+        ),
+        ("member/client_requests/reads.py", "needed = node.pending_change_index", "needed = 0"),
         schedule="reads_beside_a_learner",
     ),
     _defect(
         "a member releases a place that a retry has won",
-        ("member/abandoned_places.py", "failure=[delete])", "success=[delete], failure=[delete])"),
-        ("member/abandoned_places.py", "if _may_mention(node, place.key, place.seen):", "if False:"),
+        (
+            "member/client_requests/abandoned_places.py",
+            "failure=[delete])",
+            "success=[delete], failure=[delete])",
+        ),
+        (
+            "member/client_requests/abandoned_places.py",
+            "if _may_mention(node, place.key, place.seen):",
+            "if False:",
+        ),
         ("api/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
     ),
     _defect(
         "a place is released where a retry may be about to find it",
-        ("member/abandoned_places.py", "if _may_mention(node, place.key, place.seen):", "if False:"),
+        (
+            "member/client_requests/abandoned_places.py",
+            "if _may_mention(node, place.key, place.seen):",
+            "if False:",
+        ),
     ),
     _defect(
         "a lost revocation keeps its room in the window",
@@ -236,7 +252,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "every pause begins the whole delay of proposals anew",
-        ("member/pause_guard.py", "self._listen_seconds /= 4", "pass"),
+        ("member/replication/pause_guard.py", "self._listen_seconds /= 4", "pass"),
     ),
     _defect(
         "a compaction overtakes a watcher that was up to date",
@@ -244,7 +260,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a leader that is cut off denies a lease that its successor has granted",
-        ("member/renewals.py", "elif is_current:", "elif is_current or leases.is_applied:"),
+        ("member/leasing/renewals.py", "elif is_current:", "elif is_current or leases.is_applied:"),
         schedule="lease_at_a_cut_off_leader",
     ),
     _defect(
@@ -254,13 +270,13 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a new member gives up at the first peer that does not list it",
-        ("member/joining.py", "refusals.append(refusal)", "raise refusal"),
+        ("member/bootstrap/joining.py", "refusals.append(refusal)", "raise refusal"),
         schedule="join_past_a_peer_that_lags",
     ),
     _defect(
         "the purge removes a received database that waits to be installed",
         (
-            "member/retention.py",
+            "member/replication/retention.py",
             "purge_databases(keep, self._consensus.applied_index)",
             "purge_databases(keep)",
         ),
@@ -271,7 +287,7 @@ IMAGINED = (
     _defect(
         "acknowledged entries are not synced",
         (
-            "member/consensus.py",
+            "member/replication/consensus.py",
             "self._wal.save(ready.hard_state, ready.entries, sync)",
             "self._wal.save(ready.hard_state, ready.entries, False)",
         ),
@@ -307,7 +323,7 @@ IMAGINED = (
     _defect(
         "reads are answered by a leader that may have been replaced",
         (
-            "member/reads.py",
+            "member/client_requests/reads.py",
             "is_alone = is_sole_voter(node) and not node.config.learners",
             "is_alone = True",
         ),
@@ -333,7 +349,7 @@ IMAGINED = (
     _defect(
         "a renewal is granted by a leader that was suspended",
         (
-            "member/ticker.py",
+            "member/replication/ticker.py",
             "return not self._was_suspended and not self._is_late(self._loop.time() - self._ticked_at)",
             "return True",
         ),
@@ -351,7 +367,7 @@ IMAGINED = (
     _defect(
         "a snapshot on disk says that it holds one entry more",
         (
-            "member/retention.py",
+            "member/replication/retention.py",
             "self._save(Snapshot(noted.index, ",
             "self._save(Snapshot(noted.index + 1, ",
         ),
@@ -360,7 +376,7 @@ IMAGINED = (
     _defect(
         "a snapshot for another member says that it holds one entry more",
         (
-            "member/snapshot_out.py",
+            "member/replication/snapshot_out.py",
             "index, term = schema.position(pinned)\n",
             "index, term = schema.position(pinned)\n        index += 1\n",
         ),
@@ -369,7 +385,7 @@ IMAGINED = (
     _defect(
         "an entry is applied again after a start",
         (
-            "member/position.py",
+            "member/applying/position.py",
             'self._backend.put(META, _INDEX, self.index.to_bytes(8, "big"))',
             'self._backend.put(META, _INDEX, (self.index - 1).to_bytes(8, "big"))',
         ),

@@ -26,9 +26,9 @@ import bcrypt
 from pyetcd import logs
 from pyetcd.api import dispatch, metrics_port, server
 from pyetcd.logs import lines
-from pyetcd.member import loop_lag
+from pyetcd.member.bootstrap.opening import Opened, open_member
 from pyetcd.member.member import Member
-from pyetcd.member.opening import Opened, open_member
+from pyetcd.member.telemetry import loop_lag
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url
 from pyetcd.peer import wire as peer_wire

@@ -35,7 +35,10 @@ PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
 QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
 TIMINGS_MS = ((100, 1000), (100, 1000), (100, 1000), (100, 500), (50, 600), (200, 2000))
-SHORT_LOG = {"member.retention.COMPACT_EVERY_ENTRIES": 2, "member.snapshot_out.HOLD_SECONDS": 0.5}
+SHORT_LOG = {
+    "member.replication.retention.COMPACT_EVERY_ENTRIES": 2,
+    "member.replication.snapshot_out.HOLD_SECONDS": 0.5,
+}
 GATES = (
     "CompactHashCheck",
     "FastLeaseKeepAlive",

@@ -43,7 +43,7 @@ def _never_false(module: str, reason: str, *conditions: str) -> list[Unreachable
 
 
 def _broken_invariants() -> Iterator[Unreachable]:
-    for file in (*sorted(SOURCE.glob("raft/*.py")), SOURCE / "member/configuration.py"):
+    for file in (*sorted(SOURCE.glob("raft/*.py")), SOURCE / "member/replication/configuration.py"):
         for line in dict.fromkeys(map(str.strip, file.read_text().splitlines())):
             if line.startswith("raise InvariantBroken"):
                 yield Unreachable(str(file.relative_to(SOURCE)), BUG, text=line)
@@ -140,22 +140,28 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         "lease/lease.py", "page checksums refuse such damage first", "if lease_key(stored.ID) != key:"
     ),
     *_never_true(
-        "member/snapshot_in.py", CHECKED, "if message.snapshot is None or not message.snapshot.index:"
+        "member/replication/snapshot_in.py",
+        CHECKED,
+        "if message.snapshot is None or not message.snapshot.index:",
     ),
     *_functions("lease/lessor.py", FIXTURES, "Lessor.age"),
-    *_functions("member/process_metrics.py", "`patches` replaces it: it reads /proc", "ProcessMetrics"),
-    *_functions("member/discovery.py", DISCOVERY),
-    *_functions("member/dns_members.py", DISCOVERY),
-    *_functions("member/registry.py", DISCOVERY),
-    *_functions("member/joining.py", DISCOVERY, "_ask_dns", "_Joining._discover"),
-    *_never_true("member/joining.py", DISCOVERY, "if discovers(config):"),
-    *_never_false("member/joining.py", DISCOVERY, "if initial is not None:"),
-    Unreachable("member/joining.py", DISCOVERY, "find_initial", "try:"),
-    *_never_true("member/initial.py", DISCOVERY, "if discovers(config):", "if config.discovery.srv:"),
-    *_never_true("member/joining.py", OLD, "if is_too_old(cluster):"),
-    *_never_true("member/old_entries.py", OLD, "if keys:"),
     *_functions(
-        "member/old_members.py",
+        "member/telemetry/process_metrics.py", "`patches` replaces it: it reads /proc", "ProcessMetrics"
+    ),
+    *_functions("member/bootstrap/discovery.py", DISCOVERY),
+    *_functions("member/bootstrap/dns_members.py", DISCOVERY),
+    *_functions("member/bootstrap/registry.py", DISCOVERY),
+    *_functions("member/bootstrap/joining.py", DISCOVERY, "_ask_dns", "_Joining._discover"),
+    *_never_true("member/bootstrap/joining.py", DISCOVERY, "if discovers(config):"),
+    *_never_false("member/bootstrap/joining.py", DISCOVERY, "if initial is not None:"),
+    Unreachable("member/bootstrap/joining.py", DISCOVERY, "find_initial", "try:"),
+    *_never_true(
+        "member/bootstrap/initial.py", DISCOVERY, "if discovers(config):", "if config.discovery.srv:"
+    ),
+    *_never_true("member/bootstrap/joining.py", OLD, "if is_too_old(cluster):"),
+    *_never_true("member/applying/old_entries.py", OLD, "if keys:"),
+    *_functions(
+        "member/bootstrap/old_members.py",
         OLD,
         "_by_the_log",
         "differences",
@@ -164,15 +170,15 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         "_publish",
         "_with_attributes",
     ),
-    *_never_true("member/old_members.py", OLD, "if is_old(cluster.version):"),
-    Unreachable("member/old_members.py", OLD, text="if found := differences(cluster, true):"),
-    *_never_true("member/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
-    *_never_true("member/opening.py", GO, "if position.index > replay.last_index:"),
-    *_never_true("member/leader_leases.py", GO, "if ttls is None:"),
-    *_never_false("member/opening.py", OLD, "if not lists_only_former(cluster, history):"),
-    *_never_true("member/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
+    *_never_true("member/bootstrap/old_members.py", OLD, "if is_old(cluster.version):"),
+    Unreachable("member/bootstrap/old_members.py", OLD, text="if found := differences(cluster, true):"),
+    *_never_true("member/admin/version_keeper.py", OLD, "while is_too_old(self._cluster.version):"),
+    *_never_true("member/bootstrap/opening.py", GO, "if position.index > replay.last_index:"),
+    *_never_true("member/leasing/leader_leases.py", GO, "if ttls is None:"),
+    *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
+    *_never_true("member/client_requests/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
     *_never_true(
-        "member/writes.py",
+        "member/client_requests/writes.py",
         EMBEDDED,
         "if answer is not None and unheard is not None:",
         "if unheard is not None:",
@@ -184,16 +190,16 @@ UNREACHABLE: tuple[Unreachable, ...] = (
 DECIDE_NOTHING: tuple[str, ...] = (
     "config/server_config.py",
     "config/checks.py",
-    "member/config_log.py",
+    "member/telemetry/config_log.py",
     "config/features.py",
-    "member/instruments.py",
-    "member/loop_lag.py",
-    "member/metrics.py",
-    "member/peer_metrics.py",
-    "member/process_metrics.py",
-    "member/raft_log.py",
-    "member/request_text.py",
-    "member/request_times.py",
-    "member/slow_requests.py",
+    "member/telemetry/instruments.py",
+    "member/telemetry/loop_lag.py",
+    "member/telemetry/metrics.py",
+    "member/telemetry/peer_metrics.py",
+    "member/telemetry/process_metrics.py",
+    "member/telemetry/raft_log.py",
+    "member/telemetry/request_text.py",
+    "member/telemetry/request_times.py",
+    "member/telemetry/slow_requests.py",
     "config/tls_choice.py",
 )

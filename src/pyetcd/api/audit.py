@@ -27,7 +27,7 @@ from pyetcd._native import FAILURES, HttpRequest, HttpResponse, Meta
 from pyetcd.api.audit_fields import Fields, fields_of, range_fields
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.stream_interceptor import StreamInterceptor
-from pyetcd.member.identity import BEARER
+from pyetcd.member.client_requests.identity import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
 

@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl
 from pyetcd import logs
 from pyetcd.api.http_reply import TEXT, Reply
 from pyetcd.logs import quote
-from pyetcd.member.identity import Identity
+from pyetcd.member.client_requests.identity import Identity
 from pyetcd.metrics import Counter, Registry
 from pyetcd.proto.errors import EtcdError
 

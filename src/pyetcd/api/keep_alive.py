@@ -1,6 +1,6 @@
 """Serves keep-alive streams: the client names a lease, and the answer gives the lease's new time to live.
 
-`member/renewals.py` decides each renewal. This module keeps the stream in order, as etcd does:
+`member/leasing/renewals.py` decides each renewal. This module keeps the stream in order, as etcd does:
 
 * Leases are renewed in the order of the requests. A renewal that has to wait holds up those behind it.
 * When the client closes its side, the stream answers all its requests and then ends.
@@ -20,8 +20,8 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.leadership import Leadership
 from pyetcd.api.watch import MALFORMED
+from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.member import Member
-from pyetcd.member.renewals import Renewals
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INTERNAL, OK, RESOURCE_EXHAUSTED, UNKNOWN, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest

@@ -16,9 +16,9 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.range_stream import RangeStream
 from pyetcd.auth.caller import NOBODY, Caller
+from pyetcd.member.client_requests.quota import cost_of, put_cost, txn_cost
+from pyetcd.member.client_requests.requests import Done
 from pyetcd.member.member import Member
-from pyetcd.member.quota import cost_of, put_cost, txn_cost
-from pyetcd.member.requests import Done
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
 from pyetcd.proto import deep, errors, strict

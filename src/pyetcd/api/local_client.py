@@ -14,9 +14,9 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body
 from pyetcd.api.local_calls import LocalCalls
 from pyetcd.auth.caller import NOBODY
-from pyetcd.member import abandoned_places
+from pyetcd.member.client_requests import abandoned_places
+from pyetcd.member.client_requests.quota import txn_cost
 from pyetcd.member.member import Member
-from pyetcd.member.quota import txn_cost
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.watch_group import Shape
@@ -65,7 +65,7 @@ class LocalClient:
 
     @property
     def inquiries(self) -> dict[bytes, int]:
-        """See `member/inquiries.py`."""
+        """See `member/applying/inquiries.py`."""
         return self._member.inquiries.counts
 
     def has_lease(self, lease: int) -> bool:
@@ -85,7 +85,7 @@ class LocalClient:
         return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
 
     async def release(self, key: bytes, created: int, written: int) -> None:
-        """Release a place for which no applied entry shows a retry. See `member/abandoned_places.py`."""
+        """Release a place for which no applied entry shows a retry. See `member/client_requests/abandoned_places.py`."""
         member = self._member
         await abandoned_places.release(member, Release(key, created, written, member.applied_index))
 

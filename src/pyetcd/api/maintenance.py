@@ -9,9 +9,9 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Outbox, Unary
 from pyetcd.api.health import Health
 from pyetcd.api.snapshot import SnapshotStream
-from pyetcd.member.alarms import name_of
+from pyetcd.member.applying.alarms import name_of
+from pyetcd.member.client_requests.quota import DEFAULT_BYTES
 from pyetcd.member.member import Member
-from pyetcd.member.quota import DEFAULT_BYTES
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import INVALID_ARGUMENT, UNKNOWN, EtcdError
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

@@ -13,7 +13,7 @@ from pyetcd.api.http_reply import NOT_FOUND, Reply
 from pyetcd.api.routes import PATHS, TABLE, Port
 from pyetcd.api.routes import Need as Need
 from pyetcd.former_names import renamed
-from pyetcd.member.identity import Identity
+from pyetcd.member.client_requests.identity import Identity
 from pyetcd.peer.calls import CLUSTER_ID
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError

@@ -19,7 +19,7 @@ from pyetcd import logs
 from pyetcd.api.dispatch import Body, Event
 from pyetcd.api.http_reply import Reply, escaped
 from pyetcd.logs import duration
-from pyetcd.member.request_text import request_text
+from pyetcd.member.telemetry.request_text import request_text
 from pyetcd.proto.errors import CODE_NAMES, OK
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,

@@ -18,7 +18,7 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Admit, OpenStream, Outbox, Stream
 from pyetcd.api.stream_interceptor import StreamInterceptor
-from pyetcd.member.identity import Identity
+from pyetcd.member.client_requests.identity import Identity
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
 HEALTH: Final = "/grpc.health.v1.Health/"

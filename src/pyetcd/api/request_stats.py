@@ -15,7 +15,7 @@ from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Body, Event
 from pyetcd.logs import duration
-from pyetcd.member.request_text import Shown, request_text
+from pyetcd.member.telemetry.request_text import Shown, request_text
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from pyetcd.proto.splice import read_varint
 

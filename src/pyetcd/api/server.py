@@ -48,7 +48,7 @@ from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
-from pyetcd.member.metrics import MemberMetrics
+from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch_hub import WatchHub
 from pyetcd.net.listen import Entrance

@@ -18,7 +18,7 @@ from pyetcd.api.dispatch import Outbox
 from pyetcd.api.one_request import OneRequest
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.member import Member
-from pyetcd.member.snapshot_out import PinnedDatabase
+from pyetcd.member.replication.snapshot_out import PinnedDatabase
 from pyetcd.proto import errors, strict
 from pyetcd.proto.rpc_pb2 import SnapshotRequest
 from pyetcd.proto.splice import field_bytes, field_head, field_varint

@@ -35,8 +35,8 @@ from pyetcd.archive.layout import Base, Segment, Timeline
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip, find_tips, follow
+from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.member import Member
-from pyetcd.member.opening import Opened
 from pyetcd.metrics import Registry
 from pyetcd.proto.errors import EtcdError
 

@@ -24,8 +24,8 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.position import Position
-from pyetcd.member.state import Effect, NoRequest, ReplicatedState, decode
+from pyetcd.member.applying.position import Position
+from pyetcd.member.applying.state import Effect, NoRequest, ReplicatedState, decode
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

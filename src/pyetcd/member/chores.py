@@ -6,17 +6,17 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 
 from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.automatic import Disarming, promote_learners
-from pyetcd.member.compactor import ByRevision, Periodic, Size
-from pyetcd.member.corruption import Corruption
-from pyetcd.member.reconfigure import Reconfiguration
-from pyetcd.member.retention import Retention
-from pyetcd.member.state import (
+from pyetcd.member.admin.automatic import Disarming, promote_learners
+from pyetcd.member.admin.compactor import ByRevision, Periodic, Size
+from pyetcd.member.admin.corruption import Corruption
+from pyetcd.member.admin.reconfigure import Reconfiguration
+from pyetcd.member.admin.upkeep import Upkeep
+from pyetcd.member.admin.version_keeper import VersionKeeper
+from pyetcd.member.applying.state import (
     ReplicatedState,
 )
-from pyetcd.member.upkeep import Upkeep
-from pyetcd.member.version_keeper import VersionKeeper
-from pyetcd.member.writes import Writes
+from pyetcd.member.client_requests.writes import Writes
+from pyetcd.member.replication.retention import Retention
 from pyetcd.mvcc.store import Store
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.defrag import DefragState

@@ -19,37 +19,15 @@ from pyetcd.auth.tokens import Tokens
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member import configuration
-from pyetcd.member.alarms import name_of
-from pyetcd.member.apply import Applier
-from pyetcd.member.archive_seam import Archive
-from pyetcd.member.background import Background, wait_for
-from pyetcd.member.chores import chores
-from pyetcd.member.consensus import Consensus
-from pyetcd.member.corruption import Corruption
-from pyetcd.member.identity import Identity
-from pyetcd.member.inquiries import Inquiries
-from pyetcd.member.jobs import Jobs
-from pyetcd.member.leader import Leader, WeLead
-from pyetcd.member.leader_leases import LeaderLeases
-from pyetcd.member.leases import Leases
-from pyetcd.member.opening import Opened
-from pyetcd.member.pacing import Pacing
-from pyetcd.member.pause_guard import PauseGuard
-from pyetcd.member.peers import Peers
-from pyetcd.member.phases import Phases
-from pyetcd.member.quota import Quota
-from pyetcd.member.raft_log import leader_line
-from pyetcd.member.reads import ImmediateReads, Reads
-from pyetcd.member.reconfigure import Reconfiguration
-from pyetcd.member.renewals import Renewals
-from pyetcd.member.request_times import RequestTimes
-from pyetcd.member.requests import RequestIds, Waiters
-from pyetcd.member.retention import Retention
-from pyetcd.member.slow_requests import SlowRequests
-from pyetcd.member.snapshot_in import Incoming, Installer
-from pyetcd.member.snapshot_out import SnapshotSender
-from pyetcd.member.state import (
+from pyetcd.member.admin.corruption import Corruption
+from pyetcd.member.admin.reconfigure import Reconfiguration
+from pyetcd.member.admin.transfer import Transfer
+from pyetcd.member.admin.upkeep import Upkeep
+from pyetcd.member.admin.version_keeper import VersionKeeper
+from pyetcd.member.applying.alarms import name_of
+from pyetcd.member.applying.apply import Applier
+from pyetcd.member.applying.inquiries import Inquiries
+from pyetcd.member.applying.state import (
     Effect,
     LoadedDatabase,
     MembershipChanged,
@@ -57,13 +35,35 @@ from pyetcd.member.state import (
     ReplicatedState,
     VersionSet,
 )
-from pyetcd.member.ticker import Ticker
-from pyetcd.member.token_waits import TokenWaits
-from pyetcd.member.transfer import Transfer
+from pyetcd.member.archive_seam import Archive
+from pyetcd.member.background import Background, wait_for
+from pyetcd.member.bootstrap.opening import Opened
+from pyetcd.member.chores import chores
+from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.leader import Leader, WeLead
+from pyetcd.member.client_requests.quota import Quota
+from pyetcd.member.client_requests.reads import ImmediateReads, Reads
+from pyetcd.member.client_requests.requests import RequestIds, Waiters
+from pyetcd.member.client_requests.token_waits import TokenWaits
+from pyetcd.member.client_requests.writes import Writes
+from pyetcd.member.jobs import Jobs
+from pyetcd.member.leasing.leader_leases import LeaderLeases
+from pyetcd.member.leasing.leases import Leases
+from pyetcd.member.leasing.renewals import Renewals
+from pyetcd.member.replication import configuration
+from pyetcd.member.replication.consensus import Consensus
+from pyetcd.member.replication.pacing import Pacing
+from pyetcd.member.replication.pause_guard import PauseGuard
+from pyetcd.member.replication.peers import Peers
+from pyetcd.member.replication.retention import Retention
+from pyetcd.member.replication.snapshot_in import Incoming, Installer
+from pyetcd.member.replication.snapshot_out import SnapshotSender
+from pyetcd.member.replication.ticker import Ticker
+from pyetcd.member.telemetry.phases import Phases
+from pyetcd.member.telemetry.raft_log import leader_line
+from pyetcd.member.telemetry.request_times import RequestTimes
+from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.member.turn import Turn
-from pyetcd.member.upkeep import Upkeep
-from pyetcd.member.version_keeper import VersionKeeper
-from pyetcd.member.writes import Writes
 from pyetcd.mvcc.answer import Answer
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.context import Timeouts

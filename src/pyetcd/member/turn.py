@@ -17,9 +17,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from pyetcd.member.consensus import Consensus
-from pyetcd.member.reads import Reads
-from pyetcd.member.request_times import RequestTimes
+from pyetcd.member.client_requests.reads import Reads
+from pyetcd.member.replication.consensus import Consensus
+from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.mvcc.watch_hub import WatchHub
 from pyetcd.peer.stream_out import Outbox as PeerOutbox
 

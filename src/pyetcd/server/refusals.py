@@ -18,8 +18,8 @@ from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
 from pyetcd.config.checks import TracingUnavailable
-from pyetcd.member.corruption import Inconsistent
-from pyetcd.member.opening import CannotOpen
+from pyetcd.member.admin.corruption import Inconsistent
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net.listen import CannotListen
 from pyetcd.server.audit_log import CannotAudit
 from pyetcd.server.remedies import REPLACE

@@ -27,16 +27,16 @@ from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
-from pyetcd.member.config_log import log_start
-from pyetcd.member.initial import Initial
-from pyetcd.member.instruments import Instruments
-from pyetcd.member.joining import find_cluster, find_initial
-from pyetcd.member.loop_lag import LoopLag
+from pyetcd.member.bootstrap.initial import Initial
+from pyetcd.member.bootstrap.joining import find_cluster, find_initial
+from pyetcd.member.bootstrap.opening import CannotOpen, open_member
 from pyetcd.member.member import Member
-from pyetcd.member.metrics import MemberMetrics
-from pyetcd.member.opening import CannotOpen, open_member
 from pyetcd.member.peer_service import PeerService
-from pyetcd.member.process_metrics import ProcessMetrics
+from pyetcd.member.telemetry.config_log import log_start
+from pyetcd.member.telemetry.instruments import Instruments
+from pyetcd.member.telemetry.loop_lag import LoopLag
+from pyetcd.member.telemetry.metrics import MemberMetrics
+from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.listen import Sockets
 from pyetcd.peer import replies

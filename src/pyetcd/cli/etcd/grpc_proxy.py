@@ -21,7 +21,7 @@ from pyetcd.cli.gotext import UINT32_MAX
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.logs.sinks import Writer
-from pyetcd.member.process_metrics import ProcessMetrics
+from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.dialing import Tls, open_channel, uses_tls
 from pyetcd.net.endpoints import Target

@@ -58,7 +58,7 @@ def _differ(own: Sequence[Url], initial: Sequence[Url]) -> str | None:
         return None  # the common case avoids importing asyncio
     import asyncio
 
-    from pyetcd.member.initial import Comparison
+    from pyetcd.member.bootstrap.initial import Comparison
 
     async def compared() -> str | None:
         return await Comparison(_resolved).difference(own, initial)

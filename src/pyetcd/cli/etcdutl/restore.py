@@ -3,7 +3,7 @@
 The result matches etcd's restore, IDs included. The log has one entry per member and a snapshot marker, and
 there is a `.snap` file. The database lists the new members instead of the old ones and counts those entries
 as applied. Keys, leases, users and alarms do not change. Nor does the former cluster's `confState`, which
-the first start replaces (`member/old_members.py`).
+the first start replaces (`member/bootstrap/old_members.py`).
 
 The order of steps keeps a server from starting on a half-restored directory. First the database is copied and
 changed in one commit, then the `.snap` file is written, and the log comes last. pyetcd refuses a database

@@ -11,8 +11,8 @@ from pyetcd.cli.etcdutl.checks.buckets import META, Contents
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState
 from pyetcd.cluster.datadir import DataDir
-from pyetcd.member import old_members
-from pyetcd.member.roster import Roster
+from pyetcd.member.bootstrap import old_members
+from pyetcd.member.bootstrap.roster import Roster
 from pyetcd.proto.raft_pb2 import ConfChange, ConfChangeV2
 from pyetcd.storage.files import Files
 

@@ -1,0 +1,1 @@
+"""Keeps a cluster in order: members, leader, versions, compaction, defragmentation, corruption checks."""

@@ -1,0 +1,118 @@
+"""Automates two tasks that etcd leaves to the operator: `--auto-disarm` and `--auto-promote-learners`.
+
+A NOSPACE alarm normally stays until an operator compacts, defragments and disarms. With `--auto-disarm`,
+every member defragments during the alarm once compactions have freed enough pages, so that it does not raise
+the next alarm. Each member then clears its own alarm, and never that of another. A defragmentation makes no
+room if it fails, or if it overlaps the last writes or their deletion. The next one follows after a pause that
+doubles each time.
+
+With `--auto-promote-learners`, the leader promotes a learner as soon as a client's request to do so would
+pass the usual checks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
+
+from pyetcd import logs
+from pyetcd.member.applying.alarms import Alarms
+from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest
+from pyetcd.storage.backend import BackendFailed
+from pyetcd.storage.bolt import DatabaseError
+
+DISARM_CHECK_SECONDS = 1.0
+ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
+FIRST_PAUSE_SECONDS = 1.0  # after a defragmentation that made no room
+DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-defrag`
+PROMOTE_CHECK_SECONDS = 1.0
+
+_log = logs.get("member")
+
+
+class Sizes(Protocol):
+    """The part of the backend that is needed here."""
+
+    @property
+    def size_bytes(self) -> int: ...
+    @property
+    def size_in_use_bytes(self) -> int: ...
+
+
+class Disarming:
+    """Clears this member's alarm NOSPACE when there is room again. Run `for_ever`."""
+
+    def __init__(
+        self,
+        member_id: int,
+        quota_bytes: int,
+        alarms: Alarms,
+        backend: Sizes,
+        defragment: Callable[[], Awaitable[None]],
+        send: Callable[[AlarmRequest], Awaitable[object]],
+        clock: Callable[[], float],
+    ) -> None:
+        """`send` puts a request through the log."""
+        self._member_id = member_id
+        self._room_bytes = quota_bytes * ROOM_SHARE
+        self._alarms = alarms
+        self._backend = backend
+        self._defragment = defragment
+        self._send = send
+        self._clock = clock
+        self._pause_seconds = FIRST_PAUSE_SECONDS
+        self._paused_until = clock()
+
+    async def for_ever(self) -> None:
+        while True:
+            await asyncio.sleep(DISARM_CHECK_SECONDS)
+            if self._backend.size_bytes <= self._room_bytes:
+                self._pause_seconds = FIRST_PAUSE_SECONDS
+            alarms = self._alarms.active(NOSPACE)
+            if not alarms or self._backend.size_in_use_bytes > self._room_bytes:
+                continue
+            try:
+                if self._backend.size_bytes > self._room_bytes:
+                    await self._give_back()
+                elif any(alarm.memberID == self._member_id for alarm in alarms):
+                    await self._disarm()
+            except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
+                text = error.message if isinstance(error, EtcdError) else str(error)
+                _log.warn("failed to clear the alarm NOSPACE; will try again", {"error": text})
+
+    async def _give_back(self) -> None:
+        if self._clock() < self._paused_until:
+            return
+        try:
+            await self._defragment()
+        finally:
+            self._paused_until = self._clock() + self._pause_seconds
+            self._pause_seconds = min(2 * self._pause_seconds, DEFRAGMENT_SECONDS)
+
+    async def _disarm(self) -> None:
+        request = AlarmRequest(memberID=self._member_id, action=AlarmRequest.DEACTIVATE, alarm=NOSPACE)
+        await self._send(request)
+        fields = {
+            "member-id": f"{self._member_id:x}",
+            "current-db-size-bytes": self._backend.size_bytes,
+            "current-db-size-in-use-bytes": self._backend.size_in_use_bytes,
+        }
+        _log.info("cleared the alarm NOSPACE, since there is room again", fields)
+
+
+async def promote_learners(
+    ready: Callable[[], Sequence[int]], promote: Callable[[int], Awaitable[object]]
+) -> None:
+    """Keep promoting the learners that `ready` returns. It returns none unless this member leads."""
+    while True:
+        await asyncio.sleep(PROMOTE_CHECK_SECONDS)
+        for id in ready():
+            fields = {"member-id": f"{id:x}"}
+            try:
+                await promote(id)
+            except EtcdError as error:  # tried again
+                _log.warn("failed to auto-promote a learner", {**fields, "error": error.message})
+            else:
+                _log.info("auto-promoted a learner that is in sync", fields)

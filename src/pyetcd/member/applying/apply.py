@@ -1,0 +1,241 @@
+"""Feeds committed entries to the replicated state, times them, and answers the clients that wait for them.
+
+`state.py` decides what an entry does, alike on all members. This module does the part that is local:
+
+* It skips entries that the database already contains.
+* It gives the error of a refused entry to the client that waits for it, and goes on.
+* Any other failure is this member's own: its disk, its memory or a bug. To go on without the entry would make
+  the member differ from the others. So it commits nothing more and ends. The next start replays the entry.
+* A request beyond this member's quota is applied, because it may fit on other members. Only its answer
+  becomes an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+
+from pyetcd import logs
+from pyetcd._native import FAILURES
+from pyetcd.logs import duration
+from pyetcd.member.applying import old_entries
+from pyetcd.member.applying.inquiries import Inquiries
+from pyetcd.member.applying.state import (
+    TXN,
+    Effect,
+    NoRequest,
+    Outcome,
+    ReplicatedState,
+    decode,
+)
+from pyetcd.member.client_requests.quota import Quota
+from pyetcd.member.client_requests.requests import Command, Waiter, Waiters
+from pyetcd.member.jobs import Jobs
+from pyetcd.member.telemetry.request_times import RequestTimes, shown_proposal
+from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, response_revision
+from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished
+from pyetcd.proto import errors
+from pyetcd.proto.errors import EtcdError
+from pyetcd.raft import Entry
+
+REFUSED: Final = (EtcdError, NoRequest)  # on every member alike
+
+_log = logs.get("member")
+
+
+class Running:
+    """An entry that is being applied, since the loop time `begun`."""
+
+    __slots__ = ("begun", "command", "index", "waiter")
+
+    def __init__(self, index: int, command: Command, waiter: Waiter[Any] | None, begun: float) -> None:
+        self.index = index
+        self.command = command
+        self.waiter = waiter
+        self.begun = begun
+
+
+class Applier:
+    """Calls `resume`, which the member sets, when an entry that took several turns is done."""
+
+    def __init__(
+        self,
+        state: ReplicatedState,
+        waiters: Waiters,
+        inquiries: Inquiries,
+        quota: Quota,
+        jobs: Jobs,
+        times: RequestTimes,
+        on_effect: Callable[[Effect], None],
+        on_failure: Callable[[BaseException], None],
+    ) -> None:
+        self.resume: Callable[[], None] = lambda: None
+        self._state = state
+        self._waiters = waiters
+        self._inquiries = inquiries
+        self._quota = quota
+        self._jobs = jobs
+        self._times = times
+        self._on_effect = on_effect
+        self._on_failure = on_failure
+        self._clock = times.clock
+        self._slow_requests = times.slow_requests
+        self._index = 0  # of the current entry
+        self._unfinished: Running | None = None  # the entry that takes several turns
+
+    def apply(self, entry: Entry) -> bool:
+        """Apply the next entry. Return False if it takes more turns; `resume` follows then."""
+        if entry.index <= self._state.position.index:
+            return True
+        self._index = entry.index
+        if entry.type or not entry.data:
+            return self._apply_without_request(entry)
+        waiter = self._waiters.take(entry.data)
+        if waiter is not None:
+            if waiter.data == entry.data:
+                return self._run(entry, waiter, waiter)
+            # Request IDs repeat if the clock was set back before this start. The waiter's outcome is unknown.
+            waiter.done(waiter.token, None, errors.TIMEOUT())
+        try:
+            command = decode(entry.data)
+        except (DecodeError, EtcdError, NoRequest) as error:
+            old_entries.tell(entry.index, entry.data, error)
+            return self._apply_without_request(entry)
+        except FAILURES as error:
+            return self._end(None, error)
+        return self._run(entry, command, None)
+
+    def _apply_without_request(self, entry: Entry) -> bool:
+        try:
+            self._react(self._state.apply(entry, None), True)
+        except FAILURES as error:
+            return self._end(None, error)
+        return True
+
+    def cease(self) -> None:
+        """Fail the waiter of the unfinished entry, because the member stops before that entry ends."""
+        running, self._unfinished = self._unfinished, None
+        if running is not None and running.waiter is not None:
+            running.waiter.done(running.waiter.token, None, errors.STOPPED())
+
+    def _run(self, entry: Entry, command: Command, waiter: Waiter[Any] | None) -> bool:
+        running = Running(entry.index, command, waiter, self._clock())
+        if command.kind == TXN and self._inquiries.counts:
+            self._inquiries.applied(command.request)
+        try:
+            fits = self._quota.fits(command.request)
+            result = self._react(self._state.apply(entry, command), fits)
+        except REFUSED as error:
+            self._failed(running, error)
+            return True
+        except FAILURES as error:
+            return self._end(waiter, error)
+        return self._answer(running, result)
+
+    def _react(self, outcome: Outcome, fits: bool) -> Applied:
+        """Hand an effect to the member. Replace the answer by NO_SPACE unless the request `fits`."""
+        if isinstance(outcome, Effect):
+            self._on_effect(outcome)
+            return Answer(self._state.store.revision, ())
+        if fits:
+            return outcome
+        if isinstance(outcome, Unfinished):
+            return Unfinished(self._without_room(outcome.steps))
+        raise self._no_space(outcome)
+
+    def _without_room(self, steps: Job[Answer | Job[Answer]]) -> Job[Answer | Job[Answer]]:
+        raise self._no_space((yield from steps))
+
+    def _no_space(self, answer: Answer | Job[Answer]) -> EtcdError:
+        """Drop `answer`, raise the alarm, and return the error for the client."""
+        if not isinstance(answer, Answer):
+            answer.close()
+        self._quota.on_exceeded()
+        return errors.NO_SPACE()
+
+    def _answer(self, running: Running, result: Applied) -> bool:
+        """Answer, or start a job for the rest of the work. Return whether the next entry may follow."""
+        if isinstance(result, Unfinished):
+            self._unfinished = running
+            self._state.is_unfinished = True
+            self._state.backend.pause_commits()
+            self._jobs.start(
+                result.steps,
+                lambda outcome: self._finished(running, outcome),
+                lambda error: self._finished(running, error),
+                goes_first=True,
+            )
+            return False
+        if isinstance(result, Answer):
+            self._done(running, result, None)
+        elif running.waiter is None:
+            result.close()
+            self._done(running, None, None)
+        else:
+            self._jobs.start(
+                result,
+                lambda answer: self._done(running, answer, None),
+                lambda error: self._done(running, None, error),
+            )
+        return True
+
+    def _finished(self, running: Running, outcome: Applied | Exception) -> None:
+        self._unfinished = None
+        if isinstance(outcome, Exception) and not isinstance(outcome, REFUSED):
+            self._end(running.waiter, outcome)
+            return
+        self._state.is_unfinished = False
+        self._state.backend.resume_commits()
+        try:
+            if isinstance(outcome, REFUSED):
+                self._failed(running, outcome)
+            else:
+                self._answer(running, outcome)
+        finally:  # even if answering fails
+            self.resume()
+
+    def _done(self, running: Running, answer: Answer | None, error: Exception | None) -> None:
+        """Record the times of an applied entry and answer its waiter."""
+        command, waiter, now = running.command, running.waiter, self._clock()
+        kind, index, took = command.kind, running.index, now - running.begun
+        self._times.applied(kind, error is None or isinstance(error, errors.COMPACTED)).later.append(took)
+        if took > self._times.warn_seconds:
+            spent = self._slow_requests.phases.of(index, waiter.since if waiter is not None else 0.0, now)
+            self._times.slow_apply(took, kind, command.request, command.data, answer, error, spent)
+        if waiter is not None:
+            self._times.answered(kind, True).later.append(now - waiter.since)
+            waiter.done(waiter.token, answer, error)
+            if now - waiter.since > SLOW_SECONDS:
+                revision = response_revision(answer)
+                self._slow_requests.wrote(
+                    kind, command.request, index, waiter.since, running.begun, now, revision
+                )
+
+    def _failed(self, running: Running, error: EtcdError | NoRequest) -> None:
+        took = self._clock() - running.begun
+        self._done(running, None, error)
+        command, index = running.command, running.index
+        if isinstance(error, errors.COMPACTED):
+            pass  # etcd does not log this as a failure
+        elif isinstance(error, EtcdError):
+            fields = {
+                "index": index,
+                "took": duration(took),
+                "request": shown_proposal(command.kind, command.request, command.data),
+                "response": "",
+                "error": error,
+            }
+            _log.warn("failed to apply request", fields)
+        else:
+            _log.error("skipped an invalid or unknown log entry", {"index": index, "error": error})
+
+    def _end(self, waiter: Waiter[Any] | None, error: Exception) -> bool:
+        """End the member. Return False, because no further entry may be applied."""
+        self._state.backend.pause_commits()  # half an entry must never reach the disk
+        _log.error("failed to apply a log entry; stopping", {"index": self._index, "error": error})
+        if waiter is not None:
+            waiter.done(waiter.token, None, errors.STOPPED())  # the next start decides the outcome
+        self._on_failure(error)
+        return False

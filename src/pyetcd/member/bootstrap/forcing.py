@@ -1,0 +1,123 @@
+"""Implements `--force-new-cluster`: one member continues alone after the others are permanently lost.
+
+Rules that hold here, as etcd has them (server/storage/util.go, server/etcdserver/bootstrap.go):
+
+* Uncommitted entries are dropped, unless the database has applied them.
+* Configuration changes that remove all other members are appended, in order of ID. They count as committed
+  and are applied like any other.
+* Raft needs at least one voter at all times. A member that is not in the configuration is therefore added
+  first, with etcd's default peer URL. A learner is promoted first; etcd fails in that case.
+
+Rules beyond etcd's:
+
+* A committed change that every member refuses does not count, and no appended change is one of those.
+* The only voter keeps its uncommitted entries up to the next change of members. It needed nobody else to
+  commit them, and may have acknowledged them before its commit index was on disk.
+* The appended entries reuse the indexes and the term of dropped ones, so half of them must never meet the old
+  cluster. The directory is marked as `forgotten` before they are written. Once they are durable no other
+  member is left to wait for or to disappoint, and all markers are removed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from pyetcd import logs
+from pyetcd.cluster import changes
+from pyetcd.cluster.datadir import DataDir, clear_notes, note, received_databases
+from pyetcd.cluster.members import Member
+from pyetcd.cluster.membership import Membership
+from pyetcd.member.bootstrap.roster import Roster, change_in
+from pyetcd.raft import Entry, EntryType
+from pyetcd.storage.files import Files
+from pyetcd.storage.wal import HardState, Replay, Wal
+
+DEFAULT_PEER_URLS: Final = ("http://localhost:2380",)
+CUT_SHORT: Final = "a start with --force-new-cluster was interrupted, and may have changed the log"
+
+_log = logs.get("member")
+
+
+class Kept(NamedTuple):
+    """What a forced start keeps: the entries up to `commit`, among them the unapplied `changes` that will
+    take effect, and the members after those."""
+
+    commit: int
+    changes: Sequence[Entry]
+    roster: Roster
+
+
+def kept(replay: Replay[Entry], cluster: Membership, applied: int) -> Kept:
+    """Work out what a forced start keeps of a log whose database holds `cluster` as of index `applied`."""
+    commit = max(0 if replay.hard_state is None else replay.hard_state.commit, applied)
+    roster = Roster(cluster.list(), cluster.removed)
+    unapplied = (entry for entry in replay.entries if applied < entry.index <= commit)
+    accepted = [entry for entry in unapplied if roster.take(change_in(entry), cluster.max_learners)]
+    if roster.conf_state.voters == (cluster.local_id,):
+        later_changes = (entry.index for entry in replay.entries if entry.index > commit and entry.type)
+        commit = max(commit, next(later_changes, replay.last_index + 1) - 1)
+    return Kept(commit, accepted, roster)
+
+
+def force(
+    files: Files, place: DataDir, wal: Wal, replay: Replay[Entry], cluster: Membership, applied: int
+) -> None:
+    """Durably make this member the only one in its log, and update `replay` to match."""
+    hard = replay.hard_state
+    assert hard is not None, "a log without one is begun again"
+    commit, _, roster = kept(replay, cluster, applied)
+    forced = entries_for_one(roster.members.values(), (), cluster.local_id, hard.term, commit)
+    state = HardState(hard.term, hard.vote, commit + len(forced))
+    if forced and not files.exists(place.forgotten):
+        note(files, place, place.forgotten, CUT_SHORT)
+    if any(index > commit for index in received_databases(files, place)):
+        # A crash may have left a leader's marker, which a start would use once we commit that far.
+        wal.reaffirm(replay.marker)
+    wal.save_now(state, forced)
+    clear_notes(files, place)
+    replay.hard_state, replay.entries = state, [*committed(replay.entries, commit), *forced]
+
+
+def committed(entries: Sequence[Entry], commit: int) -> Sequence[Entry]:
+    """The entries up to `commit`."""
+    for at, entry in enumerate(entries):
+        if entry.index > commit:
+            _log.info(
+                "discarding uncommitted WAL entries",
+                {
+                    "entry-index": entry.index,
+                    "commit-index-from-wal": commit,
+                    "number-of-discarded-entries": len(entries) - at,
+                },
+            )
+            return entries[:at]
+    return entries
+
+
+def is_removed(entries: Iterable[Entry], id: int) -> bool:
+    """Whether these entries remove the member `id`."""
+    found = (change for change in map(change_in, entries) if change is not None)
+    return any(change.type == changes.REMOVE and change.node_id == id for change in found)
+
+
+def entries_for_one(
+    members: Iterable[Member], unapplied: Iterable[Entry], id: int, term: int, after: int
+) -> list[Entry]:
+    """Return the entries, following index `after`, that make `id` the only member. They start from the
+    configuration that results from applying `unapplied` to `members`."""
+    roster = Roster(members, ())
+    for entry in unapplied:
+        roster.take(change_in(entry), len(roster.members) + 1)
+    first: list[bytes] = []
+    last: list[bytes] = []
+    if id in roster.members:
+        first = [changes.forced_promotion(id)] if roster.members[id].is_learner else []
+    elif any(url in DEFAULT_PEER_URLS for other in roster.members.values() for url in other.peer_urls or ()):
+        # Two members cannot have the same URL, so it gets its own when the other one is gone.
+        first, last = [changes.bootstrap(Member(id))], [changes.update(0, id, DEFAULT_PEER_URLS)]
+    else:
+        first = [changes.bootstrap(Member(id, DEFAULT_PEER_URLS))]
+    removals = [changes.forced_removal(other) for other in sorted(roster.members) if other != id]
+    data = [*first, *removals, *last]
+    return [Entry(term, index, EntryType.EntryConfChange, each) for index, each in enumerate(data, after + 1)]

@@ -1,0 +1,373 @@
+"""Queries the peers before a member's first start: for the members of a running cluster, or for whether this
+member has served before.
+
+Rules that hold here:
+
+* This module only reads the data directory. `opening` creates the member from the result.
+* A member whose log has begun asks nobody, because the log has all it needs.
+* A member without a log that the cluster knows to have served clients has lost its data, and is refused (see
+  `amnesia`). One that was added but never served is accepted.
+* Order, checks, log lines and texts are those of etcd's server/etcdserver/{bootstrap,cluster_util}.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence, Set
+from concurrent.futures import Executor
+from typing import Final
+
+from pyetcd import logs
+from pyetcd.cluster.bootstrap import BadCluster, Beginning, NewCluster, new_cluster
+from pyetcd.cluster.changes import check_learners
+from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.members import Member
+from pyetcd.cluster.versions import LOWEST, SERVER, Version, is_too_old
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.bootstrap.initial import (
+    Comparison,
+    Initial,
+    check_existing,
+    check_new,
+    discovers,
+    from_flags,
+    texts,
+)
+from pyetcd.net import dns
+from pyetcd.net.same_urls import address_text, duplicate
+from pyetcd.net.urls import Url, UrlError, cluster_text, parse_cluster, parse_url
+from pyetcd.peer.calls import (
+    MEMBERS,
+    BadClusterId,
+    CallFailed,
+    Calls,
+    ClusterInfo,
+    Requests,
+    Versions,
+)
+from pyetcd.proto.errors import EtcdError
+from pyetcd.raft import Entry
+from pyetcd.storage import wal
+from pyetcd.storage.files import Files
+
+MEMBERS_SECONDS: Final = 10.0  # timeout for fetching a peer's member list
+BOOTSTRAPPED_SECONDS: Final = 1.0  # the same timeout when an answer is optional
+NO_MEMBER_LIST: Final = "cannot fetch cluster info from peer urls: "
+FIRST_RECORDS_BYTES = 256 << 10  # a log that goes further has begun
+
+_log = logs.get("member")
+
+
+async def find_cluster(
+    config: ServerConfig,
+    files: Files,
+    requests: Requests,
+    executor: Executor,
+    *,
+    initial: Initial | None = None,
+) -> Beginning | None:
+    """Return how this member begins, or None if its log has begun. Raises BadCluster, WalError, OSError.
+
+    Pass `initial` if `find_initial` has already been called."""
+    if has_begun(files, config):
+        if discovers(config):
+            _log.warn(
+                "discovery token is ignored since cluster already initialized; valid logs are found",
+                {"wal-dir": config.effective_wal_dir},
+            )
+        return None
+    joining = _Joining(config, Calls(requests), files, executor)
+    if initial is None:
+        initial = await find_initial(config, executor)
+    if config.is_new_cluster:
+        return await joining.new(initial)
+    return await joining.existing(initial)
+
+
+async def find_initial(config: ServerConfig, executor: Executor) -> Initial:
+    """Return the initial members from the flags or DNS. Raises BadCluster."""
+    initial = from_flags(config)
+    if initial is not None:
+        return initial
+    try:
+        pairs = await _ask_dns(config, executor)
+        text = ",".join(pairs)
+        urls = parse_cluster(text)
+        if pairs and config.name not in urls:
+            raise BadCluster(f"cannot find local etcd member {logs.quote(config.name)} in SRV records")
+    except (BadCluster, UrlError) as error:
+        raise BadCluster(f"error setting up initial cluster: {error}") from None
+    is_named = "https://" in text and not config.peer_tls.trusted_ca_file
+    return Initial(urls, config.initial_cluster_token, config.discovery.srv if is_named else "")
+
+
+async def _ask_dns(config: ServerConfig, executor: Executor) -> Sequence[str]:
+    from pyetcd.member.bootstrap import dns_members
+
+    loop = asyncio.get_running_loop()
+    found = await loop.run_in_executor(
+        executor,
+        dns_members.members,
+        config.discovery.srv,
+        config.discovery.srv_name,
+        config.name,
+        config.initial_advertise_peer_urls,
+        lambda name: dns.lookup(name, dns.name_servers()),
+    )
+    if found.failure:
+        _log.warn("failed to resolve during SRV discovery", {"error": found.failure})
+        if not found.pairs:
+            raise BadCluster(found.failure)
+    for pair in found.pairs:
+        _log.info("got bootstrap from DNS for etcd-server", {"node": pair})
+    return found.pairs
+
+
+def has_begun(files: Files, config: ServerConfig) -> bool:
+    """Return whether there is a log with a hard state (see `opening`). Raises WalError."""
+    directory = DataDir(config.data_dir, config.wal_dir).wal
+    if not wal.exists(files, directory):
+        return False
+    segments = [name for name in files.listdir(directory) if name.endswith(".wal")]
+    if len(segments) > 1 or _goes_on(files, f"{directory}/{segments[0]}"):
+        return True
+    try:
+        return wal.read_only(files, directory, entry=Entry).hard_state is not None
+    except wal.WalCorrupt:
+        # A process that is still stopping may be appending. Opening reads the log again, under its lock.
+        return True
+
+
+def _goes_on(files: Files, path: str) -> bool:
+    """Whether a segment has more than a first start writes."""
+    fd = files.open(path)
+    try:
+        return any(files.pread(fd, 1 << 16, FIRST_RECORDS_BYTES))
+    finally:
+        files.close(fd)
+
+
+class _Joining:
+    """One member's attempt to form or join a cluster."""
+
+    def __init__(self, config: ServerConfig, calls: Calls, files: Files, executor: Executor) -> None:
+        self._config = config
+        self._calls = calls
+        self._files = files
+        self._executor = executor
+
+    # A new cluster
+
+    async def new(self, initial: Initial) -> Beginning:
+        config = self._config
+        await check_new(config, initial, self._resolve)
+        cluster = new_cluster(texts(initial.urls), initial.token)
+        local = cluster.named(config.name)
+        others = _remote_urls(cluster.members, local)
+        has_served = await self._has_served(local, others, cluster.id)
+        if has_served:
+            raise BadCluster(f"member {local.hex_id} has already been bootstrapped{self._remedy(local)}")
+        if discovers(config):
+            urls = await self._discover(local.id, cluster_text(initial.urls))
+            cluster = new_cluster(texts(urls), initial.token)
+        return Beginning(cluster, local.id, is_unanswered=bool(others) and has_served is None)
+
+    async def _discover(self, member_id: int, own: str) -> Mapping[str, Sequence[Url]]:
+        """Run discovery and return the members found. Raises BadCluster."""
+        from pyetcd.member.bootstrap.discovery import Discovery, DiscoveryFailed, RegistryError
+        from pyetcd.member.bootstrap.registry import EtcdRegistry
+
+        _log.info("Bootstrapping cluster using v3 discovery.")
+        discovery = self._config.discovery
+        registry = EtcdRegistry(discovery, self._files, self._executor)
+        try:
+            try:
+                await registry.connect()
+            except RegistryError as error:
+                raise DiscoveryFailed(str(error)) from None
+            endpoints = ",".join(discovery.endpoints)
+            text = await Discovery(registry, discovery.token, member_id, endpoints).join(own)
+        except DiscoveryFailed as error:
+            _log.warn(
+                "failed to bootstrap; discovery token was already used",
+                {
+                    "discovery-token": discovery.token,
+                    "discovery-endpoints": list(discovery.endpoints),
+                    "error": str(error),
+                },
+            )
+            _log.warn("do not reuse discovery token; generate a new one to bootstrap a cluster")
+            raise
+        finally:
+            registry.close()
+        urls = parse_cluster(text)
+        if duplicate(urls):
+            raise BadCluster(f"discovery cluster {cluster_text(urls)} has duplicate url")
+        return urls
+
+    async def _has_served(
+        self, local: Member, others: Iterable[str], founded: int | None = None
+    ) -> bool | None:
+        """Return whether the peers know that this member has served before, which means that its data is
+        lost. Return None if nobody can tell."""
+        return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS, founded)
+
+    def _remedy(self, local: Member) -> str:
+        return (
+            f", and its data are not in {self._config.data_dir}. It must not vote without them: "
+            "put the data back, or remove the member from the cluster (etcdctl member remove "
+            f"{local.hex_id}) and add it again (etcdctl member add)"
+        )
+
+    # A running cluster
+
+    async def existing(self, initial: Initial) -> Beginning:
+        config = self._config
+        check_existing(config, initial)
+        flagged = new_cluster(texts(initial.urls), initial.token)
+        published: set[int] = set()  # by any answer, because its sender may be gone at the next question
+        refusals: list[BadCluster] = []
+        # The list of a peer that lags behind lacks this member, or has its predecessor. If the quorum needs
+        # this member, that peer cannot catch up. So a refusal stands only when no list fits.
+        async for info in self._member_lists(_remote_urls(flagged.members, flagged.named(config.name))):
+            published.update(member.id for member in info.members if member.client_urls)
+            try:
+                return await self._join(flagged.members, info, published)
+            except BadCluster as refusal:
+                refusals.append(refusal)
+        why = "could not retrieve cluster information from the given URLs"
+        raise refusals[0] if refusals else BadCluster(NO_MEMBER_LIST + why)
+
+    async def _join(self, flagged: Sequence[Member], info: ClusterInfo, published: Set[int]) -> Beginning:
+        config = self._config
+        if not info.members:
+            raise BadCluster(NO_MEMBER_LIST + "failed to get raft cluster member(s) from the given URLs")
+        members = await self._assign_ids(flagged, info)
+        cluster = NewCluster(info.id, members)
+        local = cluster.named(config.name)
+        await self._check_versions([member for member in members if member.id != local.id])
+        try:
+            check_learners(info.members, config.max_learners)
+        except EtcdError:
+            raise BadCluster("membership: too many learner members in cluster") from None
+        if local.id in published or await self._has_served(local, _remote_urls(members, local)):
+            raise BadCluster(f"member {local.hex_id} has served in this cluster before{self._remedy(local)}")
+        return Beginning(cluster, local.id, is_new=False, remotes=sorted(info.members, key=_id))
+
+    async def _member_lists(self, urls: Iterable[str]) -> AsyncIterator[ClusterInfo]:
+        """Yield the member list of each peer that responds."""
+        for url in urls:
+            address = url + MEMBERS
+            try:
+                info = await self._calls.members(parse_url(url), MEMBERS_SECONDS)
+            except BadClusterId as error:
+                fields = {"address": address, "header": error.header, "error": str(error)}
+                _log.warn("failed to parse cluster ID", fields)
+            except (CallFailed, UrlError) as error:
+                _log.warn("failed to get cluster response", {"address": address, "error": str(error)})
+            else:
+                yield info
+
+    async def _assign_ids(self, flagged: Sequence[Member], info: ClusterInfo) -> Sequence[Member]:
+        """Give each member from the flags the ID that the running cluster has for its URLs."""
+        existing = sorted(info.members, key=_id)
+        problem = f"error validating peerURLs {_shown(info.id, existing)}: "
+        if len(existing) != len(flagged):
+            raise BadCluster(problem + "member count is unequal")
+        comparison = Comparison(self._resolve)
+        assigned = list(flagged)
+        for member in existing:
+            why: str | None = None
+            for at, local in enumerate(flagged):
+                why = await self._difference(comparison, member, local)
+                if why is None:
+                    assigned[at] = local._replace(id=member.id)
+                    break
+            else:
+                urls = " ".join(member.peer_urls or ())
+                raise BadCluster(
+                    f"{problem}PeerURLs: no match found for existing member ({member.hex_id}, [{urls}]), "
+                    f"last resolver error ({why})"
+                )
+        return sorted(assigned, key=_id)
+
+    @staticmethod
+    async def _difference(comparison: Comparison, member: Member, local: Member) -> str | None:
+        try:
+            theirs = [parse_url(text) for text in member.peer_urls or ()]
+        except UrlError as error:
+            return str(error)
+        return await comparison.difference(theirs, [parse_url(text) for text in local.peer_urls or ()])
+
+    async def _check_versions(self, others: Sequence[Member]) -> None:
+        seconds = self._config.request_timeout_seconds
+        versions = await self._calls.versions_of(others, seconds)
+        lowest, highest = LOWEST, SERVER.of_cluster
+        if await self._calls.is_downgrading(others, seconds):
+            lowest = highest = Version(highest.major, highest.minor + 1)
+        if not _are_compatible(versions, lowest, highest):
+            raise BadCluster("incompatible with current running cluster")
+
+    # Name resolution
+
+    async def _resolve(self, url: Url) -> str:
+        loop = asyncio.get_running_loop()
+        return await loop.run_in_executor(self._executor, _address_of, url)
+
+
+def _address_of(url: Url) -> str:
+    return address_text(dns.address(url.hostname, int(url.port or 0)), url.port)
+
+
+def _remote_urls(members: Iterable[Member], local: Member) -> list[str]:
+    return sorted(url for member in members if member.name != local.name for url in member.peer_urls or ())
+
+
+def _are_compatible(versions: Mapping[int, Versions | None], lowest: Version, highest: Version) -> bool:
+    """Whether at least one peer reports a cluster version, and all reported ones are within the bounds."""
+    found = False
+    for id, theirs in versions.items():
+        if theirs is None:
+            continue
+        remote = {"remote-member-id": f"{id:x}"}
+        try:
+            cluster = Version.parse(theirs.cluster)
+        except ValueError as error:
+            _log.warn(
+                "failed to parse cluster version of remote member",
+                {**remote, "remote-member-cluster-version": theirs.cluster, "error": str(error)},
+            )
+            continue
+        remote["remote-member-cluster-version"] = str(cluster)
+        if is_too_old(cluster):
+            _log.warn("members before etcd 3.5 cannot share a cluster with this one", remote)
+            return False
+        if cluster < lowest:
+            _log.warn(
+                "cluster version of remote member is not compatible; too low",
+                {**remote, "minimum-cluster-version-supported": str(lowest)},
+            )
+            return False
+        if highest < cluster:
+            _log.warn(
+                "cluster version of remote member is not compatible; too high",
+                {**remote, "maximum-cluster-version-supported": str(highest)},
+            )
+            return False
+        found = True
+    return found
+
+
+def _shown(cluster_id: int, members: Iterable[Member]) -> str:
+    """A cluster as Go prints it."""
+    each = " ".join(
+        f"&{{ID:{member.hex_id} RaftAttributes:{{PeerURLs:[{' '.join(member.peer_urls or ())}] "
+        f"IsLearner:{'true' if member.is_learner else 'false'}}} "
+        f"Attributes:{{Name:{member.name} ClientURLs:[{' '.join(member.client_urls)}]}}}}"
+        for member in members
+    )
+    return f"{{ClusterID:{cluster_id:x} Members:[{each}] RemovedMemberIDs:[]}}"
+
+
+def _id(member: Member) -> int:
+    return member.id

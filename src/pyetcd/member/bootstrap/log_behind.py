@@ -1,0 +1,55 @@
+"""Handles a log that ends before the database's applied index. After a crash of Go etcd this is normal;
+otherwise it is damage.
+
+pyetcd applies only entries that are durable in its own log. A Go member applies committed entries while it is
+still writing them, so a crash may leave its database a few entries ahead. Checksums reveal which of the two
+wrote a database last, because Go's bbolt keeps none.
+
+If it is not damage, the log restarts after the applied index, as after a snapshot. Its last entries cannot be
+kept, because they may differ from those that were applied.
+"""
+
+from __future__ import annotations
+
+from pyetcd import logs
+from pyetcd.cluster.membership import Membership
+from pyetcd.cluster.v2store import membership_json
+from pyetcd.member.applying.position import Position
+from pyetcd.raft import Entry
+from pyetcd.storage.backend import Backend
+from pyetcd.storage.snap import Snapshot, Snapshots
+from pyetcd.storage.wal import HardState, Marker, Replay, Wal
+
+_log = logs.get("member")
+
+
+def must_reach(backend: Backend, applied: int, *, is_alone: bool, is_forced: bool) -> int:
+    """Return the index that an undamaged log must reach, or 0 if that is unknown.
+
+    A sole member (`is_alone`) logs entries before applying them, even in Go. With `--force-new-cluster`
+    (`is_forced`), a member is not refused for lacking entries that other members have."""
+    is_ours = backend.database.checked_sums
+    return applied if is_alone or (is_ours and not is_forced) else 0
+
+
+def begin_anew(
+    wal: Wal,
+    replay: Replay[Entry],
+    snapshots: Snapshots,
+    cluster: Membership,
+    position: Position,
+    conf_state: bytes,
+) -> None:
+    """Restart the log after the database's position, and update `replay` to match."""
+    hard, marker = replay.hard_state, Marker(position.index, position.term, conf_state)
+    assert hard is not None, "a log without one is begun again"
+    _log.info(
+        "the database is ahead of the log, as after a crash of Go etcd; continuing from the database",
+        {"last-index": replay.last_index, "consistent-index": position.index},
+    )
+    data = membership_json(cluster.list(), cluster.removed, cluster.version)
+    snapshots.save(Snapshot(marker.index, marker.term, conf_state, data))
+    is_newer = position.term > hard.term
+    state = HardState(max(position.term, hard.term), 0 if is_newer else hard.vote, marker.index)
+    wal.save_now(state, (), marker)
+    replay.hard_state, replay.marker, replay.entries = state, marker, []

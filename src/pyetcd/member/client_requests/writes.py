@@ -1,0 +1,302 @@
+"""The way of a write into the log: admit it, register its waiter, queue it, and withdraw it if its client
+leaves or its time runs out.
+
+The queue goes to raft at the end of the turn (`turn.py`). The answer comes from `apply.py`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Collection, Set
+from typing import Any, Final
+
+from pyetcd import logs
+from pyetcd._native import Meta
+from pyetcd.auth.caller import Caller
+from pyetcd.cluster.bootstrap import publish
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.admin.reconfigure import connected_since
+from pyetcd.member.applying.state import (
+    ReplicatedState,
+)
+from pyetcd.member.background import Background
+from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.client_requests.quota import Quota
+from pyetcd.member.client_requests.requests import Done, Token, Waiter, Waiters
+from pyetcd.member.replication.consensus import WAITING_BYTES_MAX, Consensus
+from pyetcd.member.telemetry.request_times import RequestTimes
+from pyetcd.member.turn import Turn
+from pyetcd.mvcc.answer import Answer
+from pyetcd.peer.transport import Transport
+from pyetcd.proto import errors
+from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.plain_put import Request
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.rpc_pb2 import CORRUPT, NOSPACE, AlarmRequest
+from pyetcd.proto.splice import field_head, varint
+from pyetcd.raft import AnyConfChange, Message, ProposalDropped
+
+MAX_APPLY_GAP = 5000  # requests are refused while more committed entries are unapplied, as in etcd
+MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
+PUBLISH_RETRY_SECONDS: Final = 0.1
+
+_log = logs.get("member")
+_RAFT = InternalRaftRequest
+
+
+class Writes:
+    """The proposals of one member."""
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        state: ReplicatedState,
+        identity: Identity,
+        quota: Quota,
+        waiters: Waiters,
+        consensus: Consensus,
+        transport: Transport,
+        turn: Turn,
+        times: RequestTimes,
+        background: Background,
+        loop: asyncio.AbstractEventLoop,
+    ) -> None:
+        self.leads_since = -math.inf  # loop time at which this member last became leader
+        self._config = config
+        self._max_request_bytes = config.max_request_bytes
+        self._id = consensus.node.id
+        self._node = consensus.node
+        self._backend = state.backend
+        self._position = state.position
+        self._auth = state.auth
+        self._alarms = state.alarms
+        self._cluster = state.cluster
+        self._identity = identity
+        self._quota = quota
+        self._waiters = waiters
+        self._consensus = consensus
+        self._transport = transport
+        self._turn = turn
+        self._times = times
+        self._background = background
+        self._loop = loop
+        self._clock: Callable[[], float] = loop.time
+        self._tags: dict[int, bytes] = {}
+        self._raising_alarm = False
+        self._waits_for_backend = False
+        # The feature gate PriorityRequest prefers revocations of leases, because they make room.
+        self._before_others = _RAFT.LEASE_REVOKE_FIELD_NUMBER if config.feature("PriorityRequest") else 0
+        waiters.on_failed = self._proposal_failed
+        quota.on_exceeded = self._raise_no_space
+
+    def propose(
+        self,
+        kind: int,
+        payload: bytes,
+        request: Request,
+        done: Done[Token],
+        token: Token,
+        cost: int = 0,
+        meta: Meta | None = None,
+    ) -> bytes:
+        """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
+        called later with the answer or error. `meta` identifies the caller and has its deadline."""
+        if cost and not self._quota.has_room(cost):
+            self._raise_no_space()
+            raise errors.NO_SPACE
+        gap = self._node.committed_index - self._position.index
+        if gap > MAX_APPLY_GAP and not (kind == self._before_others and gap <= MAX_PRIORITY_GAP):
+            raise errors.TOO_MANY_REQUESTS
+        if self._backend.full:
+            self._wait_for_backend()
+        caller = None
+        size = len(payload) + 32
+        if self._auth.enabled and meta is not None:
+            caller = self._identity.caller(meta)
+            if caller is not None:
+                size += 2 + len(caller.encoded)
+        if size > self._max_request_bytes:
+            self._check_size(kind, payload, caller)
+        tag = self._tags.get(kind)
+        if tag is None:
+            tag = self._tags[kind] = varint(kind << 3 | 2)
+        now = self._clock()
+        data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta)
+        self._consensus.propose(data)
+        return data
+
+    def ended(self, calls: Collection[int]) -> None:
+        """Abandon the requests of calls whose clients have gone. Each call ID is its request's `token`."""
+        self._give_up(self._waiters.entries_of(calls))
+
+    def _give_up(self, entries: Set[bytes]) -> None:
+        """Cancel these entries' waiters, and withdraw the entries that are still queued."""
+        if entries:
+            self._consensus.withdraw(entries)
+        for data in entries:
+            self._waiters.drop(data, errors.CANCELED())
+
+    def forward(self, message: Message) -> None:
+        """Queue a follower's proposal. Raise ProposalDropped if our own clients would be refused too."""
+        if self._backend.full:
+            try:
+                self._wait_for_backend()
+            except errors.EtcdError:
+                raise ProposalDropped from None
+        self._consensus.forward(message)
+
+    def _wait_for_backend(self) -> None:
+        """Hold proposals until the database has caught up. Raise TOO_MANY_REQUESTS if no more may wait."""
+        if self._backend.is_held or self._consensus.waiting_bytes > WAITING_BYTES_MAX:
+            raise errors.TOO_MANY_REQUESTS
+        if not self._waits_for_backend:
+            self._waits_for_backend = True
+            self._background.spawn(self._go_on_when_drained())
+
+    @property
+    def waits_for_backend(self) -> bool:
+        return self._backend.full and self._waits_for_backend
+
+    async def _go_on_when_drained(self) -> None:
+        await self._backend.drained()
+        self._waits_for_backend = False
+        self._turn.run()
+
+    def propose_as_leader(
+        self, term: int, kind: int, payload: bytes, request: Request, done: Done[Token], token: Token
+    ) -> None:
+        """Like `propose`, but the request fails unless this member still leads in `term`."""
+        tag = varint(kind << 3 | 2)
+        now = self._clock()
+        data = self._waiters.add(kind, tag, payload, request, done, token, now, self._auth.root())
+        self._consensus.propose_as_leader(term, data)
+
+    def propose_change(self, change: AnyConfChange) -> None:
+        self._consensus.propose_change(change)
+        self._turn.run()
+
+    def _check_size(self, kind: int, payload: bytes, caller: Caller | None) -> None:
+        """The limit is on the entry, envelope included."""
+        head = len(field_head(kind, len(payload)))
+        if caller is not None:
+            head += len(caller.encoded)
+        if self._waiters.header_bytes + head + len(payload) > self._max_request_bytes:
+            self._times.answered(kind, True).observe(0.0)  # etcd counts only refusals by raft as failures
+            raise errors.REQUEST_TOO_LARGE
+
+    async def request(
+        self,
+        kind: int,
+        payload: bytes,
+        request: Request,
+        cost: int = 0,
+        meta: Meta | None = None,
+        unheard: Callable[[Answer], None] | None = None,
+    ) -> Answer:
+        """`propose` for coroutines. If the answer arrives after the caller was cancelled or timed out, it is
+        passed to `unheard`."""
+        future: asyncio.Future[Answer] = self._loop.create_future()
+
+        def done(token: None, answer: Answer | None, error: Exception | None) -> None:
+            if future.done():
+                if answer is not None and unheard is not None:
+                    unheard(answer)
+            elif answer is not None:
+                future.set_result(answer)
+            else:
+                assert error is not None, "a request ends with an answer or an error"
+                future.set_exception(error)
+
+        data = self.propose(kind, payload, request, done, None, cost, meta)
+        if unheard is not None:
+            self._waiters.outlast(data)
+        self._turn.soon()
+        try:
+            return await future
+        except asyncio.CancelledError:
+            self._give_up({data})
+            if unheard is not None and not future.cancelled() and future.exception() is None:
+                unheard(future.result())  # the answer and the cancellation came in one turn
+            raise
+
+    def _proposal_failed(self, waiter: Waiter[Any]) -> None:
+        """Record a dropped proposal's duration. etcd counts a timeout as a success."""
+        waited = self._clock() - waiter.since
+        self._times.answered(waiter.kind, waited >= self._config.request_timeout_seconds).observe(waited)
+
+    def end_late(self) -> None:
+        """Fail the requests that have timed out, and withdraw those still queued."""
+        late = self._waiters.expire(self._clock(), lambda waiter: self.timed_out(waiter.since))
+        if late:
+            self._consensus.withdraw(set(late))
+
+    def timed_out(self, since: float) -> EtcdError:
+        """Return the error for a proposal made at `since` that has timed out (etcd's parseProposeCtxErr)."""
+        previous_lost = self.leads_since - 2 * self._config.effective_election_timeout_seconds
+        if previous_lost < since < self.leads_since:
+            return errors.TIMEOUT_LEADER_FAIL()
+        leader, members = self._node.lead, self._cluster.list()
+        if leader == self._id:
+            connected = connected_since(self._transport, since, self._id, members)
+            if connected < len(members) // 2 + 1:
+                return errors.TIMEOUT_CONNECTION_LOST()
+        elif leader:
+            active = self._transport.active_since(leader)
+            if active is None or active >= since:
+                return errors.TIMEOUT_CONNECTION_LOST()
+        return errors.TIMEOUT()
+
+    # Entries that the member proposes for itself
+
+    async def publish(self) -> None:
+        """Propose this member's name and client URLs until the entry is applied."""
+        urls = [url.text for url in self._config.advertise_client_urls]
+        request = publish(self._id, self._config.name, urls)
+        payload = request.SerializeToString()
+        told = ""
+        while True:
+            asked = self._clock()
+            try:
+                await self.request(_RAFT.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER, payload, request)
+                return
+            except errors.EtcdError as error:
+                # A member that catches up refuses at once, ten times a second.
+                if error.message != told or not isinstance(error, errors.TOO_MANY_REQUESTS):
+                    told = error.message
+                    _log.warn("failed to publish local member to cluster through raft", {"error": told})
+            # A refusal may be immediate, and only other turns of the loop can remove its cause.
+            await asyncio.sleep(max(asked + PUBLISH_RETRY_SECONDS - self._clock(), 0.0))
+
+    async def send_alarm(self, alarm: AlarmRequest) -> None:
+        await self.request(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm)
+
+    def _raise_no_space(self) -> None:
+        if self._raising_alarm or self._alarms.no_space:
+            return
+        alarm = AlarmRequest(memberID=self._id, action=AlarmRequest.ACTIVATE, alarm=NOSPACE)
+
+        def done(token: None, answer: Answer | None, error: Exception | None) -> None:
+            self._raising_alarm = False
+
+        try:
+            self.propose(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm, done, None)
+        except errors.TOO_MANY_REQUESTS:  # the next request that does not fit raises it
+            return
+        self._raising_alarm = True
+        _log.warn(
+            "message exceeded backend quota; raising alarm", {"quota-size-bytes": self._quota.limit_bytes}
+        )
+        self._turn.soon()
+
+    def raise_corrupt(self, member_id: int) -> None:
+        alarm = AlarmRequest(memberID=member_id, action=AlarmRequest.ACTIVATE, alarm=CORRUPT)
+
+        async def activate() -> None:
+            try:
+                await self.send_alarm(alarm)
+            except EtcdError as error:  # the next comparison raises it again
+                fields = {"member-id": f"{member_id:x}", "error": error.message}
+                _log.warn("failed to raise the alarm CORRUPT; the next hash check tries again", fields)
+
+        self._background.spawn(activate())

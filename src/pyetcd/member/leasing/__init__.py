@@ -1,0 +1,1 @@
+"""Connects the lessor to the log and to the leader."""

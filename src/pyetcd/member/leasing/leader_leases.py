@@ -1,0 +1,157 @@
+"""Forwards lease renewals and time-to-live requests from a follower to the leader.
+
+A renewal leaves at once if no other is under way. Otherwise it waits for an answer to one of those, at most
+`LINGER_SECONDS`, and then travels in one request with all that have gathered (`peer/lease_batch.py`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from typing import NamedTuple, TypeVar
+
+from pyetcd._native import FAILURES
+from pyetcd.member.client_requests.leader import Leader, WeLead
+from pyetcd.member.leasing.leases import Fail, Leases, Run
+from pyetcd.net.urls import Url
+from pyetcd.peer.calls import Calls
+from pyetcd.peer.lease_batch import ASK_ALONE, BATCH_MAX
+from pyetcd.proto import errors
+from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveResponse
+from pyetcd.raft import Node
+
+ASK_SECONDS = 2.0  # for one answer, before another URL is tried
+LINGER_SECONDS = 0.005
+
+T = TypeVar("T")
+
+
+class _Renewal(NamedTuple):
+    lease_id: int
+    again: Run
+    answered: Callable[[int], object]
+    fail: Fail
+
+
+class LeaderLeases:
+    """Forwards lease requests. Use it only on the loop. Each method calls exactly one of its callbacks:
+    `answered` with the leader's response, `again` if this member has become the leader, or `fail`."""
+
+    def __init__(
+        self,
+        leases: Leases,
+        node: Node,
+        leader: Leader,
+        calls: Calls,
+        spawn: Callable[[Coroutine[None, None, None]], None],
+    ) -> None:
+        self._leases = leases
+        self._node = node
+        self._leader = leader
+        self._calls = calls
+        self._spawn = spawn
+        self._under_way = 0  # requests with renewals
+        self._gathered: list[_Renewal] = []
+        self._lingers = False
+        self._term_without_batches = -1  # whose leader is Go etcd
+
+    def renew(self, lease_id: int, again: Run, answered: Callable[[int], object], fail: Fail) -> None:
+        """Renew a lease. `answered` gets the TTL in seconds. An unknown lease fails with LEASE_NOT_FOUND."""
+        renewal = _Renewal(lease_id, again, answered, fail)
+        if self._is_leading():
+            self._leases.when_primary(again, fail)
+        elif not self._under_way or self._term_without_batches == self._node.term:
+            self._send([renewal])
+        else:
+            self._gathered.append(renewal)
+            if len(self._gathered) == BATCH_MAX:
+                self._send_gathered()
+            elif not self._lingers:
+                self._lingers = True
+                self._spawn(self._linger())
+
+    def time_to_live(
+        self,
+        lease_id: int,
+        keys: bool,
+        again: Run,
+        answered: Callable[[LeaseTimeToLiveResponse], object],
+        fail: Fail,
+    ) -> None:
+        """Fetch a lease's time to live. The response has no header."""
+        if self._is_leading():
+            self._leases.when_primary(again, fail)
+            return
+
+        def question(url: Url) -> Awaitable[LeaseTimeToLiveResponse]:
+            return self._calls.time_to_live(url, lease_id, keys, ASK_SECONDS)
+
+        self._spawn(self._put(question, again, answered, fail))
+
+    def _is_leading(self) -> bool:
+        return self._node.is_leader or self._leases.lessor.is_primary
+
+    async def _linger(self) -> None:
+        await asyncio.sleep(LINGER_SECONDS)
+        self._lingers = False
+        self._send_gathered()
+
+    def _send_gathered(self) -> None:
+        gathered, self._gathered = self._gathered, []
+        if gathered:
+            self._send(gathered)
+
+    def _send(self, renewals: Sequence[_Renewal]) -> None:
+        self._under_way += 1
+        self._spawn(self._forward(renewals))
+
+    async def _forward(self, renewals: Sequence[_Renewal]) -> None:
+        try:
+            if len(renewals) == 1:
+                lease_id, again, answered, fail = renewals[0]
+                await self._put(
+                    lambda url: self._calls.renew(url, lease_id, ASK_SECONDS), again, answered, fail
+                )
+            else:
+                await self._forward_batch(renewals)
+        finally:
+            self._under_way -= 1
+        self._send_gathered()
+
+    async def _forward_batch(self, renewals: Sequence[_Renewal]) -> None:
+        leases = [renewal.lease_id for renewal in renewals]
+        try:
+            ttls = await self._leader.ask(lambda url: self._calls.renew_many(url, leases, ASK_SECONDS))
+        except WeLead:
+            for renewal in renewals:
+                self._leases.when_primary(renewal.again, renewal.fail)
+            return
+        except FAILURES as error:  # callers are waiting, so every error must reach them
+            for renewal in renewals:
+                renewal.fail(error)
+            return
+        if ttls is None:
+            self._term_without_batches, ttls = self._node.term, [ASK_ALONE] * len(leases)
+        for renewal, ttl in zip(renewals, ttls, strict=True):
+            if ttl > 0:
+                renewal.answered(ttl)
+            elif ttl == 0:
+                renewal.fail(errors.LEASE_NOT_FOUND())
+            else:
+                self._send([renewal])
+
+    async def _put(
+        self,
+        question: Callable[[Url], Awaitable[T]],
+        again: Run,
+        answered: Callable[[T], object],
+        fail: Fail,
+    ) -> None:
+        try:
+            answer = await self._leader.ask(question)
+        except WeLead:
+            self._leases.when_primary(again, fail)
+        except FAILURES as error:  # a caller is waiting, so every error must reach it
+            fail(error)
+        else:
+            answered(answer)

@@ -1,0 +1,223 @@
+"""Connects the lessor to the member: proposes its revocations and checkpoints, and parks waiting requests.
+
+Only the leader knows renewals and remaining TTLs; they do not go through the log. Before the first election
+and during a change of leader, such a request waits here until this member is the primary, at most for the
+request timeout.
+
+A request that depends on which leases exist waits until the committed entries are applied, as in etcd's
+waitAppliedIndex.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from google.protobuf.message import Message
+
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.lease.checkpointer import Checkpointer
+from pyetcd.lease.checkpointer import Done as Told
+from pyetcd.lease.deadlines import Loop
+from pyetcd.lease.lease import Lease
+from pyetcd.lease.lessor import Lessor
+from pyetcd.lease.revoker import Revoker
+from pyetcd.member.client_requests.requests import Done, Token
+from pyetcd.mvcc.answer import Answer, Job
+from pyetcd.proto import errors
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest, LeaseRevokeRequest
+
+REVOKE = InternalRaftRequest.LEASE_REVOKE_FIELD_NUMBER
+CHECKPOINT = InternalRaftRequest.LEASE_CHECKPOINT_FIELD_NUMBER
+APPLY_TIMEOUT_SECONDS: Final = 1.0  # as etcd's applyTimeout
+
+Run = Callable[[], object]
+Fail = Callable[[Exception], object]
+
+
+class CommittingBackend(Protocol):
+    @property
+    def commits(self) -> int: ...
+
+    def commit_soon(self) -> None: ...
+
+
+class Propose(Protocol):
+    """Proposes an entry that only the leader of `term` may propose."""
+
+    def __call__(
+        self, term: int, kind: int, payload: bytes, request: Message, done: Done[Token], token: Token, /
+    ) -> None: ...
+
+
+class LogIndexes(Protocol):
+    """The log's commit and applied indexes."""
+
+    @property
+    def committed_index(self) -> int: ...
+    @property
+    def applied_index(self) -> int: ...
+
+
+class Parked:
+    """A queue of callbacks that each wait for an index until a deadline. Indexes and deadlines ascend."""
+
+    def __init__(self, timeout_seconds: float, error: type[errors.KnownError]) -> None:
+        self._timeout_seconds = timeout_seconds
+        self._error = error
+        self._waiting: deque[tuple[int, float, Run, Fail]] = deque()
+
+    def __bool__(self) -> bool:
+        return bool(self._waiting)
+
+    def add(self, index: int, now: float, run: Run, fail: Fail) -> None:
+        self._waiting.append((index, now + self._timeout_seconds, run, fail))
+
+    def release(self, index: int) -> None:
+        """Run the callbacks waiting for `index` or less. One that queues again waits for the next call."""
+        waiting = self._waiting
+        for _ in range(len(waiting)):
+            if not waiting or waiting[0][0] > index:
+                break
+            waiting.popleft()[2]()
+
+    def expire(self, now: float) -> None:
+        waiting = self._waiting
+        while waiting and waiting[0][1] <= now:
+            waiting.popleft()[3](self._error())
+
+    def fail(self, error: Exception) -> None:
+        """Fail all waiting callbacks."""
+        waiting, self._waiting = self._waiting, deque()
+        for _, _, _, fail in waiting:
+            fail(error)
+
+
+class Leases:
+    """One member's leases. Use it only on the loop."""
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        lessor: Lessor,
+        backend: CommittingBackend,
+        log: LogIndexes,
+        loop: Loop,
+        *,
+        propose: Propose,
+        flush_soon: Run,
+        background: Callable[[Job[None]], object],
+    ) -> None:
+        """`flush_soon` schedules a turn, which sends out the proposals."""
+        self._config = config
+        self._log = log
+        self._loop = loop
+        self._propose = propose
+        self._term = 0  # in which this member is, or was last, primary
+        self._flush_soon = flush_soon
+        self._background = background
+        self.lessor = lessor
+        self.revoker = Revoker(
+            self.lessor,
+            loop,
+            self._revoke,
+            lambda: backend.commits,
+            config.request_timeout_seconds,
+            backend.commit_soon,
+        )
+        self._on_revoked: Done[Lease] = self._revoked
+        self.checkpointer = Checkpointer(self.lessor, loop, self._checkpoint)
+        self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
+        self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
+
+    # Member events
+
+    def promote(self, term: int) -> None:
+        """Become the primary. This member must lead in `term` and have applied all earlier terms."""
+        self._term = term
+        self._background(self.lessor.promote(self._config.effective_election_timeout_seconds))
+        self._until_primary.release(0)
+
+    def demote(self) -> None:
+        """Stop being the primary, and wake the waiting requests so that they can go to the leader."""
+        self.lessor.demote()
+        if self._until_primary:
+            self._until_primary.release(0)
+
+    def applied(self) -> None:
+        """Wake the requests whose entries have now been applied."""
+        if self._until_applied:
+            self._until_applied.release(self._log.applied_index)
+
+    def tick(self, now: float) -> None:
+        self._until_primary.expire(now)
+        self._until_applied.expire(now)
+
+    def cease(self) -> None:
+        """Fail all waiting requests with STOPPED."""
+        self._until_primary.fail(errors.STOPPED())
+        self._until_applied.fail(errors.STOPPED())
+
+    def stop(self) -> None:
+        self.revoker.stop()
+        self.checkpointer.stop()
+
+    # Waiting
+
+    @property
+    def is_applied(self) -> bool:
+        """Everything committed is applied."""
+        return self._log.committed_index <= self._log.applied_index
+
+    def when_primary(self, run: Run, fail: Fail) -> None:
+        """Call `run` once this member is primary, or `fail` with NO_LEADER when that takes too long."""
+        if self.lessor.is_primary:
+            run()
+        else:
+            self._until_primary.add(0, self._loop.time(), run, fail)
+
+    def when_applied(self, run: Run, fail: Fail) -> None:
+        """Call `run` once all that is committed now is applied, or `fail` when that takes too long."""
+        if self.is_applied:
+            run()
+        else:
+            self._until_applied.add(self._log.committed_index, self._loop.time(), run, fail)
+
+    def when_ended(self, lease_id: int, run: Run) -> None:
+        """Revoke an expired lease ahead of the queue, and call `run` once it is gone."""
+        self.lessor.when_ended(lease_id, run)
+        self.revoker.hurry(lease_id)
+
+    # Proposals
+
+    def _revoke(self, lease: Lease) -> None:
+        request = LeaseRevokeRequest(ID=lease.id)
+        payload = request.SerializeToString()
+        # Tied to our term: if we were suspended, a new leader may have renewed the lease without our knowing.
+        self._propose(self._term, REVOKE, payload, request, self._on_revoked, lease)
+        self._flush_soon()
+
+    def _revoked(self, lease: Lease, answer: Answer | None, error: Exception | None) -> None:
+        self.revoker.done(lease, error)
+
+    def _checkpoint(self, request: LeaseCheckpointRequest, told: Told) -> None:
+        payload = request.SerializeToString()
+        self._propose(self._term, CHECKPOINT, payload, request, _tell, told)
+        self._flush_soon()
+
+
+def _tell(told: Told, answer: Answer | None, error: Exception | None) -> None:
+    told(error)
+
+
+def min_ttl_seconds(config: ServerConfig) -> int:
+    """Return the minimum TTL: one and a half election timeouts, so that a lease outlives an election."""
+    return -(-(3 * config.election_ticks // 2) * config.heartbeat_interval_ms // 1000)
+
+
+Backend = CommittingBackend  # its former name
+
+
+Log = LogIndexes  # its former name

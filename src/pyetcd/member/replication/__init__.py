@@ -1,0 +1,1 @@
+"""Drives raft: proposals, ticks, the log, messages and snapshots."""

@@ -1,0 +1,427 @@
+"""Drives raft for a member: proposes entries, writes them to the log, and hands committed ones on to be
+applied.
+
+`raft.Node` runs with asynchronous storage writes (see `pyetcd.raft`). The unit of work is a batch. Proposals
+that arrive while one batch is in flight form the next (`pacing`), so a busier member needs fewer fsyncs per
+write. Appends from other members do not delay them. Proposals also wait while there is no leader or the
+leadership is moving. A leader batches forwarded proposals with its own (`proposals`). Rules that hold here:
+
+* Nothing is applied, and so nothing answered, before it is durable here and committed.
+* Committed entries are applied in order, each once, and wait while `apply` is busy. A long backlog is spread
+  over several turns of the loop.
+* Entries that a leader's snapshot covers are dropped once it has arrived. Raft has taken the snapshot's
+  configuration by then, and an earlier membership change would spoil that.
+* A membership change is applied only after its commit index is durable in the log. Otherwise a crash could
+  return the member to the old membership, where it might wait forever for the vote of a removed member.
+* A leader's snapshot is made durable in this order: its file, its marker, and the hard state that commits its
+  index. Only then is raft told, and the snapshot queued with the committed entries to replace the state.
+  Nothing else is appended while its file is being written.
+* Proposals wait while `is_full` reports that the database is behind. Callers bound them by `waiting_bytes`.
+* A failed write or an inconsistent log is fatal: `on_failure` is called, and nothing more is proposed or
+  applied.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Collection
+from typing import Final, Protocol
+
+from pyetcd.member.replication.pacing import Pacing
+from pyetcd.member.replication.proposals import Proposals
+from pyetcd.member.replication.slow_disks import SlowDisks
+from pyetcd.member.telemetry.phases import Phases
+from pyetcd.raft import (
+    AnyConfChange,
+    Entry,
+    HardState,
+    InvariantBroken,
+    MemoryStorage,
+    Message,
+    Node,
+    ProposalDropped,
+    ReadState,
+    Ready,
+    Snapshot,
+)
+from pyetcd.raft.codec import encode_conf_state
+from pyetcd.storage.wal import Wal
+
+WAITING_BYTES_MAX = 64 << 20  # more proposals are refused once this much is queued
+APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
+TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
+Apply = Callable[[Entry], bool]  # False: the entry needs more turns; call `resume` when it is done
+
+
+class Loop(Protocol):
+    """The part of the event loop that is used here."""
+
+    def time(self) -> float: ...
+    def call_soon(self, callback: Callable[[], object], /) -> object: ...
+
+
+class Snapshots(Protocol):
+    """Handles a leader's snapshot. Each method calls back on the loop, or calls `on_failure`."""
+
+    def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
+        """Write its `.snap` file."""
+        ...
+
+    def install(self, snapshot: Snapshot) -> None:
+        """Replace the state machine; then call `Consensus.resume`."""
+        ...
+
+
+def is_sole_voter(node: Node) -> bool:
+    voters = node.config.voters
+    return voters.is_singleton() and node.id in voters
+
+
+class Consensus:
+    """One member's log and consensus. Use it only on the loop."""
+
+    def __init__(
+        self,
+        node: Node,
+        storage: MemoryStorage,
+        wal: Wal,
+        *,
+        apply: Apply,
+        on_applied: Callable[[], None],
+        on_leadership: Callable[[], None],
+        on_read_state: Callable[[ReadState], None],
+        on_dropped: Callable[[list[bytes]], None],
+        on_failure: Callable[[Exception], None],
+        send: Callable[[list[Message]], None],
+        is_full: Callable[[], bool],
+        snapshots: Snapshots,
+        phases: Phases,
+        pacing: Pacing,
+        loop: Loop,
+    ) -> None:
+        self.node = node
+        self._storage = storage
+        self._wal = wal
+        self._apply = apply
+        self._on_applied = on_applied
+        self._on_leadership = on_leadership
+        self._on_read_state = on_read_state
+        self._on_dropped = on_dropped
+        self._on_failure = on_failure
+        self._send = send
+        self._is_full = is_full
+        self._snapshots = snapshots
+        self._phases = phases
+        self._pacing = pacing
+        self._loop = loop
+        self._disks = SlowDisks(node)
+        self._proposals = Proposals(node)
+        self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
+        self._appending: deque[tuple[int, Ready]] = deque()  # by the sequence number that makes it durable
+        self._markers: deque[tuple[int, Callable[[], None]]] = deque()  # the same
+        self._committed: deque[Entry | Snapshot] = deque()
+        # Called just before the waiting proposals go out.
+        self.on_leader_found: Callable[[], None] = lambda: None
+        self._is_led = False
+        self._saving: Ready | None = None  # its snapshot is being written, nothing else is appended
+        self._known_commit = node.committed_index  # the commit index handed to the log
+        self._waits_for_commit = False  # that index is not durable yet
+        self._busy = False
+        self._ended = False
+        self.begun_anew_at = 0  # index of the last leader's snapshot that is marked in the log
+        self.applied_index = node.applied_index
+
+    @property
+    def waiting_bytes(self) -> int:
+        """The size of the queued proposals."""
+        return self._proposals.waiting_bytes
+
+    # Inputs
+
+    def propose(self, data: bytes) -> None:
+        """Queue an entry; it goes out with `flush`, or waits for a leader."""
+        self._proposals.add(data)
+
+    def forward(self, message: Message) -> None:
+        """Queue another member's validated MsgProp. Raise ProposalDropped if raft refuses it or the queue is
+        full."""
+        entries = message.entries
+        if not self._proposals.takes_forwarded or not entries or any(entry.type for entry in entries):
+            self.node.step(message)  # raft forwards or refuses it, and checks each membership change
+            return
+        if self.waiting_bytes > WAITING_BYTES_MAX:
+            raise ProposalDropped
+        self._proposals.add_forwarded([entry.data for entry in entries])
+
+    def propose_as_leader(self, term: int, data: bytes) -> None:
+        """Queue an entry that is dropped unless this member still leads in `term` when it goes out."""
+        self._as_leader.append((term, data))
+
+    def withdraw(self, proposals: Collection[bytes]) -> None:
+        """Drop those of `proposals` that are still queued."""
+        self._proposals.withdraw(proposals)
+
+    def propose_change(self, change: AnyConfChange) -> None:
+        """Propose a change of the configuration. Raises ProposalDropped."""
+        self.node.propose_conf_change(change)
+
+    def flush(self) -> None:
+        """Acknowledge durable appends, propose the queued entries if pacing allows, and carry out raft's
+        Readys. Every turn calls this."""
+        if self._ended:
+            return
+        try:
+            self.after_fsync()
+            self._pacing.committed(self.node.committed_index)
+            if self._as_leader:
+                self._propose_as_leader()
+            if self._is_led != bool(self.node.lead):
+                self._is_led = not self._is_led
+                if self._is_led:
+                    self.on_leader_found()
+            if for_successor := self._proposals.settle():
+                self._propose(for_successor)
+            proposed = bool(self._proposals) and self._may_propose()
+            if proposed:
+                self._phases.proposed()
+                self._propose(self._proposals.take())
+            self._take_readys()
+            if not self.node.lead and not self._appending and self._is_alone():
+                self.node.campaign()
+                self._take_readys()
+            if proposed and self._appending:
+                last = self.node.last_index
+                awaited = self.node.is_leader and last > self.node.committed_index
+                self._pacing.sent(self._appending[-1][0], last if awaited else 0)
+        except (OSError, InvariantBroken) as error:
+            self._fail(error)
+
+    def _propose(self, proposals: list[bytes]) -> None:
+        try:
+            self.node.propose(proposals)
+        except ProposalDropped:
+            self._on_dropped(proposals)
+
+    def _may_propose(self) -> bool:
+        node = self.node
+        return (
+            self._pacing.is_open(self._oldest_append())
+            and bool(node.lead)
+            and not node.transferee
+            and not self._is_full()
+        )
+
+    def _oldest_append(self) -> int:
+        """Return the sequence number of the oldest unfinished append, or 0."""
+        return self._appending[0][0] if self._appending else 0
+
+    def save_snapshot(self, index: int, term: int, conf_state: bytes, saved: Callable[[], None]) -> None:
+        """Mark in the log that the database has everything up to `index`. `saved` is called once the marker
+        is durable, and never after a failure."""
+        if self._ended:
+            return
+        try:
+            self._markers.append((self._wal.save_snapshot(index, term, conf_state), saved))
+        except OSError as error:
+            self._fail(error)
+
+    def stop(self) -> None:
+        """Stop proposing, appending and applying. Entries already appended stay in the log."""
+        self._ended = True
+
+    def tick(self) -> None:
+        """Advance raft's clock. A non-leader skips ticks while its log is being written: a candidate cannot
+        request votes until the write is done, and would keep abandoning one campaign for the next."""
+        if self._ended:
+            return
+        node = self.node
+        try:
+            self.after_fsync()
+            self._disks.tick(self._oldest_append(), self._is_full())
+            if not node.is_leader and self._appending:
+                pass
+            elif node.lead or not is_sole_voter(self.node):
+                node.tick()
+        except (OSError, InvariantBroken) as error:
+            self._fail(error)
+        self._proposals.tick()
+        self.flush()
+        self._write_held()
+
+    def resume(self) -> None:
+        """Continue applying, now that the entry or snapshot that took several turns is done."""
+        self._busy = False
+        if self._ended:
+            return
+        try:
+            self._apply_committed()
+        except (OSError, InvariantBroken) as error:
+            self._fail(error)
+        self.flush()
+
+    def _write_held(self) -> None:
+        """Write a commit index that has not gone to the log with any entries since the last tick."""
+        if self._ended:
+            return
+        try:
+            self._wal.write_held()
+        except OSError as error:
+            self._fail(error)
+
+    def _is_alone(self) -> bool:
+        """Whether this member is the sole voter and may campaign without a timeout. It must have applied all
+        committed entries, because raft refuses to campaign with an unapplied membership change."""
+        return is_sole_voter(self.node) and self.applied_index >= self.node.committed_index
+
+    # Proposing, appending and applying
+
+    def _propose_as_leader(self) -> None:
+        waiting, self._as_leader = self._as_leader, []
+        node = self.node
+        leads = node.is_leader and not node.transferee
+        proposals = [data for term, data in waiting if leads and term == node.term]
+        dropped = [data for term, data in waiting if not (leads and term == node.term)]
+        if proposals:
+            try:
+                node.propose(proposals)
+            except ProposalDropped:
+                dropped = proposals + dropped
+        if dropped:
+            self._on_dropped(dropped)
+
+    def after_fsync(self) -> bool:
+        """Tell raft which appends the log thread has made durable, so that it can commit them and send the
+        messages that waited for them. Return whether there were any. Raise OSError if a write failed."""
+        appending, markers = self._appending, self._markers
+        if not appending and not markers:
+            return False
+        done = self._wal.completed()
+        while markers and markers[0][0] <= done:
+            markers.popleft()[1]()
+        if not appending or appending[0][0] > done:
+            return False
+        acknowledged = False
+        while appending and appending[0][0] <= done:
+            snapshot = appending[0][1].snapshot
+            if snapshot is not None and (self._busy or self._committed):
+                break  # raft counts a durable snapshot as applied, so earlier entries go first
+            sequence, ready = appending.popleft()
+            if ready.entries:
+                self._phases.durable()
+            self._pacing.durable(sequence)
+            messages = self.node.stable(ready)
+            if messages:
+                self._send(messages)
+            if snapshot is not None:
+                self._committed.append(snapshot)
+            acknowledged = True
+        return acknowledged
+
+    def _take_readys(self) -> None:
+        node = self.node
+        while True:
+            while self._saving is None and (ready := node.ready()) is not None:
+                self._take(ready)
+            # A Ready with nothing to write, such as a pre-vote for oneself, is durable as soon as the log is:
+            # the log thread has nothing to do for it and will not call.
+            if not self.after_fsync():
+                break
+        if self._committed and not self._busy:
+            self._apply_committed()
+
+    def _take(self, ready: Ready) -> None:
+        if ready.soft_state is not None:
+            self._pacing.leadership_changed()
+            self._on_leadership()
+        ready.hold_vote_requests()
+        if ready.messages:
+            self._send(ready.messages)
+        if ready.snapshot is not None:
+            self._saving = ready
+            self._snapshots.save(ready.snapshot, self._snapshot_saved)
+        elif ready.wants_append():
+            self._append(ready, ready.must_sync)
+        if ready.committed:
+            self._committed.extend(ready.committed)
+            self._phases.committed(ready.committed[-1].index)
+        for state in ready.read_states:
+            self._on_read_state(state)
+
+    def _append(self, ready: Ready, sync: bool) -> None:
+        self._storage.append(ready.entries)
+        if ready.hard_state is not None:
+            self._storage.set_hard_state(ready.hard_state)
+        if ready.entries:
+            self._phases.appended(ready.entries)
+        sequence = self._wal.save(ready.hard_state, ready.entries, sync)
+        self._appending.append((sequence, ready))
+
+    def _snapshot_saved(self) -> None:
+        """Mark the snapshot in the log, now that its file is durable."""
+        ready, self._saving = self._saving, None
+        if self._ended:
+            return
+        assert ready is not None, "only what was handed out is saved"
+        snapshot, state = ready.snapshot, ready.hard_state
+        assert snapshot is not None, "only snapshots are saved"
+        assert state is not None, "a snapshot moves the commit index"
+        try:
+            self._storage.apply_snapshot(snapshot)
+            conf_state = encode_conf_state(snapshot.metadata.conf_state)
+            self._wal.save_snapshot(snapshot.index, snapshot.term, conf_state)
+            self.begun_anew_at = snapshot.index
+            # A start ignores a marker beyond the commit index, which would leave a gap before later entries.
+            self._wal.save(HardState(state.term, state.vote, snapshot.index), (), True)
+            self._append(ready, True)
+        except OSError as error:
+            self._fail(error)
+            return
+        self.flush()
+
+    def _apply_committed(self) -> None:
+        committed = self._committed
+        until = self._loop.time() + APPLY_SECONDS
+        has_time = True
+        superseded = self.node.restoring_index
+        while committed and not self._busy and has_time:
+            item = committed[0]
+            if isinstance(item, Entry) and item.index <= superseded:
+                committed.popleft()
+                continue
+            if isinstance(item, Entry) and item.type and not self._is_known_committed(item.index):
+                break
+            committed.popleft()
+            self.applied_index = item.index
+            if isinstance(item, Snapshot):
+                self._busy = True
+                self._snapshots.install(item)
+            else:
+                self._busy = not self._apply(item)
+                if len(committed) % TIMED_ENTRIES == 1:
+                    has_time = self._loop.time() < until
+        self.node.applied(self.applied_index)
+        if self._busy:
+            return
+        if not has_time:
+            self._busy = True
+            self._loop.call_soon(self.resume)
+        self._on_applied()
+
+    def _is_known_committed(self, index: int) -> bool:
+        """Return whether the log durably records `index` as committed. If not, start that write. Applying
+        resumes when it is done."""
+        if index > self._known_commit:
+            state, _ = self._storage.initial_state()
+            self._known_commit = state.commit
+            sequence = self._wal.save(state, (), True)
+            if sequence > self._wal.completed():
+                self._waits_for_commit = True
+                self._markers.append((sequence, self._commit_known))
+        return not self._waits_for_commit
+
+    def _commit_known(self) -> None:
+        self._waits_for_commit = False
+
+    def _fail(self, error: Exception) -> None:
+        self._ended = True
+        self._on_failure(error)

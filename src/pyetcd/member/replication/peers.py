@@ -1,0 +1,347 @@
+"""Connects raft to the peer transport, and decides which messages are accepted and sent.
+
+Rules that hold here:
+
+* Raft gets only messages that come from members and are addressed to this one. A removed member is refused
+  with 403, which makes it exit. An unknown sender never gets 403, since it may be a member that we have not
+  learned of yet.
+* While there is a leader, an unknown sender is verified first. A known member is asked for the member list,
+  and the sender's messages are accepted once it appears there. etcd accepts messages from anybody, and some
+  of them stop it permanently.
+* Without a leader, nobody may be left to vouch for the sender, and an election may need it. Its messages are
+  then accepted, and answered at the URLs it claims, until another member leads. This is safe, because votes
+  and entries are judged by terms and logs, not by membership (Raft thesis, section 4.1).
+* While this member may have lost acknowledged entries (`amnesia`), it neither grants nor requests votes.
+* A message that cannot be processed is dropped, with no other effect. So is a proposal that no correct member
+  would make: some of those crash etcd when applied, on every member and at every restart.
+* A member whose new peer URLs are unusable keeps its old ones, or stays unconnected until it has usable ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from typing import Protocol
+
+from google.protobuf.message import DecodeError
+
+from pyetcd import logs
+from pyetcd.cluster import changes
+from pyetcd.cluster.datadir import Forgotten
+from pyetcd.cluster.members import BadMember, Member
+from pyetcd.cluster.membership import Applied, Membership
+from pyetcd.member.replication.amnesia import Amnesia
+from pyetcd.member.replication.snapshot_in import Incoming
+from pyetcd.member.replication.snapshot_out import SnapshotSender
+from pyetcd.member.replication.thinning import Thinning
+from pyetcd.net.urls import Url, UrlError, parse_urls
+from pyetcd.peer.calls import CallFailed, Calls
+from pyetcd.peer.seams import PeerRefusal, SnapshotSink
+from pyetcd.proto.raft_pb2 import ConfChange
+from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType
+from pyetcd.raft.validate import BeyondLog
+
+INTRODUCTION_SECONDS = 1.0  # minimum time between lookups of unknown senders
+ASK_AGAIN_SECONDS = 0.1  # retry interval for asking whether we have served before
+UNANSWERED_SECONDS = 5.0  # between warnings that nobody has answered
+UNANSWERED_REMEDY = (
+    "Start the other members, and let this one connect to their peer URLs: check firewalls, certificates and "
+    "HTTPS_PROXY. It is not enough that they can connect to it."
+)
+FORBIDDEN = 403
+NOT_YET = 503
+
+_log = logs.get("member")
+
+
+class Transport(Protocol):
+    """The part of `peer.transport.Transport` that is needed here."""
+
+    def add_peer(self, id: int, urls: Sequence[Url]) -> None: ...
+    def update_peer(self, id: int, urls: Sequence[Url]) -> None: ...
+    def remove_peer(self, id: int) -> None: ...
+    def add_remote(self, id: int, urls: Sequence[Url]) -> None: ...
+    def has_peer(self, id: int) -> bool: ...
+    def has_remote(self, id: int) -> bool: ...
+    def active_since(self, id: int) -> float | None: ...
+    def send(self, messages: Sequence[Message]) -> None: ...
+
+
+class Node(Protocol):
+    """The part of `raft.Node` that is needed here."""
+
+    @property
+    def lead(self) -> int: ...
+    @property
+    def term(self) -> int: ...
+    def step(self, message: Message) -> None: ...
+    def report_unreachable(self, id: int) -> None: ...
+    def report_snapshot(self, id: int, ok: bool) -> None: ...
+
+
+class Peers:
+    """Implements `peer.seams.RaftReceiver`. Use it only on the loop."""
+
+    def __init__(
+        self,
+        cluster: Membership,
+        node: Node,
+        calls: Calls,
+        incoming: Incoming,
+        clock: Callable[[], float],
+        spawn: Callable[[Coroutine[None, None, None]], None],
+        forward: Callable[[Message], None],
+        on_removed: Callable[[], None],
+        on_failure: Callable[[BaseException], None],
+        amnesia: Amnesia,
+    ) -> None:
+        self._cluster = cluster
+        self._node = node
+        self._calls = calls
+        self._incoming = incoming
+        self._clock = clock
+        self._spawn = spawn
+        self._forward = forward
+        self._on_removed = on_removed
+        self._on_failure = on_failure
+        self._amnesia = amnesia
+        self._thinning = Thinning()
+        self._vouched: dict[int, Member] = {}  # members that the applied log does not list yet
+        self._connected: set[int] = set()
+        self._asked_at = -INTRODUCTION_SECONDS
+
+    def connect(self, transport: Transport, outgoing: SnapshotSender) -> None:
+        """Attach the transport and the snapshot sender, which need this object to exist first."""
+        self._transport = transport
+        self._outgoing = outgoing
+
+    # Membership
+
+    def begin(self, first: Iterable[Member], remotes: Iterable[Member]) -> None:
+        """Connect to the members, including those not in the log yet: the initial members of a new cluster
+        (`first`), and those that a joining member has learned of (`remotes`)."""
+        for member in remotes:
+            self._vouch(member)
+        members = (*first, *self._cluster.list())
+        for member in members:
+            self._connect(member)
+        if self._amnesia.is_unknown:
+            self._spawn(self._ask_about_ourselves(members))
+
+    def replaced(self) -> None:
+        """Update the connections after a snapshot has replaced the membership."""
+        for id in self._connected - set(self._cluster.members):
+            self._connected.discard(id)
+            self._transport.remove_peer(id)
+        for member in self._cluster.list():
+            self._connect(member)
+
+    def _connect(self, member: Member) -> None:
+        """Add a member to the transport, or update its URLs there."""
+        if member.id == self._cluster.local_id or not (urls := _urls(member)):
+            return
+        if member.id in self._connected:
+            self._transport.update_peer(member.id, urls)
+        else:
+            self._connected.add(member.id)
+            self._transport.add_peer(member.id, urls)
+
+    def changed(self, applied: Applied) -> None:
+        """Update the connections after a configuration change has been applied."""
+        if applied.id == self._cluster.local_id:
+            if applied.kind == "remove":
+                self._on_removed()
+            return
+        if applied.kind == "remove":
+            self._connected.discard(applied.id)
+            self._transport.remove_peer(applied.id)
+            self._vouched.pop(applied.id, None)
+        elif applied.member is not None and applied.kind in ("add", "update"):
+            self._connect(applied.member)
+
+    def _vouch(self, member: Member) -> None:
+        if member.id != self._cluster.local_id and (urls := _urls(member)):
+            self._vouched[member.id] = member
+            self._transport.add_remote(member.id, urls)
+
+    # Outgoing messages
+
+    def send(self, messages: Sequence[Message]) -> None:
+        """Send raft's messages, except the redundant ones."""
+        if self._amnesia.is_in_doubt:
+            messages = [message for message in messages if not self._amnesia.holds_back(message)]
+        removed = self._cluster.removed
+        out: list[Message] = []
+        for message in self._thinning.needed(messages):
+            if message.to in removed:
+                continue
+            if message.type is MessageType.MsgSnap:
+                self._outgoing.send(message)
+            else:
+                out.append(message)
+        if out:
+            self._transport.send(out)
+
+    # `peer.seams.RaftReceiver`
+
+    def process(self, message: Message) -> None:
+        """Pass a message to raft. PeerRefusal, InvalidMessage and ProposalDropped mean it had no effect."""
+        self._check(message)
+        if self._amnesia.is_in_doubt and self._amnesia.holds_back(message):
+            return
+        take: Callable[[Message], None] = self._node.step
+        if message.type is MessageType.MsgProp:
+            take = self._forward
+            for entry in message.entries:
+                _check_proposed(entry)
+        try:
+            take(message)
+        except InvariantBroken as error:
+            self._on_failure(error)
+        except BeyondLog as beyond:  # mypyc wants a name for each type
+            if not self._may_lead(message):
+                raise
+            self._end_if(self._amnesia.accused(message, beyond.last_index, self._clock()))
+        else:
+            if self._amnesia.is_in_doubt and self._node.lead == message.from_:
+                self._end_if(self._amnesia.heard(message))
+
+    def is_removed(self, id: int) -> bool:
+        return id in self._cluster.removed
+
+    def hears(self, id: int) -> bool:
+        if id in self._cluster.removed:
+            return False
+        if id in self._connected or id in self._vouched:
+            return True
+        return self._may_be_needed(id) and self._transport.has_remote(id)
+
+    def leads(self, id: int) -> bool:
+        return self._node.lead == id
+
+    def stranger(self, id: int, urls: Sequence[str]) -> None:
+        """Ask the known members about an unknown sender, or accept it if there is no other leader."""
+        if id in self._cluster.removed or id in self._cluster.members or id in self._vouched:
+            return
+        if self._may_be_needed(id) and (found := _urls(Member(id, tuple(urls)))):
+            self._transport.add_remote(id, found)
+            return
+        if self._clock() - self._asked_at < INTRODUCTION_SECONDS:
+            return
+        self._asked_at = self._clock()
+        self._spawn(self._ask_about(id))
+
+    def report_unreachable(self, id: int) -> None:
+        self._node.report_unreachable(id)
+
+    def report_snapshot(self, id: int, ok: bool) -> None:
+        self._node.report_snapshot(id, ok)
+
+    def receive_snapshot(self, message: Message) -> SnapshotSink:
+        self._check(message)
+        if self._amnesia.is_unknown:
+            raise PeerRefusal(NOT_YET, "cannot take a snapshot yet")
+        return self._incoming.receive(message)
+
+    def member_removed(self) -> None:
+        self._on_removed()
+
+    def _check(self, message: Message) -> None:
+        cluster, sender = self._cluster, message.from_
+        if sender in cluster.removed:
+            self._warn_rejected("from removed member", "removed-member-id", sender)
+            raise PeerRefusal(FORBIDDEN, "cannot process message from removed member")
+        if message.to != cluster.local_id:
+            self._warn_rejected("to mismatch member", "mismatch-member-id", message.to)
+            raise PeerRefusal(FORBIDDEN, "cannot process message to mismatch member")
+        if sender not in self._connected and not self.hears(sender):
+            self._warn_rejected("from unknown member", "unknown-member-id", sender)
+            raise PeerRefusal(NOT_YET, "cannot process message from unknown member")
+
+    def _may_lead(self, message: Message) -> bool:
+        """Whether its sender can be the leader, as far as is known here."""
+        sender = self._cluster.members.get(message.from_)
+        if sender is not None and sender.is_learner:
+            return False
+        return message.term > self._node.term or self._node.lead in (NONE, message.from_)
+
+    def _end_if(self, loss: Forgotten | None) -> None:
+        if loss is not None:
+            self._on_failure(loss)
+
+    def _may_be_needed(self, id: int) -> bool:
+        """Whether an unknown sender must be accepted: it leads, or no leader is known and reachable."""
+        lead = self._node.lead
+        if lead in (NONE, id):
+            return True
+        return lead != self._cluster.local_id and self._transport.active_since(lead) is None
+
+    def _warn_rejected(self, what: str, field: str, id: int) -> None:
+        fields = {"local-member-id": f"{self._cluster.local_id:x}", field: f"{id:x}"}
+        _log.warn(f"rejected Raft message {what}", fields)
+
+    async def _ask_about(self, id: int) -> None:
+        for url in self._known_urls():
+            try:
+                told = await self._calls.members(url, INTRODUCTION_SECONDS)
+            except CallFailed:
+                continue
+            if told.id != self._cluster.cluster_id:
+                continue
+            for member in told.members:
+                if member.id == id and id not in self._cluster.removed and id not in self._cluster.members:
+                    self._vouch(member)
+            return
+
+    async def _ask_about_ourselves(self, first: Sequence[Member]) -> None:
+        """Ask the others, all at once and until one answers, whether this member has served before."""
+        local = self._cluster.local_id
+        _log.info("waiting for another member to say whether this one has served before")
+        warned_at = self._clock()
+        while True:
+            members = {member.id: member for member in (*first, *self._cluster.list()) if member.id != local}
+            urls = [url for member in members.values() for url in _urls(member)]
+            known = await self._calls.is_known(urls, local, INTRODUCTION_SECONDS, self._cluster.cluster_id)
+            if known is not None:
+                self._end_if(self._amnesia.told(known))
+                return
+            if self._clock() - warned_at >= UNANSWERED_SECONDS:
+                warned_at = self._clock()
+                _log.warn(
+                    "no other member has said whether this one has served before; until one does, all raft "
+                    "messages are dropped, also the vote requests that are logged as sent",
+                    {"asked-peer-urls": [url.text for url in urls], "remedy": UNANSWERED_REMEDY},
+                )
+            await asyncio.sleep(ASK_AGAIN_SECONDS)
+
+    def _known_urls(self) -> list[Url]:
+        known = (*self._cluster.list(), *self._vouched.values())
+        return [url for member in known if member.id != self._cluster.local_id for url in _urls(member)]
+
+
+def _check_proposed(entry: Entry) -> None:
+    """Raise InvalidMessage for an entry that no correct member would propose or forward."""
+    if entry.type == EntryType.EntryNormal:
+        if not entry.data:
+            raise InvalidMessage("MsgProp with an empty entry")
+        return
+    if entry.type != EntryType.EntryConfChange:
+        raise InvalidMessage(f"MsgProp with an entry of type {entry.type}")
+    try:
+        changes.check_well_formed(ConfChange.FromString(entry.data))
+    except (DecodeError, BadMember, UrlError) as error:
+        raise InvalidMessage(f"MsgProp with an invalid configuration change: {error}") from None
+
+
+def _urls(member: Member) -> Sequence[Url]:
+    """Parse a member's peer URLs. They come from the log, so invalid ones are only logged and skipped."""
+    found: list[Url] = []
+    for text in member.peer_urls or ():
+        try:
+            found += parse_urls([text])
+        except UrlError as error:
+            _log.warn(
+                "ignored an invalid peer URL; correct it with etcdctl member update",
+                {"remote-peer-id": member.hex_id, "error": str(error)},
+            )
+    return found

@@ -1,0 +1,226 @@
+"""Receives a leader's snapshot next to the database, makes it durable, and then installs it.
+
+    <snap>/<index>.snap.db       the database, verified (`storage.received`) before raft gets the message
+    <snap>/<term>-<index>.snap   the message's membership, as etcd writes it
+    the log's marker             from here on, a start uses the received database (`cluster.datadir`)
+    <snap>/db                    the database is renamed to this and opened, and all state is reloaded
+
+Each step is durable before the next begins, so a crash at any moment leaves either the old state with its
+log, or the new state. Reads are served from the old state until the switch, which takes one turn of the loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Executor
+
+from pyetcd import logs
+from pyetcd._native import FAILURES
+from pyetcd.cluster.datadir import DataDir, place_received
+from pyetcd.cluster.membership import Membership
+from pyetcd.cluster.versions import check_not_newer
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.lease.lessor import Lessor
+from pyetcd.member.applying.state import LoadedDatabase
+from pyetcd.member.bootstrap.old_members import settle_received
+from pyetcd.member.bootstrap.opening import check_contents
+from pyetcd.member.jobs import Jobs
+from pyetcd.mvcc.restore import restore
+from pyetcd.peer.seams import PeerRefusal, SnapshotSink
+from pyetcd.raft import Message, Snapshot
+from pyetcd.raft.codec import encode_conf_state
+from pyetcd.storage import snap
+from pyetcd.storage.backend import Backend
+from pyetcd.storage.files import Files
+from pyetcd.storage.paging import Paging
+from pyetcd.storage.received import NotTheSnapshot, ReceivedDatabase
+from pyetcd.storage.threads import in_thread, rest
+
+BAD_REQUEST = 400
+FAILED = 500
+
+_log = logs.get("member")
+
+
+class Incoming:
+    """Stores received databases."""
+
+    def __init__(self, files: Files, place: DataDir, executor: Executor) -> None:
+        self._files = files
+        self._place = place
+        self._executor = executor
+        self._attempts = 0
+        self.save_seconds: list[float] = []  # times to save and to sync; the metrics drain both
+        self.sync_seconds: list[float] = []
+
+    def receive(self, message: Message) -> SnapshotSink:
+        """Return a sink for the database that follows this MsgSnap. Raises PeerRefusal."""
+        if message.snapshot is None or not message.snapshot.index:
+            raise PeerRefusal(BAD_REQUEST, "snapshot message without a snapshot")
+        self._attempts += 1
+        index, attempt = message.snapshot.index, self._attempts
+        try:
+            received = ReceivedDatabase(self._files, self._place.snap, index, attempt)
+        except OSError as error:
+            raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
+        return _Sink(received, self._executor, self.save_seconds, self.sync_seconds)
+
+
+class _Sink:
+    """Implements `peer.seams.SnapshotSink`. File operations never overlap: a cancelled one continues in its
+    thread, and a descriptor closed under it could be reused for another file.
+    """
+
+    def __init__(
+        self,
+        received: ReceivedDatabase,
+        executor: Executor,
+        save_seconds: list[float],
+        sync_seconds: list[float],
+    ) -> None:
+        self._received = received
+        self._executor = executor
+        self._save_seconds = save_seconds
+        self._sync_seconds = sync_seconds
+        self._loop = asyncio.get_running_loop()
+        self._began = self._loop.time()
+        self._work: asyncio.Future[None] | None = None  # the latest file operation
+
+    async def write(self, chunk: bytes) -> None:
+        await self._run(lambda: self._received.write(chunk))
+
+    async def finish(self) -> None:
+        syncing = self._loop.time()
+        await self._run(self._received.sync)
+        self._sync_seconds.append(self._loop.time() - syncing)
+        await self._run(self._received.keep)
+        self._save_seconds.append(self._loop.time() - self._began)
+
+    def abort(self) -> None:
+        if self._work is None or self._work.done():
+            self._drop()
+        else:
+            self._work.add_done_callback(self._drop)
+
+    def _drop(self, work: asyncio.Future[None] | None = None) -> None:
+        if work is not None and not work.cancelled():
+            work.exception()  # retrieve it, since nobody awaits the work any more
+        self._loop.run_in_executor(self._executor, self._received.drop)
+
+    async def _run(self, work: Callable[[], None]) -> None:
+        self._work = self._loop.run_in_executor(self._executor, work)
+        try:
+            await asyncio.shield(self._work)
+        except (OSError, NotTheSnapshot) as error:
+            raise PeerRefusal(FAILED, f"failed to save KV snapshot ({error})") from None
+
+
+class Installer:
+    """Implements `consensus.Snapshots`. Use it only on the loop.
+
+    `adopt(database, snapshot)` switches the member to the new database in one turn, and resumes applying. The
+    key index and the leases are read beforehand, in slices.
+    """
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        files: Files,
+        place: DataDir,
+        snapshots: snap.Snapshots,
+        backend: Backend,
+        lessor: Lessor,
+        jobs: Jobs,
+        executor: Executor,
+        spawn: Callable[[Coroutine[None, None, None]], None],
+        adopt: Callable[[LoadedDatabase, Snapshot], None],
+        on_failure: Callable[[BaseException], None],
+    ) -> None:
+        self._config = config
+        self._files = files
+        self._place = place
+        self._snapshots = snapshots
+        self._backend = backend
+        self._lessor = lessor
+        self._jobs = jobs
+        self._executor = executor
+        self._spawn = spawn
+        self._adopt = adopt
+        self._on_failure = on_failure
+        self.paging: Paging | None = None  # if set, page reads do not block the loop
+        self.in_progress = 0
+
+    def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
+        self._spawn(self._save(snapshot, saved))
+
+    async def _save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
+        conf_state = encode_conf_state(snapshot.metadata.conf_state)
+        file = snap.Snapshot(snapshot.index, snapshot.term, conf_state, snapshot.data)
+        loop = asyncio.get_running_loop()
+        try:
+            await loop.run_in_executor(self._executor, lambda: self._snapshots.save(file))
+        except FAILURES as error:  # fatal, because the log would stay blocked
+            self._on_failure(error)
+            return
+        saved()
+
+    def install(self, snapshot: Snapshot) -> None:
+        self.in_progress += 1
+        self._spawn(self._install(snapshot))
+
+    async def _install(self, snapshot: Snapshot) -> None:
+        fields = {
+            "incoming-leader-snapshot-index": snapshot.index,
+            "incoming-leader-snapshot-term": snapshot.term,
+        }
+        _log.info("applying snapshot", fields)
+        try:
+            async with self._backend.exchanging:
+                await self._backend.quiesce()
+                fresh = await self._opened(snapshot)
+                try:
+                    _log.info("applySnapshot: opened snapshot backend")
+                    _log.info("restoring mvcc store")
+                    paging = None if self.paging is None else self.paging.of(fresh.database)
+                    restored = await self._jobs.run(restore(fresh, paging))
+                    reading = self._lessor.read(fresh, restored.leases, restored.index.keys)
+                    leases = await self._jobs.run(reading)
+                except BaseException:
+                    fresh.discard()
+                    raise
+                replaced = [self._backend.database]
+                self._adopt(LoadedDatabase(fresh, restored, leases), snapshot)
+                # The last reference frees the file and its map: a third of a second for a gigabyte.
+                await in_thread(self._executor, replaced.clear)
+        except FAILURES as error:  # it may be half installed; the next start recovers from the log
+            self._backend.pause_commits()  # nothing more may reach either database
+            self._on_failure(error)
+            return
+        finally:
+            self.in_progress -= 1
+        _log.info("applied snapshot", fields)
+
+    async def _opened(self, snapshot: Snapshot) -> Backend:
+        opening = asyncio.get_running_loop().run_in_executor(self._executor, self._open, snapshot)
+        try:
+            return await asyncio.shield(opening)
+        except asyncio.CancelledError:  # the member is stopping, so close the database once it is open
+            (await opening).discard()
+            raise
+
+    def _open(self, snapshot: Snapshot) -> Backend:
+        """Install and open the database, in the executor. Check it so that `adopt` cannot fail halfway."""
+        place_received(self._files, self._place, self._place.received_database(snapshot.index))
+        sync = not self._config.unsafe_no_fsync
+        fresh = Backend.open(self._files, self._place.database, None, sync=sync, rest=rest)
+        try:
+            check_contents(fresh)
+            members = Membership(fresh, 0, 0)
+            members.read()
+            check_not_newer(members.version)
+            settle_received(fresh, snapshot.data)
+        except BaseException:
+            fresh.discard()
+            raise
+        return fresh

@@ -1,0 +1,148 @@
+"""Sends snapshots to members that have fallen behind the retained log.
+
+Raft only reports that a member needs a snapshot. The state sent is newer than the one raft names: it is a
+freshly committed, pinned transaction of the database. The message's index, term and membership are read from
+that same transaction, so the message and the database cannot disagree.
+
+The in-memory log is not compacted during a transfer or for half a minute after it. The member needs the
+entries after the snapshot to catch up, and without them it would need another snapshot.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Executor
+from typing import Protocol
+
+from pyetcd import logs
+from pyetcd.cluster.membership import Membership
+from pyetcd.cluster.v2store import membership_json
+from pyetcd.logs.gotext import decimal_size
+from pyetcd.member.bootstrap.roster import conf_state_of
+from pyetcd.peer.seams import SnapshotSource
+from pyetcd.raft import Message, Snapshot, SnapshotMetadata
+from pyetcd.storage import schema
+from pyetcd.storage.backend import Backend, Pinned
+
+HOLD_SECONDS = 30.0
+
+_log = logs.get("member")
+
+
+class Transport(Protocol):
+    """The part of `peer.transport.Transport` that is needed here."""
+
+    def send_snapshot(self, message: Message, database: SnapshotSource) -> None: ...
+
+
+class PinnedDatabase:
+    """Reads the database file of one pinned transaction, for sending over the network."""
+
+    def __init__(
+        self,
+        pinned: Pinned,
+        executor: Executor,
+        on_closed: Callable[[], None],
+    ) -> None:
+        self.size = pinned.size
+        self.storage_version = (pinned.get(schema.META, schema.STORAGE_VERSION) or b"").decode()
+        self._pinned = pinned
+        self._executor = executor
+        self._on_closed = on_closed
+        self._closed = False
+
+    async def read(self, offset: int, count: int) -> bytes:
+        """`count` bytes of the file; fewer at its end."""
+        loop = asyncio.get_running_loop()
+        return await loop.run_in_executor(self._executor, self._pinned.read, offset, count)
+
+    def close(self) -> None:
+        if not self._closed:
+            self._closed = True
+            self._pinned.close()
+            self._on_closed()
+
+
+class SnapshotSender:
+    """Sends the snapshots of one member. Use it only on the loop."""
+
+    def __init__(
+        self,
+        local_id: int,
+        backend: Backend,
+        transport: Transport,
+        executor: Executor,
+        spawn: Callable[[Coroutine[None, None, None]], None],
+        report: Callable[[int, bool], None],
+        seconds: list[float],
+    ) -> None:
+        """`report(id, ok)` tells raft about a snapshot that failed before it reached the transport. The time
+        for which each database was pinned is appended to `seconds`."""
+        self._seconds = seconds
+        self._local_id = local_id
+        self._backend = backend
+        self._transport = transport
+        self._executor = executor
+        self._spawn = spawn
+        self._report = report
+        self.in_flight = 0
+
+    def send(self, message: Message) -> None:
+        """Send raft's MsgSnap, replacing its snapshot with a current one."""
+        self.in_flight += 1
+        self._spawn(self._send(message))
+
+    async def _send(self, message: Message) -> None:
+        pinned: Pinned | None = None
+        try:
+            await self._backend.commit()
+            pinned = self._backend.pin()
+            message.snapshot = self._snapshot_of(pinned)
+        except BaseException:
+            if pinned is not None:
+                pinned.close()
+            self.in_flight -= 1
+            self._report(message.to, False)
+            raise
+        fields = {
+            "from": f"{self._local_id:x}",
+            "to": f"{message.to:x}",
+            "bytes": pinned.size,
+            "size": decimal_size(pinned.size),
+        }
+        _log.info("sending merged snapshot", fields)
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+
+        def closed() -> None:
+            took = loop.time() - began
+            self._seconds.append(took)
+            _log.info("sent merged snapshot", {**fields, "took": logs.duration(took)})
+            loop.call_later(HOLD_SECONDS, self._arrived)
+
+        self._transport.send_snapshot(message, PinnedDatabase(pinned, self._executor, closed))
+
+    def _snapshot_of(self, pinned: Pinned) -> Snapshot:
+        index, term = schema.position(pinned)
+        cluster = Membership(_ReadOnly(pinned), self._local_id, 0)
+        cluster.read()
+        data = membership_json(cluster.list(), cluster.removed, cluster.version)
+        return Snapshot(SnapshotMetadata(index, term, conf_state_of(cluster.list())), data)
+
+    def _arrived(self) -> None:
+        self.in_flight -= 1
+
+
+class _ReadOnly:
+    """Adapts a pinned transaction to the backend interface that `Membership` expects."""
+
+    def __init__(self, pinned: Pinned) -> None:
+        self.get = pinned.get
+        self.scan = pinned.scan
+
+    def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
+        raise AssertionError("a pinned transaction is not written")
+
+    def delete(self, bucket: bytes, key: bytes) -> None:
+        raise AssertionError("a pinned transaction is not written")

@@ -1,0 +1,1 @@
+"""A member's metrics and log lines. Nothing here decides anything."""
