@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.api import permissions
+from pyetcd.api.interceptors import permissions
 from pyetcd.former_names import MODULES
 
 sys.path.append(str(Path(__file__).parent / "member"))

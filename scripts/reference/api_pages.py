@@ -21,7 +21,7 @@ from google.protobuf.descriptor_pb2 import (
 from grpc_tools import protoc
 
 from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.permissions import RPCS, Need
+from pyetcd.api.interceptors.permissions import RPCS, Need
 from pyetcd.proto import errors as etcd_errors
 from reference.markdown import code, prose, table
 

@@ -8,7 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from pyetcd.api.audit_writer import AuditWriter
+from pyetcd.api.telemetry.audit_writer import AuditWriter
 from pyetcd.logs.files import File
 
 

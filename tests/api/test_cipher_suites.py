@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.api.certificates import BadCertificate, Certificates
+from pyetcd.api.tls.certificates import BadCertificate, Certificates
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.storage.files import OsFiles
 

@@ -33,8 +33,8 @@ from pyetcd.api.dispatch import Dispatcher, Outbox
 from pyetcd.api.gateway import streams, unary
 from pyetcd.api.gateway.exchanges import Parts
 from pyetcd.api.gateway.gateway import Gateway
-from pyetcd.api.local_counts import LocalCounts
-from pyetcd.api.metrics_port import handle_events
+from pyetcd.api.local.counts import LocalCounts
+from pyetcd.api.plain_http.metrics_port import handle_events
 from pyetcd.member.jobs import Jobs
 from pyetcd.metrics import Registry
 

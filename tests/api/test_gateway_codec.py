@@ -21,7 +21,7 @@ from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
 from pyetcd.api.gateway.paths import PATHS, rpcs
 from pyetcd.api.gateway.status import http_status, status_json
-from pyetcd.api.grpc_metrics import kinds
+from pyetcd.api.telemetry.grpc_metrics import kinds
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, RangeResponse, TxnRequest, WatchResponse

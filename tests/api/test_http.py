@@ -11,10 +11,10 @@ import pytest
 
 from pyetcd import logs
 from pyetcd._native import Meta
-from pyetcd.api import http
-from pyetcd.api.http import AllowedHosts, HttpRoutes
-from pyetcd.api.http_health import HealthChecks
-from pyetcd.api.http_metrics import Scrapes
+from pyetcd.api.plain_http import paths as http
+from pyetcd.api.plain_http.health import HealthChecks
+from pyetcd.api.plain_http.metrics import Scrapes
+from pyetcd.api.plain_http.paths import AllowedHosts, HttpRoutes
 from pyetcd.metrics import Counter, Registry
 from pyetcd.proto.errors import EtcdError
 

@@ -1,6 +1,6 @@
 """The wire's gRPC call counts are converted to those that etcd's interceptors would report."""
 
-from pyetcd.api.grpc_metrics import (
+from pyetcd.api.telemetry.grpc_metrics import (
     BIDI_STREAM,
     HANDLING_BOUNDS,
     SERVER_STREAM,

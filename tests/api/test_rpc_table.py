@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyetcd.api.grpc_metrics import kinds
 from pyetcd.api.rpcs import STREAMS, TABLE, UNARY, Kind, check_handlers
+from pyetcd.api.telemetry.grpc_metrics import kinds
 
 
 def test_the_table_has_every_method_of_the_proto_files_with_its_kind() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.api.tracing import StreamCalls
+from pyetcd.api.telemetry.tracing import StreamCalls
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 

@@ -20,7 +20,7 @@ from servers import Etcd, RealEtcd, Server, free_port
 from tls_servers import TlsServer, context
 from wire_harness import GOAWAY, HEADERS, PING, Raw, frame
 
-from pyetcd.api.metrics_port import CONNECTIONS_MAX
+from pyetcd.api.plain_http.metrics_port import CONNECTIONS_MAX
 
 
 def chunks(server: Server, path: str, body: bytes) -> Iterator[bytes]:

@@ -17,7 +17,7 @@ from twins import Outcome, outcome_of
 from two_users import TWO_USERS
 
 from pyetcd.api.gateway.paths import PATHS
-from pyetcd.api.permissions import RPCS, Need
+from pyetcd.api.interceptors.permissions import RPCS, Need
 from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.proto import election_pb2, lock_pb2, rpc_pb2
 from pyetcd.proto.rpc_pb2 import (

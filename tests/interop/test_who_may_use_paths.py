@@ -18,7 +18,7 @@ from tls_servers import TlsServer, context, knock
 from two_users import TWO_USERS
 
 from pyetcd import embed, logs
-from pyetcd.api import permissions
+from pyetcd.api.interceptors import permissions
 from pyetcd.api.routes import ARCHIVE_REPORT, PATHS, Need, Port
 from pyetcd.logs.sinks import Writer
 from pyetcd.proto.rpc_pb2 import AuthEnableRequest

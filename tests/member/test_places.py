@@ -12,8 +12,8 @@ from google.protobuf.message import Message
 from virtual_time import run
 from whole_members import Served, Three, delete, put, three_members, until
 
-from pyetcd.api.local_client import LocalClient
-from pyetcd.api.lock_queue import created_at, only_if
+from pyetcd.api.local.client import LocalClient
+from pyetcd.api.locks.lock_queue import created_at, only_if
 from pyetcd.member.client_requests.abandoned_places import release_here
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.place_release import Release, decode_release, encode_release

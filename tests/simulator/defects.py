@@ -231,7 +231,7 @@ ONCE_THERE = (  # faults that pyetcd has had
             "if _may_mention(node, place.key, place.seen):",
             "if False:",
         ),
-        ("api/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
+        ("api/locks/lock_places.py", "if wish.client.inquiries[wish.key] == place.inquiries:", "if True:"),
     ),
     _defect(
         "a place is released where a retry may be about to find it",

@@ -24,7 +24,8 @@ from typing import Any
 import bcrypt
 
 from pyetcd import logs
-from pyetcd.api import dispatch, metrics_port, server
+from pyetcd.api import dispatch, server
+from pyetcd.api.plain_http import metrics_port
 from pyetcd.logs import lines
 from pyetcd.member.bootstrap.opening import Opened, open_member
 from pyetcd.member.member import Member

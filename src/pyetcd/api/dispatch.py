@@ -44,8 +44,8 @@ from pyetcd._native import (
     Server,
 )
 from pyetcd.api.failures import Failures
-from pyetcd.api.held_stream import HeldStream
-from pyetcd.api.local_calls import LocalCalls, Wire
+from pyetcd.api.interceptors.held_stream import HeldStream
+from pyetcd.api.local.calls import LocalCalls, Wire
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.proto import errors
 from pyetcd.proto.errors import (

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from pyetcd import logs
 from pyetcd._native import Tls
-from pyetcd.api.certificates import BadCertificate, Certificates, describe
+from pyetcd.api.tls.certificates import BadCertificate, Certificates, describe
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.net.listen import Entrance, Sockets
 from pyetcd.net.urls import Url

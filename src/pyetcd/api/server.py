@@ -11,39 +11,39 @@ from typing import TYPE_CHECKING
 
 from pyetcd import logs
 from pyetcd._native import Limits, Meta, Server, Wake, usable_cores
-from pyetcd.api.auth import Auth
-from pyetcd.api.call_observers import CallObservers
-from pyetcd.api.certificates import describe
-from pyetcd.api.cluster import Cluster
 from pyetcd.api.dispatch import (
     Dispatcher,
     Outbox,
 )
-from pyetcd.api.election import Election
 from pyetcd.api.entrances import Entrances, log_serving
 from pyetcd.api.gateway.exchanges import Parts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.gateway.paths import PREFIXES, STREAMED
-from pyetcd.api.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
-from pyetcd.api.health import Health
-from pyetcd.api.http import AllowedHosts, HttpRoutes
-from pyetcd.api.http_health import HealthChecks
-from pyetcd.api.http_metrics import Scrapes
-from pyetcd.api.http_vars import variables
-from pyetcd.api.kv import KV
-from pyetcd.api.leader_interceptor import LeaderInterceptor
-from pyetcd.api.leadership import Leadership
-from pyetcd.api.lease import Leases
-from pyetcd.api.local_client import LocalClient
-from pyetcd.api.local_counts import LocalCounts
-from pyetcd.api.lock import Lock
-from pyetcd.api.lock_places import Places
-from pyetcd.api.maintenance import Maintenance
-from pyetcd.api.permissions import PermissionInterceptor
-from pyetcd.api.refusals import Refusals
+from pyetcd.api.interceptors.leader_interceptor import LeaderInterceptor
+from pyetcd.api.interceptors.leadership import Leadership
+from pyetcd.api.interceptors.permissions import PermissionInterceptor
+from pyetcd.api.local.client import LocalClient
+from pyetcd.api.local.counts import LocalCounts
+from pyetcd.api.locks.election import Election
+from pyetcd.api.locks.lock import Lock
+from pyetcd.api.locks.lock_places import Places
+from pyetcd.api.plain_http.health import HealthChecks
+from pyetcd.api.plain_http.metrics import Scrapes
+from pyetcd.api.plain_http.paths import AllowedHosts, HttpRoutes
+from pyetcd.api.plain_http.variables import variables
 from pyetcd.api.rpcs import METHODS, STREAMS, UNARY, check_handlers
-from pyetcd.api.watch import Watch
-from pyetcd.api.wire_metrics import bind_wire
+from pyetcd.api.services.auth import Auth
+from pyetcd.api.services.cluster import Cluster
+from pyetcd.api.services.health import Health
+from pyetcd.api.services.kv import KV
+from pyetcd.api.services.lease import Leases
+from pyetcd.api.services.maintenance import Maintenance
+from pyetcd.api.services.watch import Watch
+from pyetcd.api.telemetry.call_observers import CallObservers
+from pyetcd.api.telemetry.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
+from pyetcd.api.telemetry.refusals import Refusals
+from pyetcd.api.telemetry.wire_metrics import bind_wire
+from pyetcd.api.tls.certificates import describe
 from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
@@ -54,10 +54,10 @@ from pyetcd.mvcc.watch_hub import WatchHub
 from pyetcd.net.listen import Entrance
 
 if TYPE_CHECKING:
-    from pyetcd.api.audit import Lines
-    from pyetcd.api.http2_debug import Authorities
-    from pyetcd.api.metrics_port import MetricsPort
-    from pyetcd.api.tracing import Tracing
+    from pyetcd.api.plain_http.metrics_port import MetricsPort
+    from pyetcd.api.telemetry.audit import Lines
+    from pyetcd.api.telemetry.http2_debug import Authorities
+    from pyetcd.api.telemetry.tracing import Tracing
 
 STOP_GRACE_SECONDS = 1.0
 GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call may never end
@@ -176,7 +176,7 @@ class ClientServer:
         rates = member.config.max_requests_per_user, member.config.max_requests_per_connection
         limits = None
         if any(rates):
-            from pyetcd.api.request_limits import RequestLimits
+            from pyetcd.api.interceptors.request_limits import RequestLimits
 
             limits = RequestLimits(*rates, member.identity, outbox, self._loop.time)
         for intercept in (  # innermost first
@@ -219,7 +219,7 @@ class ClientServer:
         )
         scrapes = Scrapes(registry)
         if config.listen_metrics_urls:
-            from pyetcd.api.metrics_port import MetricsPort
+            from pyetcd.api.plain_http.metrics_port import MetricsPort
 
             self._metrics_port = MetricsPort(member, checks, scrapes, loop, outbox.failures)
         access = AllowedHosts(frozenset(config.cors), frozenset(config.host_whitelist))
@@ -229,7 +229,7 @@ class ClientServer:
             gateway = Gateway(Parts(server, outbox, self._dispatcher, member.jobs, loop, limit)).handle
         profiles = None
         if config.enable_pprof or config.logging.level == "debug":
-            from pyetcd.api.http_profiles import Profiles
+            from pyetcd.api.plain_http.pprof import Profiles
 
             profiles = Profiles()
             if config.enable_pprof:

@@ -10,7 +10,7 @@ from typing import Final
 
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
-from pyetcd.api.one_request import OneRequest
+from pyetcd.api.services.one_request import OneRequest
 from pyetcd.proto.errors import UNKNOWN
 from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle
 from pyetcd.proxy.front import OpenStream, Unary

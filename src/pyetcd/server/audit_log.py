@@ -11,7 +11,7 @@ from pyetcd.config.server_config import AuditConfig
 from pyetcd.logs.gotext import os_error
 
 if TYPE_CHECKING:
-    from pyetcd.api.audit_writer import AuditWriter
+    from pyetcd.api.telemetry.audit_writer import AuditWriter
 
 
 class CannotAudit(Exception):
@@ -24,7 +24,7 @@ def open_audit(
     """Return the writer, or None if auditing is off. Raise CannotAudit."""
     if not config.path:
         return None
-    from pyetcd.api.audit_writer import AuditWriter
+    from pyetcd.api.telemetry.audit_writer import AuditWriter
     from pyetcd.config.rotation_config import rotation_of
     from pyetcd.logs.files import File
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 import errno
 from typing import Final
 
-from pyetcd.api.certificates import BadCertificate
 from pyetcd.api.entrances import Unclaimed
+from pyetcd.api.tls.certificates import BadCertificate
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.auth.tokens import BadTokenOptions
 from pyetcd.cluster.bootstrap import BadCluster

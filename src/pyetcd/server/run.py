@@ -16,13 +16,13 @@ from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd._native import Appender, Wake
-from pyetcd.api import http2_debug
-from pyetcd.api.certificates import Certificates
 from pyetcd.api.entrances import Entrances, ListenerFailed, bind_all
-from pyetcd.api.http2_debug import Authorities
-from pyetcd.api.permissions import peer_refusal
-from pyetcd.api.self_signed import CannotSign, with_certificates
+from pyetcd.api.interceptors.permissions import peer_refusal
 from pyetcd.api.server import ClientServer
+from pyetcd.api.telemetry import http2_debug
+from pyetcd.api.telemetry.http2_debug import Authorities
+from pyetcd.api.tls.certificates import Certificates
+from pyetcd.api.tls.self_signed import CannotSign, with_certificates
 from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
@@ -57,8 +57,8 @@ from pyetcd.storage.wal import exists
 
 if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
-    from pyetcd.api.audit_writer import AuditWriter
-    from pyetcd.api.tracing import Tracing
+    from pyetcd.api.telemetry.audit_writer import AuditWriter
+    from pyetcd.api.telemetry.tracing import Tracing
 
 _log = logs.get("etcd")
 
@@ -92,7 +92,7 @@ async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] |
                 lock_memory()
             tracing = None
             if config.tracing.enabled:
-                from pyetcd.api.tracing import Tracing
+                from pyetcd.api.telemetry.tracing import Tracing
 
                 tracing = Tracing(config.tracing, time.time, loop.call_soon_threadsafe)
                 undo.push_async_callback(loop.run_in_executor, executor, tracing.close)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from history import Violation
 
-from pyetcd.api.watch import OVERRUN
+from pyetcd.api.services.watch import OVERRUN
 from pyetcd.proto.rpc_pb2 import (
     WatchCancelRequest,
     WatchCreateRequest,

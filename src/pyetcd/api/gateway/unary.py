@@ -6,8 +6,8 @@ from pyetcd._native import UNARY, Meta
 from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, Parts, first_message, joined
 from pyetcd.api.gateway.paths import GatewayMethod
-from pyetcd.api.http_reply import Headers
-from pyetcd.api.local_calls import Body
+from pyetcd.api.local.calls import Body
+from pyetcd.api.plain_http.reply import Headers
 from pyetcd.proto.errors import EtcdError
 
 

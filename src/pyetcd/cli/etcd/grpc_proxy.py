@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pyetcd import logs
 from pyetcd._native import Channel, ClientTls, plain_pem
-from pyetcd.api.certificates import BadCertificate, Certificates, describe
-from pyetcd.api.http_profiles import PREFIX
-from pyetcd.api.self_signed import CannotSign, generated
+from pyetcd.api.plain_http.pprof import PREFIX
+from pyetcd.api.tls.certificates import BadCertificate, Certificates, describe
+from pyetcd.api.tls.self_signed import CannotSign, generated
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcd.signals import until_stopped
 from pyetcd.cli.exits import ERROR, Exit

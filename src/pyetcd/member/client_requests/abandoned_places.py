@@ -2,7 +2,7 @@
 
 A retry that finds the key writes nothing, so no comparison can detect it. Only the log shows it, and only the
 leader knows all entries that precede the deletion. So a follower asks the leader. If that is Go etcd, the key
-stays. `api/lock_places.py` has the other rules.
+stays. `api/locks/lock_places.py` has the other rules.
 """
 
 from __future__ import annotations

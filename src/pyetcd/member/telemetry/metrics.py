@@ -2,7 +2,7 @@
 
 Counts that the rooms keep in plain attributes are attached with `MemberMetrics.bind` when the member is
 assembled. Durations go into the histograms below. A family without a source stays at zero, as in etcd, so
-that dashboards find every name. Other families are in `request_times` (requests), `api.grpc_metrics` (gRPC
+that dashboards find every name. Other families are in `request_times` (requests), `api.telemetry.grpc_metrics` (gRPC
 calls), `process_metrics` (the process) and `peer_metrics` (peer traffic).
 """
 

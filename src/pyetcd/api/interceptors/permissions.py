@@ -1,0 +1,132 @@
+"""Enforces the permissions that `routes.py` gives the RPCs, the plain HTTP paths and the peer paths."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from pyetcd import logs
+from pyetcd._native import HttpRequest, Meta
+from pyetcd.api.dispatch import AsyncUnary, Body, OpenStream, Stream, Unary
+from pyetcd.api.gateway.handshake import header
+from pyetcd.api.plain_http.reply import NOT_FOUND, Reply
+from pyetcd.api.routes import PATHS, TABLE, Port
+from pyetcd.api.routes import Need as Need
+from pyetcd.former_names import renamed
+from pyetcd.member.client_requests.identity import Identity
+from pyetcd.peer.calls import CLUSTER_ID
+from pyetcd.proto import errors
+from pyetcd.proto.errors import EtcdError
+
+RPCS: Final[Mapping[str, Need]] = {rpc.path: rpc.need for rpc in TABLE}
+HTTP_PATHS: Final[Mapping[str, Need]] = {row.path: row.need for row in PATHS if Port.CLIENT in row.ports}
+METRICS_PATHS: Final[Mapping[str, Need]] = {row.path: row.need for row in PATHS if Port.METRICS in row.ports}
+PEER_PATHS: Final[Mapping[str, Need]] = {row.path: row.need for row in PATHS if Port.PEER in row.ports}
+LOGGED_PATH_MAX: Final = 200  # characters; anybody can send a path of a megabyte
+
+_log = logs.get("etcdhttp")
+
+
+def need_of(paths: Mapping[str, Need], path: str) -> Need | None:
+    """Return the need of a decoded path on one port, or None if it has no row."""
+    rows = (row for row in paths if row == path or (row.endswith("/") and path.startswith(row)))
+    return paths.get(max(rows, key=len, default=""))
+
+
+def require(need: Need, identity: Identity, meta: Meta) -> None:
+    """Raise EtcdError unless the caller on a client or metrics port meets a path's need."""
+    if need is not Need.NOBODY:
+        identity.require_admin(meta)
+
+
+def client_refusal(paths: Mapping[str, Need], identity: Identity, path: str, meta: Meta) -> Reply | None:
+    """Return the response that refuses a request on a client or metrics port, or None if it may be served."""
+    need = need_of(paths, path)
+    if need is None:
+        return NOT_FOUND
+    try:
+        require(need, identity, meta)
+    except EtcdError as error:
+        _log_refusal(path, meta, error)
+        if isinstance(error, errors.PERMISSION_DENIED):
+            return Reply.error(403, error.message)
+        reply = Reply.error(401, error.message)
+        return reply._replace(headers=(*reply.headers, ("WWW-Authenticate", "Bearer")))
+    return None
+
+
+def peer_refusal(
+    identity: Identity, cluster_id: int, path: str, request: HttpRequest, meta: Meta
+) -> Reply | None:
+    """Return the response that refuses a request on the peer port, or None if it may be served.
+
+    Only a token names a user here, because the certificate is a member's. The response is etcd's.
+    """
+    need = need_of(PEER_PATHS, path)
+    if need is None:
+        return NOT_FOUND
+    try:
+        if need is not Need.PEER:
+            identity.require_admin_token(header(request, "authorization") or None)
+    except EtcdError as error:
+        _log_refusal(path, meta, error)
+        headers = ((CLUSTER_ID, f"{cluster_id:x}"), ("Content-Type", "application/json"))
+        return Reply(500, headers, b'{"message":"Internal Server Error"}')
+    return None
+
+
+def _log_refusal(path: str, meta: Meta, error: EtcdError) -> None:
+    fields = {"path": path[:LOGGED_PATH_MAX], "remote-addr": meta.peer, "error": error.message}
+    _log.warn("refused an HTTP request that needs root", fields)
+
+
+class PermissionInterceptor:
+    """Wraps the handlers of RPCs that always need an authenticated user or the root role."""
+
+    def __init__(self, identity: Identity) -> None:
+        self._checks = {Need.NAMED: identity.require, Need.ROOT: identity.require_admin}
+
+    def unary(self, handlers: Mapping[str, Unary]) -> dict[str, Unary]:
+        return {name: self._unary(RPCS[name], handler) for name, handler in handlers.items()}
+
+    def coroutines(self, handlers: Mapping[str, AsyncUnary]) -> dict[str, AsyncUnary]:
+        return {name: self._coroutine(RPCS[name], handler) for name, handler in handlers.items()}
+
+    def streams(self, openers: Mapping[str, OpenStream]) -> dict[str, OpenStream]:
+        return {name: self._stream(RPCS[name], opener) for name, opener in openers.items()}
+
+    def _unary(self, need: Need, handler: Unary) -> Unary:
+        check = self._checks.get(need)
+        if check is None:
+            return handler
+
+        def checked(call: int, payload: bytes, meta: Meta) -> Body | None:
+            check(meta)
+            return handler(call, payload, meta)
+
+        return checked
+
+    def _coroutine(self, need: Need, handler: AsyncUnary) -> AsyncUnary:
+        check = self._checks.get(need)
+        if check is None:
+            return handler
+
+        async def checked(call: int, payload: bytes, meta: Meta) -> Body:
+            check(meta)
+            return await handler(call, payload, meta)
+
+        return checked
+
+    def _stream(self, need: Need, opener: OpenStream) -> OpenStream:
+        check = self._checks.get(need)
+        if check is None:
+            return opener
+
+        def checked(call: int, meta: Meta) -> Stream:
+            check(meta)
+            return opener(call, meta)
+
+        return checked
+
+
+__getattr__ = renamed(globals(), Doors="PermissionInterceptor")

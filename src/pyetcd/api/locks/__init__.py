@@ -1,0 +1,1 @@
+"""The Lock and Election services, and the queue that they share."""

@@ -1,0 +1,318 @@
+"""Serves plain HTTP on the client port: version, health, metrics and variables. `/v3/` goes to the gateway.
+
+Paths, texts, headers and codes follow etcd 3.7.5 (etcdhttp and its access control). Every response on a
+client port carries the configured CORS headers, and every path answers `OPTIONS`. A plaintext request for a
+host that is not on the whitelist is refused (CVE-2018-5702). A metrics-only listener has fewer paths and no
+access control. `routes.py` says which paths each port has, and who may use them.
+
+Health checks, scrapes and profiles run in a bounded number of tasks. Other requests are answered at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import posixpath
+import re
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import unquote
+
+from pyetcd import logs
+from pyetcd._native import FAILURES
+from pyetcd.api.failures import Failures
+from pyetcd.api.gateway.handshake import header
+from pyetcd.api.interceptors.permissions import HTTP_PATHS, METRICS_PATHS, client_refusal, require
+from pyetcd.api.plain_http import log_level as http_log_level
+from pyetcd.api.plain_http.health import HealthChecks, HealthSource
+from pyetcd.api.plain_http.metrics import Scrapes
+from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, PLAIN, Headers, Replier, Reply, escaped
+from pyetcd.api.routes import ARCHIVE_REPORT
+from pyetcd.former_names import renamed
+from pyetcd.logs import quote
+from pyetcd.runtime.version import SERVER_VERSION
+
+if TYPE_CHECKING:
+    from pyetcd._native import HttpRequest, Meta
+    from pyetcd.api.plain_http.pprof import Profiles
+    from pyetcd.api.telemetry.recent_requests import RecentRequests
+
+    GatewayHandler = Callable[[int, HttpRequest, Meta, str, Headers], None]
+    _Handler = Callable[[], Reply | Coroutine[None, None, Reply]]
+
+TASKS_MAX: Final = 1_000
+GATEWAY_PREFIX: Final = "/v3/"
+NAME_IGNORED: Final = (
+    "CommonName of client sending a request against gateway will be ignored and not used as expected"
+)
+_BETA_PREFIX: Final = "/v3beta/"
+_HOST: Final = re.compile(r"[a-zA-Z0-9!$%&()*+,\-.:;=\[\]'_~]*")  # golang.org/x/net/http/httpguts
+_ORIGIN: Final = re.compile(r"https?://[^/?]*", re.IGNORECASE)
+EMPTY: Final = Reply(200, (), b"")
+BAD_TARGET: Final = Reply(400, (), b"")
+
+_log = logs.get("etcdhttp")
+
+
+class AllowedHosts(NamedTuple):
+    """The allowed browser origins and plaintext host names. `*` or an empty set allows all."""
+
+    cors: frozenset[str] = frozenset(("*",))
+    host_whitelist: frozenset[str] = frozenset(("*",))
+
+    def origin_headers(self, origin: str) -> Headers:
+        """The CORS headers for a request of this origin, none when it is not allowed."""
+        if "*" in self.cors or not self.cors:
+            allowed = "*"
+        elif origin in self.cors:
+            allowed = origin
+        else:
+            return ()
+        return (
+            ("Access-Control-Allow-Headers", "accept, content-type, authorization"),
+            ("Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"),
+            ("Access-Control-Allow-Origin", allowed),
+        )
+
+    def host_allowed(self, host: str) -> bool:
+        return not self.host_whitelist or "*" in self.host_whitelist or host in self.host_whitelist
+
+
+class HttpRoutes:
+    """One port's routes. `handle` is an `HttpHandler` for the dispatcher.
+
+    `member` supplies versions and users, `checks` health, `scrapes` metrics, `profiles` `/debug/pprof/` and
+    `recent` `/debug/requests`. `variables` maps each key of `/debug/vars` to a callable with a
+    JSON-serializable result. `gateway` handles the paths under `/v3/`. Without `access`, the port is
+    metrics-only. `is_secure` says whether a request came over TLS. `ignores_names` says whether a
+    certificate's name identifies a user over gRPC, which it does not through the gateway.
+    """
+
+    def __init__(
+        self,
+        server: Replier,
+        member: HealthSource,
+        checks: HealthChecks,
+        scrapes: Scrapes,
+        *,
+        access: AllowedHosts | None = None,
+        gateway: GatewayHandler | None = None,
+        variables: Mapping[str, Callable[[], object]] | None = None,
+        profiles: Profiles | None = None,
+        recent: RecentRequests | None = None,
+        is_secure: Callable[[Meta], bool] = lambda meta: meta.is_secure,
+        ignores_names: Callable[[], bool] = lambda: False,
+        failures: Failures | None = None,
+    ) -> None:
+        self._server = server
+        self._member = member
+        self._checks = checks
+        self._scrapes = scrapes
+        self._access = access
+        self._paths = METRICS_PATHS if access is None else HTTP_PATHS
+        self._gateway = gateway
+        self._variables = variables or {}
+        self._profiles = profiles
+        self._recent = recent
+        self._is_secure = is_secure
+        self._ignores_names = ignores_names
+        self._failures = failures or Failures()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def handle(self, call: int, request: HttpRequest, meta: Meta) -> None:
+        """Answer a request, now or in a task."""
+        problem = _problem(request)
+        if problem is not None:
+            self._send(call, problem, ())
+            return
+        headers: Headers = ()
+        if self._access is not None:
+            host = _hostname(meta.authority or header(request, "host"))
+            if not self._is_secure(meta) and not self._access.host_allowed(host):
+                _log.warn("rejecting HTTP request to prevent DNS rebinding attacks", {"host": host})
+                self._send(call, Reply.error(421, _wrong_host(host)), ())
+                return
+            if self._ignores_names() and self._is_nameless_call(request, meta):
+                self._send(call, Reply.error(400, NAME_IGNORED), ())
+                return
+            headers = self._access.origin_headers(header(request, "origin"))
+            if request.method == "OPTIONS":
+                self._send(call, EMPTY, headers)
+                return
+        if request.target == "*":
+            self._send(call, BAD_TARGET, headers)
+            return
+        raw, _, query = _without_origin(request.target).partition("?")
+        path = unquote(raw)
+        if path.startswith(_BETA_PREFIX):
+            path = raw = GATEWAY_PREFIX + path[len(_BETA_PREFIX) :]
+        has_gateway = self._access is not None and self._gateway is not None
+        if has_gateway and path == GATEWAY_PREFIX[:-1]:
+            self._send(call, _redirect(GATEWAY_PREFIX, query, request.method), headers)
+            return
+        clean = raw if request.method == "CONNECT" else _clean(raw)
+        if clean != raw:
+            self._send(call, _redirect(clean, query, request.method), headers)
+        elif has_gateway and path.startswith(GATEWAY_PREFIX):
+            assert self._gateway is not None
+            self._gateway(call, request, meta, path, headers)
+        elif self._profiles is not None and path == self._profiles.prefix[:-1]:
+            self._send(call, _redirect(self._profiles.prefix, query, request.method), headers)
+        else:
+            self._route(call, request, meta, path, query, headers)
+
+    def _is_nameless_call(self, request: HttpRequest, meta: Meta) -> bool:
+        """Return whether this is a gateway request whose certificate name would be ignored. etcd refuses such
+        a request even if it has a token."""
+        if self._gateway is None or not meta.common_name:
+            return False
+        path = unquote(_without_origin(request.target).partition("?")[0])
+        return path.startswith((GATEWAY_PREFIX, _BETA_PREFIX))
+
+    async def close(self) -> None:
+        """Cancel the requests in progress."""
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _route(
+        self, call: int, request: HttpRequest, meta: Meta, path: str, query: str, headers: Headers
+    ) -> None:
+        handler = self._handler(request, meta, path, query)
+        if handler is None:
+            self._send(call, NOT_FOUND, headers)
+            return
+        answer = client_refusal(self._paths, self._member.identity, path, meta) or handler()
+        if isinstance(answer, Reply):
+            self._send(call, answer, headers)
+        else:
+            self._start(call, answer, headers)
+
+    def _handler(self, request: HttpRequest, meta: Meta, path: str, query: str) -> _Handler | None:
+        """Return what would answer the request, or None if the path is unknown or its flag is not set."""
+        if path == "/metrics":
+            return partial(self._scrapes.answer, header(request, "accept-encoding"))
+        if self._checks.knows(path):
+            if request.method != "GET":
+                return partial(_not_a_health_method, path)
+            may_see_archive = partial(require, self._paths[ARCHIVE_REPORT], self._member.identity, meta)
+            return partial(self._checks.answer, path, query, may_see_archive)
+        if path in ("/version", "/debug/vars"):
+            if request.method != "GET":
+                return lambda: NOT_ALLOWED
+            return self._version if path == "/version" else self._vars
+        if path == http_log_level.PATH:
+            return partial(self._change_log_level, request, meta)
+        if self._profiles is not None and path.startswith(self._profiles.prefix):
+            return partial(self._profiles.answer, path, query)
+        if self._recent is not None and path in self._recent.paths:
+            return partial(self._recent.answer, path, query)
+        return None
+
+    def _send(self, call: int, reply: Reply, headers: Headers) -> None:
+        self._server.http_reply(call, reply.status, (*headers, *reply.headers), reply.body)
+
+    def _start(self, call: int, answer: Coroutine[None, None, Reply], headers: Headers) -> None:
+        if len(self._tasks) >= TASKS_MAX:
+            answer.close()
+            self._send(call, Reply.error(503, "too many requests"), headers)
+            return
+        task = asyncio.get_running_loop().create_task(self._finish(call, answer, headers))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _finish(self, call: int, answer: Coroutine[None, None, Reply], headers: Headers) -> None:
+        try:
+            reply = await answer
+        except FAILURES as error:
+            self._failures.note(error)
+            reply = Reply.error(500, "Internal Server Error")
+        self._send(call, reply, headers)
+
+    def _change_log_level(self, request: HttpRequest, meta: Meta) -> Reply:
+        caller = self._member.identity.caller(meta)
+        who = {"user-name": "" if caller is None else caller.name, "remote-addr": meta.peer}
+        return http_log_level.change(request.method, request.body, who)
+
+    def _version(self) -> Reply:
+        versions = {
+            "etcdserver": SERVER_VERSION,
+            "etcdcluster": self._member.cluster_version() or "not_decided",
+            "storage": self._member.storage_version() or "unknown",
+        }
+        body = json.dumps(versions, separators=(",", ":")).encode()
+        return Reply(200, (("Content-Type", "application/json"),), body)
+
+    def _vars(self) -> Reply:
+        rows = (
+            f"{quote(key)}: {json.dumps(read(), default=str)}"
+            for key, read in sorted(self._variables.items())
+        )
+        body = ("{\n" + ",\n".join(rows) + "\n}\n").encode()
+        return Reply(200, (("Content-Type", "application/json; charset=utf-8"),), body)
+
+
+def _not_a_health_method(path: str) -> Reply:
+    if path == "/health":
+        _log.warn("/health error", {"status-code": 405})
+    else:
+        _log.warn("Health request error", {"path": path, "status-code": 405})
+    return NOT_ALLOWED
+
+
+def _problem(request: HttpRequest) -> Reply | None:
+    """Return the response that Go's HTTP server gives before any handler runs, if there is one."""
+    hosts = [value for key, value in request.headers if key == "host"]
+    if len(hosts) > 1:
+        return Reply(400, PLAIN, b"400 Bad Request")
+    if hosts and not _HOST.fullmatch(hosts[0]):
+        return Reply(400, PLAIN, b"400 Bad Request: malformed Host header")
+    if request.method == "OPTIONS" and request.target == "*":
+        return EMPTY
+    return None
+
+
+def _without_origin(target: str) -> str:
+    """The path and query of a target; proxies send whole URLs."""
+    match = _ORIGIN.match(target)
+    return target if match is None else target[match.end() :] or "/"
+
+
+def _hostname(host: str) -> str:
+    """Strip the port and IPv6 brackets."""
+    if host.startswith("["):
+        return host[1:].partition("]")[0]
+    return host.rpartition(":")[0] if host.count(":") == 1 else host
+
+
+def _clean(path: str) -> str:
+    """The path Go's mux would serve: no empty, `.` or `..` parts; a slash at the end is kept."""
+    if path == "" or path[0] != "/":
+        path = "/" + path
+    clean = posixpath.normpath(path)
+    if clean.startswith("//"):
+        clean = clean[1:]
+    return clean + "/" if path.endswith("/") and clean != "/" else clean
+
+
+def _redirect(path: str, query: str, method: str) -> Reply:
+    location = f"{path}?{query}" if query else path
+    headers: Sequence[tuple[str, str]] = (("Location", location),)
+    if method not in ("GET", "HEAD"):
+        return Reply(307, tuple(headers), b"")
+    body = f'<a href="{escaped(location)}">Temporary Redirect</a>.\n\n'.encode()
+    return Reply(307, (("Content-Type", "text/html; charset=utf-8"), *headers), body)
+
+
+def _wrong_host(host: str) -> str:
+    return (
+        f"The host name of this request, {quote(host)}, is not one this server answers to over plaintext\n"
+        '(a guard against "DNS Rebinding" attacks, CVE-2018-5702).\n'
+        "Serve TLS, or add the name to the whitelist:\n"
+        f"  etcd --host-whitelist {quote(host)}\n"
+    )
+
+
+__getattr__ = renamed(globals(), Access="AllowedHosts")

@@ -1,0 +1,1 @@
+"""etcd's gRPC services, but for Lock and Election."""

@@ -1,0 +1,236 @@
+"""The KV service decodes and checks requests, hands them to the member, and encodes the answers.
+
+Writes go through the raft log. Range and read-only Txn are answered from the store; a linearizable one first
+waits until this member has applied every acknowledged write. A small read is answered in the turn in which it
+arrives. A read of many keys runs as a job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from pyetcd._native import FAILURES, Meta
+from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
+from pyetcd.api.services.range_stream import RangeStream
+from pyetcd.auth.caller import NOBODY, Caller
+from pyetcd.member.client_requests.quota import cost_of, put_cost, txn_cost
+from pyetcd.member.client_requests.requests import Done
+from pyetcd.member.member import Member
+from pyetcd.mvcc import checks
+from pyetcd.mvcc.answer import Answer
+from pyetcd.proto import deep, errors, strict
+from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_puts, plain_update
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
+from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from pyetcd.runtime.compiler_hints import mypyc_attr
+
+PUT: Final = InternalRaftRequest.PUT_FIELD_NUMBER
+DELETE_RANGE: Final = InternalRaftRequest.DELETE_RANGE_FIELD_NUMBER
+TXN: Final = InternalRaftRequest.TXN_FIELD_NUMBER
+COMPACTION: Final = InternalRaftRequest.COMPACTION_FIELD_NUMBER
+
+# With no more than this beside the key and the range end, Go's parser and ours agree.
+OVERHEAD_BYTES_MAX: Final = strict.SHORTEST - 1
+
+
+@mypyc_attr(free_list_len=1)
+class Read:
+    """One Range or read-only Txn under way. It may wait, then reads, and ends in `_succeed` or `_fail`."""
+
+    def __init__(
+        self,
+        member: Member,
+        outbox: Outbox,
+        call: int,
+        request: PlainGet | RangeRequest | TxnRequest,
+        meta: Meta,
+    ) -> None:
+        self._member = member
+        self._outbox = outbox
+        self._call = call
+        self._request = request
+        self._meta = meta
+        self._asked = member.times.clock()
+        self._begun = 0.0  # when the wait ended
+        self._has_waited = False
+        self._caller: Caller | None = None  # None: anonymous, or authentication is off
+
+    def start(self, serializable: bool) -> None:
+        if serializable or self._member.reads_are_current:
+            self._begun = self._asked
+            self._read()
+        else:
+            self._member.when_current(self._after_wait, self._fail)
+
+    def _after_wait(self) -> None:
+        self._has_waited = True
+        self._begun = self._member.times.clock()
+        self._read()
+
+    def _read(self) -> None:
+        member, request = self._member, self._request
+        try:
+            if member.auth.enabled:
+                self._check_permission()
+            store = member.store
+            if isinstance(request, PlainGet):  # compiled, only a check for one of our classes is cheap
+                work = store.range(request)
+            else:
+                work = store.txn_read(request) if isinstance(request, TxnRequest) else store.range(request)
+        except FAILURES as error:
+            self._fail(error)
+            return
+        if isinstance(work, Answer):
+            self._succeed(work)
+        else:
+            member.jobs.start(work, self._after_job, self._fail)
+
+    def _check_permission(self) -> None:
+        member, request = self._member, self._request
+        self._caller = member.identity.caller(self._meta)
+        if isinstance(request, PlainGet):
+            member.auth.check_read(self._caller or NOBODY, request.key, b"")
+        elif isinstance(request, RangeRequest):
+            member.auth.check_read(self._caller or NOBODY, request.key, request.range_end)
+        else:
+            member.checks.txn(self._caller or NOBODY, request)
+        if self._is_outdated():  # a member that is ahead of this one has signed the token
+            raise errors.AUTH_OLD_REVISION
+
+    def _is_outdated(self) -> bool:
+        return self._caller is not None and self._caller.revision not in (0, self._member.auth.revision)
+
+    def _after_job(self, answer: Answer) -> None:
+        if self._is_outdated():  # permissions have changed while the job ran
+            self._fail(errors.AUTH_OLD_REVISION())
+        else:
+            self._succeed(answer)
+
+    def _succeed(self, answer: Answer) -> None:
+        times = self._member.times
+        ended = times.clock()
+        is_txn = not isinstance(self._request, PlainGet) and isinstance(self._request, TxnRequest)
+        if is_txn or ended - self._asked >= times.told_seconds:
+            times.read(self._message(), self._asked, self._begun, answer, None)
+        elif self._has_waited:  # quick ranges are counted in bulk, which is cheaper
+            times.waited(self._asked, self._begun, ended)
+        else:
+            times.ranged(ended - self._asked)
+        self._outbox.reply(self._call, self._member.encode(answer))
+
+    def _message(self) -> RangeRequest | TxnRequest:
+        return self._request.message() if isinstance(self._request, PlainGet) else self._request
+
+    def _fail(self, error: Exception) -> None:
+        self._member.times.read(self._message(), self._asked, self._begun, None, error)
+        self._outbox.fail(self._call, error)
+
+
+class KV:
+    """etcdserverpb.KV."""
+
+    def __init__(self, member: Member, outbox: Outbox) -> None:
+        self._member = member
+        self._store = member.store
+        self._writes = member.writes
+        self._max_txn_ops = member.config.max_txn_ops
+        self._outbox = outbox
+        self._done: Done[int] = self._finish
+        self.unary: Mapping[str, Unary] = {
+            "/etcdserverpb.KV/Range": self.range,
+            "/etcdserverpb.KV/Put": self.put,
+            "/etcdserverpb.KV/DeleteRange": self.delete_range,
+            "/etcdserverpb.KV/Txn": self.txn,
+            "/etcdserverpb.KV/Compact": self.compact,
+        }
+        self.streams: Mapping[str, OpenStream] = {"/etcdserverpb.KV/RangeStream": self.range_stream}
+
+    # Reads
+
+    def range(self, call: int, payload: bytes, meta: Meta) -> Body | None:
+        plain = plain_get(payload)
+        if plain is not None:
+            Read(self._member, self._outbox, call, plain, meta).start(plain.serializable)
+            return None
+        try:
+            request = RangeRequest.FromString(payload)
+        except DecodeError:
+            request = strict.again(RangeRequest, payload)
+        if len(payload) > len(request.key) + len(request.range_end) + OVERHEAD_BYTES_MAX:
+            strict.check(request, payload)
+        checks.check_range(request)
+        Read(self._member, self._outbox, call, request, meta).start(request.serializable)
+        return None
+
+    def range_stream(self, call: int, meta: Meta) -> RangeStream:
+        return RangeStream(self._member, self._outbox, call, meta)
+
+    # Writes
+
+    def put(self, call: int, payload: bytes, meta: Meta) -> Body | None:
+        plain = plain_put(payload, 0, len(payload))
+        if plain is not None and plain.key:
+            self._writes.propose(PUT, payload, plain, self._done, call, put_cost(plain), meta)
+            return None
+        request, payload = strict.parse_logged(PutRequest, payload)
+        checks.check_put(request)
+        self._writes.propose(PUT, payload, request, self._done, call, put_cost(request), meta)
+        return None
+
+    def delete_range(self, call: int, payload: bytes, meta: Meta) -> Body | None:
+        request, payload = strict.parse_logged(DeleteRangeRequest, payload)
+        checks.check_delete_range(request)
+        self._writes.propose(DELETE_RANGE, payload, request, self._done, call, meta=meta)
+        return None
+
+    def txn(self, call: int, payload: bytes, meta: Meta) -> Body | None:
+        update = plain_update(payload, 0, len(payload))
+        if update is not None and self._max_txn_ops > 0:
+            self._writes.propose(TXN, payload, update, self._done, call, put_cost(update.put), meta)
+            return None
+        puts = plain_puts(payload, 0, len(payload))
+        if puts is not None and len(puts.puts) <= self._max_txn_ops:
+            cost = cost_of(puts) if self._member.quota.is_nearly_full() else 0
+            self._writes.propose(TXN, payload, puts, self._done, call, cost, meta)
+            return None
+        try:
+            request = deep.txn_request(payload)
+        except DecodeError:
+            payload = strict.canonical(TxnRequest, payload)
+            request = deep.txn_request(payload)
+        payload = strict.loggable(request, payload)
+        checks.check_txn(request, self._max_txn_ops)
+        if checks.is_read_only(request):
+            Read(self._member, self._outbox, call, request, meta).start(checks.is_serializable(request))
+        else:
+            cost = txn_cost(request) if self._member.quota.is_nearly_full() else 0
+            self._writes.propose(TXN, deep.loggable(request, payload), request, self._done, call, cost, meta)
+        return None
+
+    def compact(self, call: int, payload: bytes, meta: Meta) -> Body | None:
+        request, payload = strict.parse_logged(CompactionRequest, payload)
+        done = self._compacted if request.physical else self._done
+        self._writes.propose(COMPACTION, payload, request, done, call, meta=meta)
+        return None
+
+    def _compacted(self, call: int, answer: Answer | None, error: Exception | None) -> None:
+        """Answer a physical compaction once it, or the earlier one that covers it, is complete on disk."""
+        if answer is not None:
+            body = answer.body
+            self._member.upkeep.after_compaction(
+                lambda: self._finish(call, Answer(self._store.revision, body), None)
+            )
+        elif isinstance(error, errors.COMPACTED):
+            self._member.upkeep.after_compaction(lambda: self._finish(call, None, error))
+        else:
+            self._finish(call, None, error)
+
+    def _finish(self, call: int, answer: Answer | None, error: Exception | None) -> None:
+        if answer is not None:
+            self._outbox.reply(call, self._member.encode(answer))
+        else:
+            assert error is not None, "a request ends with an answer or an error"
+            self._outbox.fail(call, error)

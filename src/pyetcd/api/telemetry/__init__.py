@@ -1,0 +1,1 @@
+"""Observes calls: metrics, log lines, the audit log, traces and profiles."""

@@ -1,0 +1,1 @@
+"""Loads, reloads and generates the certificates of a member's ports."""
