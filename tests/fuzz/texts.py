@@ -12,7 +12,8 @@ from fuzz.target import Target
 
 from pyetcd.auth.signed_tokens import signed_tokens
 from pyetcd.auth.simple_tokens import SimpleTokens
-from pyetcd.cli.etcdctl import output_json, output_yaml
+from pyetcd.cli.etcdctl.formats import json as output_json
+from pyetcd.cli.etcdctl.formats import yaml as output_yaml
 from pyetcd.decoding import kubernetes
 
 

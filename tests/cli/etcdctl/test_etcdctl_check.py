@@ -21,9 +21,9 @@ import pytest
 from both import Both
 from ctl_runner import Etcdctl, Ran
 
-from pyetcd.cli.etcdctl import check_perf
-from pyetcd.cli.etcdctl.check_datascale import Unknown, memory_of
-from pyetcd.cli.etcdctl.load import Tally, Work, shares
+from pyetcd.cli.etcdctl.commands import check_perf
+from pyetcd.cli.etcdctl.commands.check_datascale import Unknown, memory_of
+from pyetcd.cli.etcdctl.commands.load import Tally, Work, shares
 from pyetcd.cli.exits import Exit
 
 SMALL = """

@@ -17,7 +17,7 @@ from ctl_runner import Etcdctl
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.cli.etcdctl.output_json import dumps
+from pyetcd.cli.etcdctl.formats.json import dumps
 from pyetcd.decoding import kubernetes
 from pyetcd.decoding.kubernetes import NoObject, decode
 from pyetcd.decoding.kubernetes_tables import KINDS, MESSAGES

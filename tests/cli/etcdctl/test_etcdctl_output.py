@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, WatchAnswer
-from pyetcd.cli.etcdctl.output_fields import FieldsPrinter
-from pyetcd.cli.etcdctl.output_json import JsonPrinter
-from pyetcd.cli.etcdctl.output_protobuf import ProtobufPrinter
-from pyetcd.cli.etcdctl.output_simple import SimplePrinter
-from pyetcd.cli.etcdctl.output_table import TablePrinter
+from pyetcd.cli.etcdctl.formats.fields import FieldsPrinter
+from pyetcd.cli.etcdctl.formats.json import JsonPrinter
+from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer
+from pyetcd.cli.etcdctl.formats.protobuf import ProtobufPrinter
+from pyetcd.cli.etcdctl.formats.simple import SimplePrinter
+from pyetcd.cli.etcdctl.formats.table import TablePrinter
 from pyetcd.cli.exits import Exit
 from pyetcd.cli.table import table
 from pyetcd.proto.lite import Message, decode

@@ -12,7 +12,8 @@ from ctl_runner import Etcdctl
 from scripted import Scripted, scripted
 
 from pyetcd.cli import command
-from pyetcd.cli.etcdctl import mirror, stdin, tree
+from pyetcd.cli.etcdctl import stdin, tree
+from pyetcd.cli.etcdctl.commands import mirror
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.proto import rpc_pb2
 

@@ -26,9 +26,9 @@ import pytest
 from ctl_runner import RUN_ETCDCTL, Etcdctl
 from servers import Etcd
 
-from pyetcd.cli.etcdctl.hot_prefixes import CAPACITY, HALF_LIFE_SECONDS, HotPrefixes, prefix_of
-from pyetcd.cli.etcdctl.top_samples import Round, Seen
-from pyetcd.cli.etcdctl.top_view import View
+from pyetcd.cli.etcdctl.extensions.hot_prefixes import CAPACITY, HALF_LIFE_SECONDS, HotPrefixes, prefix_of
+from pyetcd.cli.etcdctl.extensions.top_samples import Round, Seen
+from pyetcd.cli.etcdctl.extensions.top_view import View
 from pyetcd.cli.table import columns_of
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS
 from pyetcd.proto.lite import Message

@@ -12,9 +12,9 @@ from ctl_runner import Etcdctl
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.cli.etcdctl.output import EndpointHealth, Printer, WatchAnswer
-from pyetcd.cli.etcdctl.output_json import JsonPrinter, Number, dumps
-from pyetcd.cli.etcdctl.output_yaml import YamlPrinter, document
+from pyetcd.cli.etcdctl.formats.json import JsonPrinter, Number, dumps
+from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer
+from pyetcd.cli.etcdctl.formats.yaml import YamlPrinter, document
 from pyetcd.proto.lite import Message
 
 HEADER = Message("etcdserverpb.ResponseHeader", cluster_id=2**64 - 1, member_id=7, revision=56, raft_term=2)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
-from pyetcd.cli.etcdctl.client import CallError, Client, Deadline
-from pyetcd.cli.etcdctl.output import Printer
+from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.formats.output import Printer
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.proto.lite import Message
@@ -76,26 +76,26 @@ def typed_client(settings: Settings) -> TypedClient:
 def printer_for(settings: Settings) -> Printer:
     """Return the printer for `--write-out`. Only the module of that format is imported."""
     if settings.format == "simple":
-        from pyetcd.cli.etcdctl.output_simple import SimplePrinter
+        from pyetcd.cli.etcdctl.formats.simple import SimplePrinter
 
         return SimplePrinter("simple", settings.hex)
     if settings.format == "json":
-        from pyetcd.cli.etcdctl.output_json import JsonPrinter
+        from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 
         return JsonPrinter("json", settings.hex)
     if settings.format == "yaml":
-        from pyetcd.cli.etcdctl.output_yaml import YamlPrinter
+        from pyetcd.cli.etcdctl.formats.yaml import YamlPrinter
 
         return YamlPrinter("yaml", settings.hex)
     if settings.format == "fields":
-        from pyetcd.cli.etcdctl.output_fields import FieldsPrinter
+        from pyetcd.cli.etcdctl.formats.fields import FieldsPrinter
 
         return FieldsPrinter("fields", settings.hex)
     if settings.format == "protobuf":
-        from pyetcd.cli.etcdctl.output_protobuf import ProtobufPrinter
+        from pyetcd.cli.etcdctl.formats.protobuf import ProtobufPrinter
 
         return ProtobufPrinter("protobuf", settings.hex)
-    from pyetcd.cli.etcdctl.output_table import TablePrinter
+    from pyetcd.cli.etcdctl.formats.table import TablePrinter
 
     return TablePrinter("table", settings.hex)
 

@@ -17,7 +17,7 @@ from pyetcd._native import ClientTls, plain_pem
 from pyetcd.cli import gotext
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl import notes
-from pyetcd.cli.etcdctl.output import emit, flush
+from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.tree import FORMATS
 from pyetcd.cli.exits import BAD_ARGS, BAD_CONNECTION, BAD_FEATURE, CANCELED_PROMPT, ERROR, Exit
 from pyetcd.cli.flag import Flag
@@ -105,7 +105,7 @@ def endpoints_of(call: Invocation) -> list[str]:
     found: list[str] = []
     domain = call.text("discovery-srv")
     if domain:
-        from pyetcd.cli.etcdctl import srv
+        from pyetcd.cli.etcdctl.connection import srv
 
         for endpoint in srv.endpoints(domain, call.text("discovery-srv-name")):
             if endpoint.startswith("http://") and not call.on("insecure-discovery"):

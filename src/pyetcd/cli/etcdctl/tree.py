@@ -82,7 +82,7 @@ def root() -> Command:
         ui_command(),
         move_leader_command(),
         watch_command(),
-        Command("version", "Show etcdctl's version", later("about", "version"), group="utility"),
+        Command("version", "Show etcdctl's version", later("commands.about", "version"), group="utility"),
         lease_command(),
         member_command(),
         snapshot_command(),
@@ -93,13 +93,13 @@ def root() -> Command:
         user_command(),
         role_command(),
         check_command(),
-        completion_command("etcdctl", later("about", "completion"), "utility"),
+        completion_command("etcdctl", later("commands.about", "completion"), "utility"),
         downgrade_command(),
-        Command("options", "List the global flags", later("about", "options"), group="utility"),
+        Command("options", "List the global flags", later("commands.about", "options"), group="utility"),
         Command(
             "help [command]",
             "Explain a command",
-            later("about", "help_on"),
+            later("commands.about", "help_on"),
             long="Explain a command; `etcdctl help [path to command]` is `etcdctl [path to command] --help`.",
             group="utility",
         ),
@@ -118,7 +118,7 @@ def get_command() -> Command:
     return Command(
         "get [options] <key> [range_end]",
         "Read a key or a range of keys",
-        later("kv", "get"),
+        later("commands.kv", "get"),
         group="kv",
         flags=[
             text("consistency", "l", "linearizable (l) or serializable (s)"),
@@ -146,7 +146,7 @@ def put_command() -> Command:
     return Command(
         "put [options] <key> <value> (<value> can also be given from stdin)",
         "Set a key",
-        later("kv", "put"),
+        later("commands.kv", "put"),
         long="""Set a key.
 
 A value that begins with '-' looks like a flag. Put '--' before it:
@@ -173,7 +173,7 @@ def del_command() -> Command:
     return Command(
         "del [options] <key> [range_end]",
         "Delete a key or the range [key, range_end)",
-        later("kv", "delete"),
+        later("commands.kv", "delete"),
         group="kv",
         flags=[
             switch("prefix", "all keys that begin with <key>"),
@@ -188,7 +188,7 @@ def txn_command() -> Command:
     return Command(
         "txn [options]",
         "Do several requests as one transaction",
-        later("txn", "txn"),
+        later("commands.txn", "txn"),
         long="""Do several requests as one transaction, read from standard input.
 
 First come conditions, then requests to do if all of them hold, then requests to do otherwise;
@@ -214,7 +214,7 @@ def watch_command() -> Command:
     return Command(
         "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
         "Follow the changes of keys",
-        later("watch", "watch"),
+        later("commands.watch", "watch"),
         group="kv",
         flags=[
             switch("interactive", "read watch and progress commands from standard input", "i"),
@@ -230,7 +230,7 @@ def compaction_command() -> Command:
     return Command(
         "compaction [options] <revision>",
         "Discard the history before a revision",
-        later("kv", "compaction"),
+        later("commands.kv", "compaction"),
         group="kv",
         flags=[switch("physical", "wait until the old revisions are gone from disk")],
     )
@@ -244,19 +244,19 @@ def lease_command() -> Command:
         "Grant, renew and revoke leases",
         "kv",
         [
-            Command("grant <ttl>", "Create a lease of <ttl> seconds", later("lease", "grant")),
-            Command("revoke <leaseID>", "End a lease and delete its keys", later("lease", "revoke")),
+            Command("grant <ttl>", "Create a lease of <ttl> seconds", later("commands.lease", "grant")),
+            Command("revoke <leaseID>", "End a lease and delete its keys", later("commands.lease", "revoke")),
             Command(
                 "timetolive <leaseID> [options]",
                 "Show how long a lease still lives",
-                later("lease", "time_to_live"),
+                later("commands.lease", "time_to_live"),
                 flags=[keys],
             ),
-            Command("list", "List all leases", later("lease", "leases")),
+            Command("list", "List all leases", later("commands.lease", "leases")),
             Command(
                 "keep-alive [options] <leaseID>",
                 "Renew a lease until interrupted",
-                later("lease", "keep_alive"),
+                later("commands.lease", "keep_alive"),
                 flags=[once],
             ),
         ],
@@ -269,8 +269,8 @@ def alarm_command() -> Command:
         "List and disarm alarms",
         "maintenance",
         [
-            Command("disarm", "Disarm all alarms", later("maintenance", "alarm_disarm")),
-            Command("list", "List all alarms", later("maintenance", "alarm_list")),
+            Command("disarm", "Disarm all alarms", later("commands.maintenance", "alarm_disarm")),
+            Command("list", "List all alarms", later("commands.maintenance", "alarm_list")),
         ],
     )
 
@@ -279,7 +279,7 @@ def archive_command() -> Command:
     status = Command(
         "status",
         "Show how far the archive is behind, its next base and its last error",
-        later("archive", "status"),
+        later("extensions.archive", "status"),
         flags=[_cluster_flag()],
     )
     archive = parent("archive", "Look at the continuous archive", "maintenance", [status])
@@ -295,7 +295,7 @@ def defrag_command() -> Command:
     return Command(
         "defrag",
         "Give free space of the members' databases back to the file system",
-        later("maintenance", "defragment"),
+        later("commands.maintenance", "defragment"),
         group="maintenance",
         persistent=[_cluster_flag()],
     )
@@ -310,12 +310,12 @@ def endpoint_command() -> Command:
             Command(
                 "health",
                 "Check that the endpoints serve requests",
-                later("maintenance", "endpoint_health"),
+                later("commands.maintenance", "endpoint_health"),
             ),
             Command(
                 "status",
                 "Show version, size, role and raft position of the endpoints",
-                later("maintenance", "endpoint_status"),
+                later("commands.maintenance", "endpoint_status"),
                 long="""Show version, size, role and raft position of the endpoints.
 
 The simple format has one line for each endpoint: endpoint, ID, version, storage version, db size, in use,
@@ -326,7 +326,7 @@ downgrade target version, downgrade enabled.
             Command(
                 "hashkv",
                 "Show the hash of the endpoints' key history",
-                later("maintenance", "endpoint_hash_kv"),
+                later("commands.maintenance", "endpoint_hash_kv"),
                 persistent=[number("rev", "hash up to this revision (default: the latest)")],
             ),
         ],
@@ -338,7 +338,7 @@ def top_command() -> Command:
     return Command(
         "top",
         "Watch what the cluster is doing",
-        later("top", "top"),
+        later("extensions.top", "top"),
         long="""Watch what the cluster is doing: who leads, how much is read and written, how long reads take,
 how large the databases are, which prefixes change most. It ends with q or Ctrl-C.
 
@@ -361,7 +361,7 @@ def move_leader_command() -> Command:
     return Command(
         "move-leader <transferee-member-id>",
         "Transfer the leadership to another member",
-        later("members", "move_leader"),
+        later("commands.members", "move_leader"),
         group="maintenance",
     )
 
@@ -375,14 +375,14 @@ def downgrade_command() -> Command:
             Command(
                 "validate <TARGET_VERSION>",
                 "Ask whether a downgrade could be enabled now",
-                later("maintenance", "downgrade_validate"),
+                later("commands.maintenance", "downgrade_validate"),
             ),
             Command(
                 "enable <TARGET_VERSION>",
                 "Start the downgrade, so that members of that version can take over",
-                later("maintenance", "downgrade_enable"),
+                later("commands.maintenance", "downgrade_enable"),
             ),
-            Command("cancel", "Cancel a downgrade", later("maintenance", "downgrade_cancel")),
+            Command("cancel", "Cancel a downgrade", later("commands.maintenance", "downgrade_cancel")),
         ],
     )
 
@@ -397,20 +397,20 @@ def member_command() -> Command:
             Command(
                 "add <memberName> [options]",
                 "Add a member",
-                later("members", "add"),
+                later("commands.members", "add"),
                 flags=[text("peer-urls", "", "the new member's peer URLs, separated by commas"), learner],
             ),
-            Command("remove <memberID>", "Remove a member", later("members", "remove")),
+            Command("remove <memberID>", "Remove a member", later("commands.members", "remove")),
             Command(
                 "update <memberID> [options]",
                 "Change a member's peer URLs",
-                later("members", "update"),
+                later("commands.members", "update"),
                 flags=[text("peer-urls", "", "the member's new peer URLs, separated by commas")],
             ),
             Command(
                 "list",
                 "List the members",
-                later("members", "list_members"),
+                later("commands.members", "list_members"),
                 long="""List the members.
 
 The simple format has one line for each member: ID, status, name, peer addresses, client addresses,
@@ -418,6 +418,6 @@ is learner.
 """,
                 flags=[text("consistency", "l", "linearizable (l) or serializable (s)")],
             ),
-            Command("promote <memberID>", "Make a learner a voter", later("members", "promote")),
+            Command("promote <memberID>", "Make a learner a voter", later("commands.members", "promote")),
         ],
     )

@@ -14,9 +14,9 @@ def auth_command() -> Command:
         long="Turn authentication on or off",
         group="auth",
         commands=[
-            Command("enable", "Turn authentication on", later("auth", "enable")),
-            Command("disable", "Turn authentication off", later("auth", "disable")),
-            Command("status", "Show whether authentication is on", later("auth", "status")),
+            Command("enable", "Turn authentication on", later("commands.auth", "enable")),
+            Command("disable", "Turn authentication off", later("commands.auth", "disable")),
+            Command("status", "Show whether authentication is on", later("commands.auth", "status")),
         ],
     )
 
@@ -31,32 +31,36 @@ def user_command() -> Command:
             Command(
                 "add <user name or user:password> [options]",
                 "Add a user",
-                later("users", "add"),
+                later("commands.users", "add"),
                 flags=[
                     switch("interactive", interactive, on=True),
                     text("new-user-password", "", "the password"),
                     switch("no-password", "no password: the user logs in only with a certificate"),
                 ],
             ),
-            Command("delete <user name>", "Delete a user", later("users", "delete")),
+            Command("delete <user name>", "Delete a user", later("commands.users", "delete")),
             Command(
                 "get <user name> [options]",
                 "Show a user's roles",
-                later("users", "get"),
+                later("commands.users", "get"),
                 flags=[switch("detail", "show the roles' permissions, too")],
             ),
-            Command("list", "List the users", later("users", "list_users")),
+            Command("list", "List the users", later("commands.users", "list_users")),
             Command(
                 "passwd <user name> [options]",
                 "Change a user's password",
-                later("users", "change_password"),
+                later("commands.users", "change_password"),
                 flags=[switch("interactive", interactive, on=True)],
             ),
-            Command("grant-role <user name> <role name>", "Give a user a role", later("users", "grant_role")),
+            Command(
+                "grant-role <user name> <role name>",
+                "Give a user a role",
+                later("commands.users", "grant_role"),
+            ),
             Command(
                 "revoke-role <user name> <role name>",
                 "Take a role from a user",
-                later("users", "revoke_role"),
+                later("commands.users", "revoke_role"),
             ),
         ],
     )
@@ -74,20 +78,20 @@ def role_command() -> Command:
         "List and change roles",
         "auth",
         [
-            Command("add <role name>", "Add a role", later("roles", "add")),
-            Command("delete <role name>", "Delete a role", later("roles", "delete")),
-            Command("get <role name>", "Show a role's permissions", later("roles", "get")),
-            Command("list", "List the roles", later("roles", "list_roles")),
+            Command("add <role name>", "Add a role", later("commands.roles", "add")),
+            Command("delete <role name>", "Delete a role", later("commands.roles", "delete")),
+            Command("get <role name>", "Show a role's permissions", later("commands.roles", "get")),
+            Command("list", "List the roles", later("commands.roles", "list_roles")),
             Command(
                 "grant-permission [options] <role name> <permission type> <key> [endkey]",
                 "Permit a role to read or write keys",
-                later("roles", "grant_permission"),
+                later("commands.roles", "grant_permission"),
                 flags=spans(),
             ),
             Command(
                 "revoke-permission <role name> <key> [endkey]",
                 "Take a permission from a role",
-                later("roles", "revoke_permission"),
+                later("commands.roles", "revoke_permission"),
                 flags=spans(),
             ),
         ],

@@ -14,7 +14,7 @@ def keys_command() -> Command:
     return Command(
         "keys [options] [prefix]",
         "List keys, or show them as a tree",
-        later("keys", "keys"),
+        later("extensions.keys", "keys"),
         group="kv",
         whole_name=True,
         flags=[
@@ -30,7 +30,7 @@ def space_command() -> Command:
     return Command(
         "space [options] [prefix]",
         "Show bytes, keys and changes by prefix",
-        later("space", "space"),
+        later("extensions.space", "space"),
         long="""Show bytes, keys and changes by prefix, and the most changed keys.
 
 Sizes are those of the current keys and values, without their history. Changes are the puts since each key
@@ -50,7 +50,7 @@ def revert_command() -> Command:
     return Command(
         "revert [options] <prefix>",
         "Put the keys under a prefix back to an earlier revision",
-        later("revert", "revert"),
+        later("extensions.revert", "revert"),
         long="""Put the keys under a prefix back to an earlier revision.
 
 Deleted keys come back, changed keys get their old values, and newer keys are deleted. A key that someone
@@ -76,7 +76,7 @@ def ui_command() -> Command:
     return Command(
         "ui",
         "See and change the cluster in a browser",
-        later("ui", "ui"),
+        later("extensions.ui", "ui"),
         group="utility",
         whole_name=True,
         flags=[

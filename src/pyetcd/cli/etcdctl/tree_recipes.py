@@ -13,7 +13,7 @@ def snapshot_command() -> Command:
     save = Command(
         "save <filename>",
         "Write a member's database to a file",
-        later("snapshot", "save"),
+        later("commands.snapshot", "save"),
         long="""Write the database of one member, as it is now, to a file that etcdutl can restore.
 
 Name the member with --endpoints. Without --command-timeout there is no time limit.
@@ -26,7 +26,7 @@ def lock_command() -> Command:
     return Command(
         "lock <lockname> [exec-command arg1 arg2 ...]",
         "Hold a lock while a program runs, or until interrupted",
-        later("lock", "lock"),
+        later("commands.lock", "lock"),
         long="""Hold a lock while a program runs, or until interrupted.
 
 The program finds the lock's key in ETCD_LOCK_KEY and its revision, which no later holder shares, in
@@ -43,7 +43,7 @@ def elect_command() -> Command:
     return Command(
         "elect <election-name> [proposal]",
         "Stand for an election, or watch it",
-        later("elect", "elect"),
+        later("commands.elect", "elect"),
         long="""Stand for an election with a proposal and lead until interrupted, or watch who leads (-l).
 """,
         group="concurrency",
@@ -56,7 +56,7 @@ def make_mirror_command() -> Command:
     return Command(
         "make-mirror [options] <destination>",
         "Copy keys to another cluster, and all their changes",
-        later("mirror", "make_mirror"),
+        later("commands.mirror", "make_mirror"),
         group="utility",
         flags=[
             text("prefix", "", "mirror only the keys that begin with this"),
@@ -86,7 +86,7 @@ def check_command() -> Command:
     perf = Command(
         "perf [options]",
         "Write for a minute at a given rate, and judge how that went",
-        later("check_perf", "perf"),
+        later("commands.check_perf", "perf"),
         flags=[
             text("load", "s", f"{sizes}: how many clients, how many writes", choices=LOADS),
             text("prefix", perf_prefix, "where the keys are put; they are deleted afterwards"),
@@ -96,7 +96,7 @@ def check_command() -> Command:
     scale = Command(
         "datascale [options]",
         "Show how much memory a member needs for a given amount of data",
-        later("check_datascale", "datascale"),
+        later("commands.check_datascale", "datascale"),
         long="""Show how much memory a member needs for a given amount of data.
 
 Only the first endpoint's memory is measured.

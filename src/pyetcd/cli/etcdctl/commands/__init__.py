@@ -1,0 +1,1 @@
+"""The commands that Go's etcdctl has too."""

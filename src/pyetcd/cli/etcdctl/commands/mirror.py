@@ -1,0 +1,158 @@
+"""`make-mirror`: copies the keys with a prefix to another cluster, then follows their changes forever.
+
+The keys are read in pages at one revision and are put one by one. A watch then delivers the later changes.
+The changes of one revision reach the destination in one transaction, up to `--max-txn-ops`. A broken watch
+resumes where it stopped. A write with an unknown outcome is not retried and ends the mirror.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from threading import Event, Thread
+
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.connection import line
+from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.connection.watcher import COMPACTED, WatchRunner
+from pyetcd.cli.etcdctl.formats.output import emit, flush
+from pyetcd.cli.etcdctl.session import Session, raw
+from pyetcd.cli.etcdctl.settings import Settings, name_and_password, tls_of
+from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.proto.key_ranges import prefix_end
+from pyetcd.proto.lite import Message
+
+PUT = "/etcdserverpb.KV/Put"
+PAGE = 1000
+TELL_SECONDS = 30.0
+NOTHING = b"\0"  # the smallest key, or an open range end
+BOTH = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
+
+
+def make_mirror(call: Invocation) -> None:
+    if len(call.args) != 1:
+        raise Exit(BAD_ARGS, "make-mirror takes one destination argument")
+    destination = Client(_destination(call))
+    session = Session(call)
+    if call.on("no-dest-prefix") and call.text("dest-prefix"):
+        raise Exit(BAD_ARGS, BOTH)
+    mirror = Mirror(session.client, destination, call)
+    done = Event()
+    teller = Thread(target=_tell, args=(mirror, done), daemon=True)
+    teller.start()
+    try:
+        mirror.run()
+    except CallError as error:
+        raise Exit(ERROR, str(error)) from None
+    finally:
+        done.set()
+        teller.join()
+    raise Exit(ERROR, "<nil>")  # the watch has ended without a reason
+
+
+def _destination(call: Invocation) -> Settings:
+    """Return the settings for the destination. Environment variables apply only to the source."""
+    user, password = name_and_password(
+        call.text("dest-user"), call.text("dest-password"), "Destination Password: "
+    )
+    plain = call.on("dest-insecure-transport")
+    tls = tls_of(call.text("dest-cert"), call.text("dest-key"), call.text("dest-cacert"), plain=plain)
+    return Settings.of_another(call, call.args[0], tls, user, password)
+
+
+def _tell(mirror: Mirror, done: Event) -> None:
+    """Periodically print how many keys have been written."""
+    while not done.wait(TELL_SECONDS):
+        emit(f"{mirror.total}\n")
+        flush()
+
+
+class Mirror:
+    """Copies from one cluster to another. `total` counts the keys put and deleted at the destination."""
+
+    def __init__(self, source: Client, destination: Client, call: Invocation) -> None:
+        self.total = 0
+        self._source = source
+        self._destination = destination
+        self._prefix = raw(call.text("prefix"))
+        self._ops_max = call.number("max-txn-ops")
+        self._revision = max(call.number("rev") - 1, 0)
+        self._replaced_by = raw(call.text("dest-prefix"))
+        if not (self._revision or self._replaced_by or call.on("no-dest-prefix")):
+            # With --rev, etcdctl drops the prefix at the destination. We do the same.
+            self._replaced_by = self._prefix
+
+    def run(self) -> None:
+        """Mirror until the watch ends. Raise CallError if a call fails or the history is compacted."""
+        if not self._revision:
+            self._revision = self._present_revision()
+            for kv in self._keys():
+                self._put(kv)
+        self._follow()
+
+    def _present_revision(self) -> int:
+        request = Message("etcdserverpb.RangeRequest", key=self._prefix or b"foo")
+        return line.get(self._source, request).child("header").number("revision")
+
+    def _keys(self) -> Iterator[Message]:
+        """Yield all keys with the prefix, at the revision after which the watch starts."""
+        key = self._prefix or NOTHING
+        end = prefix_end(self._prefix) if self._prefix else NOTHING
+        while True:
+            request = Message(
+                "etcdserverpb.RangeRequest", key=key, range_end=end, limit=PAGE, revision=self._revision
+            )
+            answer = line.get(self._source, request)
+            kvs = answer.children("kvs")
+            yield from kvs
+            if not answer.flag("more"):
+                return
+            key = kvs[-1].data("key") + b"\0"
+
+    def _put(self, kv: Message) -> None:
+        request = Message("etcdserverpb.PutRequest", key=self._renamed(kv), value=kv.data("value"))
+        self._destination.call(PUT, request, "etcdserverpb.PutResponse", Deadline(), reads=False)
+        self.total += 1
+
+    def _follow(self) -> None:
+        request = Message(
+            "etcdserverpb.WatchCreateRequest",
+            key=self._prefix or NOTHING,
+            range_end=prefix_end(self._prefix) if self._prefix else NOTHING,
+            start_revision=self._revision + 1,
+        )
+        watcher = WatchRunner(self._source, request, has_leader=False)
+        try:
+            for answer in watcher.answers():
+                if answer.compact_revision:
+                    raise CallError(0, COMPACTED)
+                self._apply(answer.events)
+        finally:
+            watcher.close()
+
+    def _apply(self, events: list[Message]) -> None:
+        """Apply the events at the destination. No transaction spans two revisions."""
+        operations: list[Message] = []
+        last = 0
+        for event in events:
+            kv = event.child("kv")
+            revision = kv.number("mod_revision")
+            if 0 < last < revision or len(operations) == self._ops_max:
+                self._commit(operations)
+                operations = []
+            last = revision
+            operations.append(self._operation(event, kv))
+            self.total += 1
+        if operations:
+            self._commit(operations)
+
+    def _operation(self, event: Message, kv: Message) -> Message:
+        if event.number("type") == line.DELETED:
+            deletion = Message("etcdserverpb.DeleteRangeRequest", key=self._renamed(kv))
+            return line.operation("request_delete_range", deletion)
+        return line.put(self._renamed(kv), kv.data("value"), 0)
+
+    def _commit(self, operations: list[Message]) -> None:
+        line.txn(self._destination, Message("etcdserverpb.TxnRequest", success=operations))
+
+    def _renamed(self, kv: Message) -> bytes:
+        return kv.data("key").replace(self._prefix, self._replaced_by, 1)

@@ -1,0 +1,121 @@
+"""Keeps a lease alive by renewing it every third of its TTL, reconnecting as needed.
+
+The keeper gives up when no response has arrived for a whole TTL, or when the server no longer knows the
+lease.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from threading import Event, Thread
+
+from pyetcd._native import ClientStream, RpcError
+from pyetcd.cli.etcdctl.connection.client import CallError, Deadline
+from pyetcd.cli.etcdctl.session import Session
+from pyetcd.proto import lite
+from pyetcd.proto.lite import Message
+
+KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
+GRANT = "/etcdserverpb.Lease/LeaseGrant"
+FIRST_ANSWER_SECONDS = 5.0  # the TTL assumed before the first response, if there is no dial timeout
+RETRY_SECONDS = 0.5
+SLICE_SECONDS = 0.1
+
+
+def renewal(stream: ClientStream, lease: int, timeout: float | None) -> Message:
+    """Renew the lease once on an open stream. Raises RpcError or TimeoutError."""
+    stream.send(Message("etcdserverpb.LeaseKeepAliveRequest", ID=lease).encode())
+    message = stream.recv(timeout)
+    if message is None:
+        raise TimeoutError
+    return lite.decode("etcdserverpb.LeaseKeepAliveResponse", message)
+
+
+class Keeper:
+    """Renews `lease` until it is gone, and calls `told` after each successful renewal."""
+
+    def __init__(self, session: Session, lease: int, told: Callable[[Message], None]) -> None:
+        self._session = session
+        self._lease = lease
+        self._told = told
+        dial = session.settings.dial_timeout
+        self._alive = Deadline(dial + 1.0 if dial > 0 else FIRST_ANSWER_SECONDS)
+        self._stopped = Event()
+        self._stream: ClientStream | None = None
+
+    def run(self) -> None:
+        """Renew until the lease expires, is revoked or cannot be renewed, or until `stop` is called."""
+        while not (self._alive.passed() or self._stopped.is_set()):
+            try:
+                stream = self._stream = self._session.client.stream(KEEP_ALIVE, Deadline())
+                try:
+                    if not self._renew_on(stream):
+                        return
+                finally:
+                    stream.cancel()
+            except (RpcError, CallError, TimeoutError):
+                if not self._stopped.is_set():
+                    self._session.client.next_endpoint()
+            self._pause(RETRY_SECONDS)
+
+    def stop(self) -> None:
+        """Make `run` return, from another thread. The lease remains until it expires."""
+        self._stopped.set()
+        if self._stream is not None:
+            self._stream.cancel()
+
+    def _renew_on(self, stream: ClientStream) -> bool:
+        """Renew until the stream breaks. Return False once the lease is gone or `stop` was called."""
+        while not self._stopped.is_set():
+            answer = renewal(stream, self._lease, self._patience())
+            ttl = answer.number("TTL")
+            if ttl <= 0:
+                return False
+            self._told(answer)
+            self._alive = Deadline(ttl)
+            self._pause(ttl / 3)
+        return False
+
+    def _patience(self) -> float | None:
+        """Return the timeout for one response. It leaves time to try the other endpoints, if any."""
+        left = self._alive.left()
+        return left / 2 if left is not None and self._session.client.has_others else left
+
+    def _pause(self, seconds: float) -> None:
+        left = self._alive.left()
+        self._stopped.wait(seconds if left is None else min(seconds, left))
+
+
+class HeldLease:
+    """A newly granted lease that a background thread keeps alive."""
+
+    def __init__(self, session: Session, ttl: int) -> None:
+        """Grant the lease without a deadline, as etcd's sessions do. Raises CallError."""
+        request = Message("etcdserverpb.LeaseGrantRequest", TTL=ttl)
+        answer_type = "etcdserverpb.LeaseGrantResponse"
+        answer = session.client.call(GRANT, request, answer_type, Deadline(), reads=False)
+        self.id = answer.number("ID")
+        self._lost = Event()
+        self._keeper = Keeper(session, self.id, lambda _: None)
+        self._thread = Thread(target=self._keep, daemon=True)
+        self._thread.start()
+
+    def _keep(self) -> None:
+        try:
+            self._keeper.run()
+        finally:
+            self._lost.set()
+
+    def wait_until_lost(self) -> None:
+        """Wait until the lease can no longer be kept alive.
+
+        The wait is sliced because Python runs a signal handler only when the main thread wakes. The kernel
+        may deliver a signal to another thread when several arrive at once.
+        """
+        while not self._lost.wait(SLICE_SECONDS):
+            pass
+
+    def let_go(self) -> None:
+        """Stop renewing. As in etcdctl, the lease is left to expire and is not revoked."""
+        self._keeper.stop()
+        self._thread.join()

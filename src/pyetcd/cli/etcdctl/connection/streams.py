@@ -1,0 +1,54 @@
+"""Makes server-streaming calls. As in clientv3, a call is retried only before its first response."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pyetcd._native import RpcError
+from pyetcd.cli.etcdctl.connection.client import REDIAL_SECONDS, CallError, Client, Deadline
+from pyetcd.cli.etcdctl.session import Session
+from pyetcd.cli.exits import ERROR, Exit
+from pyetcd.net.dialing import NOT_CONNECTED
+from pyetcd.proto import lite
+from pyetcd.proto.retries import DEADLINE_EXCEEDED, TOO_LATE, UNAVAILABLE
+
+
+def receive_all(
+    session: Session, path: str, request: lite.Message, answer_type: str
+) -> Iterator[lite.Message]:
+    """Send the request and yield each decoded response. Raise Exit if the stream fails."""
+    try:
+        for message in messages(session.client, path, request, session.deadline):
+            yield lite.decode(answer_type, message)
+    except CallError as error:
+        raise Exit(ERROR, str(error)) from None
+
+
+def messages(client: Client, path: str, request: lite.Message, deadline: Deadline) -> Iterator[bytes]:
+    """Send the request and yield each encoded response. Raise CallError if the stream fails."""
+    payload = request.encode()
+    received = False
+    while True:
+        try:
+            stream = client.stream(path, deadline)
+            stream.send(payload)
+            stream.half_close()
+            while True:
+                message = stream.recv()
+                if message is None:
+                    return
+                received = True
+                yield message
+        except RpcError as error:
+            failure = CallError(error.code, error.message)
+        except CallError as error:
+            failure = error
+        if failure.code == DEADLINE_EXCEEDED and deadline.passed():
+            raise CallError(DEADLINE_EXCEEDED, TOO_LATE)
+        unreached = failure.code == UNAVAILABLE and failure.message.startswith(NOT_CONNECTED)
+        if received or not unreached:
+            raise failure
+        client.next_endpoint()
+        deadline.sleep(REDIAL_SECONDS[0])
+        if deadline.passed():
+            raise CallError(DEADLINE_EXCEEDED, TOO_LATE)

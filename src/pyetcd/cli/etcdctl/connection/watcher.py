@@ -1,0 +1,134 @@
+"""A watcher that reconnects, as clientv3's does. It delivers events in order and without duplicates."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+from pyetcd._native import ClientStream, RpcError
+from pyetcd.cli.etcdctl.connection.client import CallError, Client, Deadline
+from pyetcd.cli.etcdctl.formats.output import WatchAnswer
+from pyetcd.former_names import renamed
+from pyetcd.proto import lite
+from pyetcd.proto.lite import Message
+from pyetcd.proto.retries import UNAVAILABLE, may_reopen
+
+WATCH = "/etcdserverpb.Watch/Watch"
+NO_LEADER = "etcdserver: no leader"
+COMPACTED = "etcdserver: mvcc: required revision has been compacted"
+RECONNECT_SECONDS = (0.001, 0.1)  # the first pause and the longest
+KEEPALIVE_SECONDS_MIN = 10.0  # gRPC's own lower bound, whatever --keepalive-time says
+
+
+class WatchRunner:
+    """Runs the watch that `request`, a WatchCreateRequest, describes."""
+
+    def __init__(self, client: Client, request: Message, *, has_leader: bool = True) -> None:
+        """With `has_leader`, a member that has lost its leader ends the watch."""
+        self._client = client
+        self._has_leader = has_leader
+        self._request = request
+        self._stream: ClientStream | None = None
+        self._closed = False
+
+    def answers(self) -> Iterator[WatchAnswer]:
+        """Yield responses until the watch is canceled or fails permanently."""
+        pause, longest = RECONNECT_SECONDS
+        while True:
+            try:
+                yield from self._on_one_stream()
+                return
+            except RpcError as error:
+                failure = CallError(error.code, error.message)
+            except CallError as error:
+                failure = error
+            if self._closed:
+                return
+            if not may_reopen(failure.code) or failure.message == NO_LEADER:
+                yield _ended(str(failure))
+                return
+            self._client.next_endpoint()
+            time.sleep(pause)
+            pause = min(pause * 1.25, longest)
+
+    def close(self) -> None:
+        """End the watch, from any thread. `answers` then ends without an error."""
+        self._closed = True
+        if self._stream is not None:
+            self._stream.cancel()
+
+    def request_progress(self) -> None:
+        """Request a progress notification. Do nothing if no stream has been opened yet."""
+        if self._stream is not None:
+            progress = Message("etcdserverpb.WatchProgressRequest")
+            self._stream.send(Message("etcdserverpb.WatchRequest", progress_request=progress).encode())
+
+    def _on_one_stream(self) -> Iterator[WatchAnswer]:
+        """Yield one stream's responses until the watch is canceled. Raise RpcError if the stream breaks."""
+        stream = self._stream = self._client.stream(WATCH, Deadline(), has_leader=self._has_leader)
+        if self._closed:  # `close` ran before the stream existed
+            stream.cancel()
+            return
+        stream.send(Message("etcdserverpb.WatchRequest", create_request=self._request).encode())
+        while True:
+            data = self._next(stream)
+            if data is None:
+                return
+            answer = lite.decode("etcdserverpb.WatchResponse", data)
+            if answer.flag("canceled"):
+                yield from _cancellation(answer)
+                return
+            self._note_progress(answer)
+            if not answer.flag("created"):
+                yield WatchAnswer(answer.child("header"), answer.children("events"))
+
+    def _next(self, stream: ClientStream) -> bytes | None:
+        """Return the next message, or None at the end of the stream.
+
+        After a long silence, probe the server and raise CallError if it does not respond. Raise RpcError if
+        the stream breaks.
+        """
+        settings = self._client.settings
+        while True:
+            try:
+                return stream.recv(max(settings.keepalive_seconds, KEEPALIVE_SECONDS_MIN))
+            except TimeoutError:
+                if not self._client.is_alive(settings.keepalive_timeout):
+                    stream.cancel()
+                    why = "keepalive ping failed to receive ACK within timeout"
+                    raise CallError(UNAVAILABLE, why) from None
+
+    def _note_progress(self, answer: Message) -> None:
+        """Remember the revision at which a new stream must resume."""
+        events = answer.children("events")
+        if events:
+            reached = events[-1].child("kv").number("mod_revision")
+        elif answer.flag("created") and self._request.number("start_revision"):
+            return
+        else:
+            reached = answer.child("header").number("revision")
+        self._request.values["start_revision"] = reached + 1
+
+
+def _ended(error: str) -> WatchAnswer:
+    """Build a final response that reports an error."""
+    return WatchAnswer(Message("etcdserverpb.ResponseHeader"), [], canceled=True, error=error)
+
+
+def _cancellation(answer: Message) -> Iterator[WatchAnswer]:
+    """Yield a response if the watch was refused or compacted. Other cancellations are silent."""
+    compacted, reason = answer.number("compact_revision"), answer.text("cancel_reason")
+    if answer.flag("created"):
+        yield _ended(reason)
+    elif compacted:
+        yield WatchAnswer(
+            answer.child("header"),
+            answer.children("events"),
+            compact_revision=compacted,
+            canceled=True,
+            error=COMPACTED,
+            reason=reason,
+        )
+
+
+__getattr__ = renamed(globals(), Watcher="WatchRunner")

@@ -1,0 +1,1 @@
+"""The commands and options that Go's etcdctl lacks."""

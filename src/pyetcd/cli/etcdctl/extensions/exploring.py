@@ -1,0 +1,76 @@
+"""Connects the commands that are built on `pyetcd.explore`, and shows their progress."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from typing import TypeVar
+
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.formats.output import Printer
+from pyetcd.cli.etcdctl.session import printer_for, raw, typed_client
+from pyetcd.cli.etcdctl.settings import Settings
+from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
+from pyetcd.cli.progress_bar import ProgressBar
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import EtcdError
+from pyetcd.explore import Refused, Work
+
+BAR_FROM_KEYS = 10_000
+
+T = TypeVar("T")
+
+
+def prefix_argument(call: Invocation) -> bytes:
+    if len(call.args) > 1:
+        raise Exit(BAD_ARGS, f"{call.command.name} command accepts only one prefix")
+    return raw(call.args[0]) if call.args else b""
+
+
+def separator_flag(call: Invocation) -> bytes:
+    if not call.text("separator"):
+        raise Exit(BAD_ARGS, "--separator must not be empty")
+    return raw(call.text("separator"))
+
+
+def at_least(least: int, call: Invocation, flag: str) -> int:
+    if call.number(flag) < least:
+        raise Exit(BAD_ARGS, f"--{flag} must not be less than {least}")
+    return call.number(flag)
+
+
+@contextmanager
+def connected(call: Invocation, *more_formats: str) -> Iterator[tuple[Client, Printer]]:
+    """Provide a client and a printer, and turn the errors of the block into Exit."""
+    settings = Settings(call)
+    if settings.format not in ("simple", "json", "yaml", *more_formats):
+        raise Exit(BAD_FEATURE, f"{settings.format} not supported as output format")
+    try:
+        with typed_client(settings) as client:
+            yield client, printer_for(settings)
+    except (EtcdError, Refused) as error:
+        raise Exit(ERROR, str(error)) from None
+
+
+def with_bar(work: Work[T]) -> Work[T]:
+    """Pass the steps on, and draw a progress bar if there is much to do."""
+    step = next(work)
+    yield step
+    if step.total < BAR_FROM_KEYS:
+        yield from work
+        return
+    with closing(ProgressBar(step.total)) as bar:
+        done = 0
+        for step in work:
+            bar.advance(step.done - done)
+            done = step.done
+            yield step
+
+
+def warn_restricted() -> None:
+    print("Warning: only the keys that you may read are included.", file=sys.stderr)
+
+
+def keys_counted(count: int) -> str:
+    return "1 key" if count == 1 else f"{count} keys"

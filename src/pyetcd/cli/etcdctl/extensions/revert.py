@@ -1,0 +1,121 @@
+"""`revert`: shows how a prefix differs from an earlier revision, and puts the old values back.
+
+The plan is complete before the first write. A revert that stops halfway can be run again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pyetcd import explore
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.exploring import connected, keys_counted, prefix_argument, with_bar
+from pyetcd.cli.etcdctl.formats.json import JsonPrinter
+from pyetcd.cli.etcdctl.formats.output import emit, flush
+from pyetcd.cli.etcdctl.interrupts import Interrupts
+from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import Compacted, EtcdError, FutureRevision
+from pyetcd.client.results import KeyValue
+from pyetcd.explore import Change, Refused, RevertPlan, Span, Written, key_text
+
+
+def revert(call: Invocation) -> None:
+    prefix, revision = _arguments(call)
+    with connected(call) as (client, printer):
+        plan = _plan(call, client, prefix, revision)
+        changes, expired = plan.changes, plan.expired
+        if call.on("restore-expired"):
+            changes, expired = sorted(changes + expired, key=lambda change: change.key), []
+        if not isinstance(printer, JsonPrinter):
+            _show(changes, expired, call.on("diff"))
+        written = _write(client, [] if call.on("dry-run") else changes, plan.revision)
+    if isinstance(printer, JsonPrinter):
+        printer.show(
+            {
+                "from_revision": plan.revision,
+                "to_revision": revision,
+                "changes": [{"key": change.key, "action": change.action} for change in changes],
+                "expired": [change.key for change in expired],
+                "written": written.count,
+                "conflicts": written.conflicts,
+            }
+        )
+    elif not changes:
+        emit("Nothing to revert.\n")
+    elif call.on("dry-run"):
+        emit(f"Dry run: {keys_counted(len(changes))} would change.\n")
+    else:
+        emit("".join(f"conflict {key_text(key)}\n" for key in written.conflicts))
+        emit(f"Reverted {keys_counted(written.count)} to revision {revision}. {_undo(plan.revision)}\n")
+    if written.conflicts:
+        skipped = keys_counted(len(written.conflicts))
+        raise Exit(ERROR, f"skipped {skipped} that changed during the revert; run it again to overwrite")
+
+
+def _arguments(call: Invocation) -> tuple[bytes, int]:
+    if not call.args:
+        raise Exit(BAD_ARGS, 'revert command needs a prefix ("" for all keys)')
+    if call.number("to-revision") < 1:
+        raise Exit(BAD_ARGS, "revert command needs --to-revision, with a revision of at least 1")
+    if not call.text("from") and (call.text("timeline") or call.text("archive-key-file")):
+        raise Exit(BAD_ARGS, "--timeline and --archive-key-file need --from")
+    return prefix_argument(call), call.number("to-revision")
+
+
+def _plan(call: Invocation, client: Client, prefix: bytes, revision: int) -> RevertPlan:
+    if not call.text("timeline"):
+        try:
+            return explore.finish(with_bar(explore.plan_revert(client, prefix, revision)))
+        except Compacted:
+            problem = "has been compacted; name an archive with --from"
+        except FutureRevision:
+            problem = f"is in the future; the cluster is at {explore.count_keys(client, prefix).revision}"
+        if not call.text("from"):
+            raise Exit(ERROR, f"revision {revision} {problem}")
+    return explore.finish(with_bar(explore.plan_revert(client, prefix, _archived(call, prefix, revision))))
+
+
+def _archived(call: Invocation, prefix: bytes, revision: int) -> Iterator[KeyValue]:
+    from pyetcd import logs
+    from pyetcd.archive.errors import ArchiveError
+    from pyetcd.archive.replay import read_range
+    from pyetcd.proto import kv_pb2
+
+    logs.setup("info", "console", [])  # the replay would log as a member does
+    place, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
+    try:
+        records = read_range(place, *Span.of_prefix(prefix), revision, key_file=key_file, timeline=timeline)
+    except ArchiveError as error:
+        raise Exit(ERROR, str(error)) from None
+    kvs = map(kv_pb2.KeyValue.FromString, records)
+    return (KeyValue._make(getattr(kv, field) for field in KeyValue._fields) for kv in kvs)
+
+
+def _show(changes: list[Change], expired: list[Change], with_diff: bool) -> None:
+    for change in changes:
+        emit(f"{change.action} {key_text(change.key)}\n")
+        if with_diff:
+            emit("".join(f"    {line}\n" for line in explore.diff(change.old, change.new)))
+    for change in expired:
+        emit(f"skip   {key_text(change.key)} (its lease has ended; see --restore-expired)\n")
+    flush()
+
+
+def _write(client: Client, changes: list[Change], from_revision: int) -> Written:
+    """A signal takes effect between two transactions, so that the reported count is exact."""
+    interrupts = Interrupts()
+    written = Written(0, [], 0)
+    try:
+        for step in with_bar(explore.write(client, changes, allow_kubernetes=True)):
+            written = step.result
+            if interrupts.came and step.done < step.total:
+                raise Refused("interrupted")
+    except (EtcdError, Refused) as error:
+        state = f"Stopped after {written.count} of {keys_counted(len(changes))}"
+        raise Exit(ERROR, f"{error}\n{state}. Run it again to finish. {_undo(from_revision)}") from None
+    return written
+
+
+def _undo(from_revision: int) -> str:
+    return f"To undo this, revert to revision {from_revision}."

@@ -1,0 +1,19 @@
+"""`-w yaml`: prints the data of `-w json` as YAML, with the same names in the same order.
+
+`---` separates several responses.
+"""
+
+from __future__ import annotations
+
+from pyetcd.cli.etcdctl.formats.json import JsonPrinter
+from pyetcd.cli.etcdctl.formats.output import emit
+from pyetcd.decoding.json_text import Json
+from pyetcd.decoding.yaml_text import document
+
+
+class YamlPrinter(JsonPrinter):
+    _shown = False
+
+    def show(self, value: Json) -> None:
+        emit(("---\n" if self._shown else "") + document(value))
+        self._shown = True
