@@ -32,6 +32,7 @@ HOT = (
     "containers/*.py",
     "raft/*.py",
     "mvcc/*.py",
+    "mvcc/watch/*.py",
     "lease/*.py",
     "auth/{access,caller,entries,intervals,requests,simple_tokens,store}.py",
     "storage/bolt/*.py",

@@ -6,8 +6,8 @@ import asyncio
 import random
 
 from pyetcd.member.member import Member
-from pyetcd.mvcc.watch_group import Shape, WatchStream
-from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.mvcc.watch.group import Shape, WatchStream
+from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import WatchResponse
 

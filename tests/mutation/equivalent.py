@@ -15,7 +15,7 @@ EQUIVALENT: dict[str, str] = {
     "lease/revoker.py:Revoker._wait:29a86f": TUNING,
     "member/replication/snapshot_in.py:Installer._open:c68d0d": "only the version is read of this membership",
     "mvcc/events.py:EventReader.read:4f9999": "it is read only after a row has set it",
-    "mvcc/watch_index.py:_mix:3dec97": "the priorities are as random, by their upper bits",
+    "mvcc/watch/index.py:_mix:3dec97": "the priorities are as random, by their upper bits",
     "peer/clock.py:parse_time:26ec65": "`fromisoformat` ignores digits after the sixth",
     "peer/pipeline.py:_Post.on_event:96234b": "a plain request gets no other event",
     "peer/stream_in.py:IncomingStream._dial:5e8d0c": "cancelling a timer that has fired does nothing",

@@ -11,12 +11,13 @@ import pytest
 from mvcc_fakes import Background, Book, MemoryBackend
 from watch_fakes import FakeWire, NoChance, header
 
-from pyetcd.mvcc import compaction, watch_catchup
+from pyetcd.mvcc import compaction
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
-from pyetcd.mvcc.watch_group import Shape, WatchStream
-from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.mvcc.watch import catchup as watch_catchup
+from pyetcd.mvcc.watch.group import Shape, WatchStream
+from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.mvcc.writer import AT_ONCE_KEYS
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest

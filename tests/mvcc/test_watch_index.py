@@ -7,8 +7,8 @@ import random
 import pytest
 from watch_fakes import World
 
-from pyetcd.mvcc.watch_group import BATCH_BYTES, Shape
-from pyetcd.mvcc.watch_index import FROM_KEY, WatchIndex
+from pyetcd.mvcc.watch.group import BATCH_BYTES, Shape
+from pyetcd.mvcc.watch.index import FROM_KEY, WatchIndex
 
 KEYS = [bytes([letter]) for letter in b"abcdefgh"]
 

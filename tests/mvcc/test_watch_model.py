@@ -11,9 +11,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from watch_fakes import World, spans_of
 
-from pyetcd.mvcc import watch_catchup, watch_group, watch_hub
 from pyetcd.mvcc.change import Change
-from pyetcd.mvcc.watch_group import Shape, WatchStream
+from pyetcd.mvcc.watch import catchup as watch_catchup
+from pyetcd.mvcc.watch import group as watch_group
+from pyetcd.mvcc.watch import hub as watch_hub
+from pyetcd.mvcc.watch.group import Shape, WatchStream
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import WatchResponse
 

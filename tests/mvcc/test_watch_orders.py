@@ -10,7 +10,7 @@ from itertools import product
 import pytest
 from test_watch_model import Twin, small_limits
 
-from pyetcd.mvcc.watch_group import Shape
+from pyetcd.mvcc.watch.group import Shape
 
 STEPS = 5
 ONE = Shape(b"a", None)

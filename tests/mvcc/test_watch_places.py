@@ -10,8 +10,8 @@ from watch_fakes import World
 
 from pyetcd import logs
 from pyetcd.logs.sinks import Writer
-from pyetcd.mvcc.watch_group import Shape, Watcher, WatchStream
-from pyetcd.mvcc.watch_places import STALLED
+from pyetcd.mvcc.watch.group import Shape, Watcher, WatchStream
+from pyetcd.mvcc.watch.places import STALLED
 
 KEY = Shape(b"a", None)
 

@@ -11,8 +11,8 @@ from watch_fakes import FakeWire, NoChance, header
 
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.mvcc.store import Store
-from pyetcd.mvcc.watch_group import Shape
-from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.mvcc.watch.group import Shape
+from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, DeleteRangeResponse
 
 DELETION = DeleteRangeRequest(key=b"k", range_end=b"l", prev_kv=True)

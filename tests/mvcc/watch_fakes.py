@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from pyetcd.mvcc.change import UNKNOWN, Change, Span
 from pyetcd.mvcc.seams import Watchers
-from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.rpc_pb2 import WatchResponse
 from pyetcd.proto.splice import ResponseHeaders, key_value
 

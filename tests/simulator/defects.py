@@ -256,7 +256,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a compaction overtakes a watcher that was up to date",
-        ("mvcc/watch_hub.py", "        history.keep_history_for(self)\n", ""),
+        ("mvcc/watch/hub.py", "        history.keep_history_for(self)\n", ""),
     ),
     _defect(
         "a leader that is cut off denies a lease that its successor has granted",
@@ -332,7 +332,7 @@ IMAGINED = (
     _defect(
         "a watch that catches up skips a revision",
         (
-            "mvcc/watch_catchup.py",
+            "mvcc/watch/catchup.py",
             "watcher.next_revision = current + 1",
             "watcher.next_revision = current + 2",
         ),
@@ -340,7 +340,7 @@ IMAGINED = (
     _defect(
         "a watch that comes back misses what has just happened",
         (
-            "mvcc/watch_hub.py",
+            "mvcc/watch/hub.py",
             "if watcher.next_revision <= self._revision:",
             "if watcher.next_revision < self._revision:",
         ),
@@ -416,7 +416,7 @@ IMAGINED = (
     _defect(
         "progress is told to a watcher that is behind",
         (
-            "mvcc/watch_progress.py",
+            "mvcc/watch/progress.py",
             "watcher.place == LIVE and watcher.start_revision",
             "watcher.start_revision",
         ),

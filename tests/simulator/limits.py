@@ -72,7 +72,7 @@ TINY: Sequence[Limits] = (
         **_of("mvcc.stream", SLICE_KEYS=8),
     },
     _of("mvcc.restore", CHUNK=50),
-    _of("mvcc.watch_catchup", SLICE_CHANGES=16),
+    _of("mvcc.watch.catchup", SLICE_CHANGES=16),
     _of("peer.pipeline", POSTS_MAX=1, QUEUE_MAX=2),
     _of("peer.snapshot_out", CHUNK_BYTES=16 << 10),
     _of("peer.stream_out", BACKLOG_BYTES_MAX=20_000, BACKLOG_MESSAGES_MAX=8),

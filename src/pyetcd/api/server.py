@@ -50,7 +50,7 @@ from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerC
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
-from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.net.listen import Entrance
 
 if TYPE_CHECKING:

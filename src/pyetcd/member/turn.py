@@ -20,7 +20,7 @@ from typing import Protocol
 from pyetcd.member.client_requests.reads import Reads
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.telemetry.request_times import RequestTimes
-from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.peer.stream_out import Outbox as PeerOutbox
 
 

@@ -17,7 +17,7 @@ LIMITS: Mapping[str, Mapping[str, int]] = {
     "mvcc.record_cache": {"GENERATION_BYTES": 256},
     "mvcc.sorting": {"RUN": 8},
     "mvcc.txn": {"AT_ONCE_SLICES": 1},
-    "mvcc.watch_catchup": {
+    "mvcc.watch.catchup": {
         "SLICES_PER_FLUSH": 1,
         "ROUND_BYTES": 256,
         "ROUND_WATCHERS": 1,
@@ -25,7 +25,7 @@ LIMITS: Mapping[str, Mapping[str, int]] = {
         "NEAR_REVISIONS": 1,
         "ADMIT_PER_TURN": 1,
     },
-    "mvcc.watch_group": {"BATCH_BYTES": 128, "BATCH_REVISIONS": 1, "JOIN_PARTS": 2},
-    "mvcc.watch_hub": {"GATHER_BYTES": 128, "CLOSE_PER_TURN": 1},
-    "mvcc.watch_send": {"GATHER_MESSAGES": 1, "GATHER_BYTES": 128},
+    "mvcc.watch.group": {"BATCH_BYTES": 128, "BATCH_REVISIONS": 1, "JOIN_PARTS": 2},
+    "mvcc.watch.hub": {"GATHER_BYTES": 128, "CLOSE_PER_TURN": 1},
+    "mvcc.watch.send": {"GATHER_MESSAGES": 1, "GATHER_BYTES": 128},
 }

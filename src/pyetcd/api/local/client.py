@@ -19,8 +19,8 @@ from pyetcd.member.client_requests.quota import txn_cost
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
-from pyetcd.mvcc.watch_group import Shape
-from pyetcd.mvcc.watch_hub import AUTO_ID, WatchHub
+from pyetcd.mvcc.watch.group import Shape
+from pyetcd.mvcc.watch.hub import AUTO_ID, WatchHub
 from pyetcd.peer.place_release import Release
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest

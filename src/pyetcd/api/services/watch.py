@@ -14,9 +14,9 @@ from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import OpenStream
 from pyetcd.api.interceptors.leadership import Leadership
-from pyetcd.mvcc.watch_group import Shape, WatchStream
-from pyetcd.mvcc.watch_hub import WatchHub
-from pyetcd.mvcc.watch_index import FROM_KEY
+from pyetcd.mvcc.watch.group import Shape, WatchStream
+from pyetcd.mvcc.watch.hub import WatchHub
+from pyetcd.mvcc.watch.index import FROM_KEY
 from pyetcd.proto import errors, strict
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, RESOURCE_EXHAUSTED, EtcdError
 from pyetcd.proto.plain_put import PlainWatch, plain_watch

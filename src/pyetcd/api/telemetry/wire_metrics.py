@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.member.telemetry.metrics import MemberMetrics
-from pyetcd.mvcc.watch_hub import WatchHub
+from pyetcd.mvcc.watch.hub import WatchHub
 
 _LOOP = "etcd_debugging_server_watch_send_loop_{}_duration_{}seconds"
 

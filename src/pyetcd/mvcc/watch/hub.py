@@ -2,7 +2,7 @@
 
 Changes arrive through `on_change`, in revision order. The hub buffers them until `flush` at the end of the
 turn, so one message can carry many events. A watcher that is behind reads from the backend instead (see
-`watch_catchup`). `watch_places` lists where a watcher can be and why it moves.
+`watch.catchup`). `watch.places` lists where a watcher can be and why it moves.
 
 Rules that hold here:
 
@@ -12,7 +12,7 @@ Rules that hold here:
 * Messages, headers and edge cases follow etcd 3.7 (server/etcdserver/api/v3rpc/watch.go and
   storage/mvcc/watch*.go), with two differences. Events of several revisions may share a message, and a
   compaction is reported immediately.
-* A slow stream costs at most the wire's backlog plus one message (see `watch_send`).
+* A slow stream costs at most the wire's backlog plus one message (see `watch.send`).
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from typing import Final
 from sortedcontainers import SortedDict
 
 from pyetcd.mvcc.change import Change, Span
-from pyetcd.mvcc.watch_catchup import CatchUp
-from pyetcd.mvcc.watch_group import Audience, Shape, Watcher, WatchStream
-from pyetcd.mvcc.watch_places import CATCHING_UP, COMPACTED, FUTURE, GONE, LIVE, QUEUED, STALLED
-from pyetcd.mvcc.watch_progress import ProgressNotices
-from pyetcd.mvcc.watch_seams import Chance, Header, History, Loop, Wire
-from pyetcd.mvcc.watch_send import Sender, Sent
+from pyetcd.mvcc.watch.catchup import CatchUp
+from pyetcd.mvcc.watch.group import Audience, Shape, Watcher, WatchStream
+from pyetcd.mvcc.watch.places import CATCHING_UP, COMPACTED, FUTURE, GONE, LIVE, QUEUED, STALLED
+from pyetcd.mvcc.watch.progress import ProgressNotices
+from pyetcd.mvcc.watch.seams import Chance, Header, History, Loop, Wire
+from pyetcd.mvcc.watch.send import Sender, Sent
 from pyetcd.proto.splice import field_bytes, field_varint
 
 AUTO_ID: Final = 0  # asks the hub to choose an id
@@ -309,7 +309,7 @@ class WatchHub:
         self._flush_scheduled = False
         self.flush()
 
-    # Moves between places (see `watch_places`)
+    # Moves between places (see `watch.places`)
 
     def _place(self, watcher: Watcher) -> None:
         """Put a watcher where its next revision belongs."""

@@ -17,8 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from pyetcd.mvcc.watch_group import Audience, Cohort, EventBatch, Group, Watcher
-from pyetcd.mvcc.watch_seams import Header, Wire
+from pyetcd.mvcc.watch.group import Audience, Cohort, EventBatch, Group, Watcher
+from pyetcd.mvcc.watch.seams import Header, Wire
 from pyetcd.proto.splice import field_varint
 
 GATHER_MESSAGES = 256  # messages to single streams in one call of the wire

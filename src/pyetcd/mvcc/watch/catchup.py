@@ -23,10 +23,10 @@ from itertools import islice
 from operator import attrgetter
 
 from pyetcd.mvcc.change import Change
-from pyetcd.mvcc.watch_group import Audience, Group, Watcher
-from pyetcd.mvcc.watch_places import CATCHING_UP, QUEUED
-from pyetcd.mvcc.watch_seams import History, Loop
-from pyetcd.mvcc.watch_send import Sender, Stall
+from pyetcd.mvcc.watch.group import Audience, Group, Watcher
+from pyetcd.mvcc.watch.places import CATCHING_UP, QUEUED
+from pyetcd.mvcc.watch.seams import History, Loop
+from pyetcd.mvcc.watch.send import Sender, Stall
 
 SLICE_CHANGES = 512  # read and matched in one turn: about 1 ms
 SLICES_PER_FLUSH = 8

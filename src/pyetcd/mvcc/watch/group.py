@@ -5,7 +5,7 @@
 * A *cohort* holds the watchers of a group that have the same watch ID. They get the same message, each on its
   own stream. Most groups have a single watcher. They have no cohort, which saves 0.5 KB each.
 * An *audience* is a set of groups that receive the same part of history. The live watchers are one audience,
-  and each catch-up round is another (see `watch_catchup`).
+  and each catch-up round is another (see `watch.catchup`).
 
 An event is encoded once and appended to a *batch* in each group that wants it. When the hub flushes, a batch
 becomes one message per cohort. The only cost per watcher is sending that message.
@@ -24,8 +24,8 @@ from typing import Final, NamedTuple
 
 from pyetcd import logs
 from pyetcd.mvcc.change import Change, Span
-from pyetcd.mvcc.watch_index import WatchIndex
-from pyetcd.mvcc.watch_places import GONE, MOVES, NEW
+from pyetcd.mvcc.watch.index import WatchIndex
+from pyetcd.mvcc.watch.places import GONE, MOVES, NEW
 from pyetcd.proto.splice import varint
 
 BATCH_BYTES = 1 << 20  # well below the default 4 MiB limit of most gRPC clients
@@ -72,7 +72,7 @@ class WatchStream:
 
 
 class Watcher:
-    """One watcher. `place` is one of `watch_places`.
+    """One watcher. `place` is one of `watch.places`.
 
     The watcher has been sent all its events before `next_revision`. That field does not advance while the
     watcher is LIVE or CATCHING_UP, because its group tracks the position.
@@ -104,7 +104,7 @@ class Watcher:
         self.joined = 0  # the last flush before it joined its group
 
     def move(self, place: str) -> None:
-        """Record a move of `watch_places.MOVES`. The caller updates the containers that hold the watcher."""
+        """Record a move of `watch.places.MOVES`. The caller updates the containers that hold the watcher."""
         assert place in MOVES[self.place], f"a watcher cannot move from {self.place} to {place}"
         if _log.enabled(logs.DEBUG):
             self._log_move(place)

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.mvcc.watch_group import Watcher, WatchStream
-from pyetcd.mvcc.watch_places import COMPACTED, LIVE
-from pyetcd.mvcc.watch_seams import Chance, History, Loop, Timer
-from pyetcd.mvcc.watch_send import TIMES_KEPT, Sender
+from pyetcd.mvcc.watch.group import Watcher, WatchStream
+from pyetcd.mvcc.watch.places import COMPACTED, LIVE
+from pyetcd.mvcc.watch.seams import Chance, History, Loop, Timer
+from pyetcd.mvcc.watch.send import TIMES_KEPT, Sender
 from pyetcd.proto.splice import field_varint
 
 MIN_INTERVAL_SECONDS = 0.1  # as etcd's minWatchProgressInterval

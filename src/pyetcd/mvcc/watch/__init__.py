@@ -1,0 +1,1 @@
+"""Delivers the store's changes to watchers. Start at `hub`."""
