@@ -2,6 +2,7 @@
 
 import importlib
 import sys
+from pkgutil import resolve_name
 from pathlib import Path
 
 import pytest
@@ -24,7 +25,7 @@ def test_a_renamed_module_imports_by_its_former_name(former: str) -> None:
     new = importlib.import_module(successor)
     kept = {name: name for name in vars(new) if not name.startswith("_")}
     for before, now in {**kept, **renamed}.items():
-        assert getattr(old, before) is getattr(new, now)
+        assert getattr(old, before) is resolve_name(now if ":" in now else f"{successor}:{now}")
 
 
 def test_a_module_that_never_existed_is_not_found() -> None:

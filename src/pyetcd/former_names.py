@@ -149,7 +149,13 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.amnesia": ("pyetcd.member.replication.amnesia", {}),
     "pyetcd.member.apply": ("pyetcd.member.applying.apply", {}),
     "pyetcd.member.auto_defrag": ("pyetcd.member.admin.auto_defrag", {}),
-    "pyetcd.member.automatic": ("pyetcd.member.admin.automatic", {}),
+    "pyetcd.member.automatic": (
+        "pyetcd.member.admin.auto_disarm",
+        {
+            "promote_learners": "pyetcd.member.admin.auto_promote:promote_learners",
+            "PROMOTE_CHECK_SECONDS": "pyetcd.member.admin.auto_promote:PROMOTE_CHECK_SECONDS",
+        },
+    ),
     "pyetcd.member.compactor": ("pyetcd.member.admin.compactor", {}),
     "pyetcd.member.config": ("pyetcd.config.server_config", {}),
     "pyetcd.member.config_check": ("pyetcd.config.checks", {}),
@@ -220,7 +226,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.proxy.gotext": ("pyetcd.proxy.dial_errors", {}),
     "pyetcd.version": ("pyetcd.runtime.version", {}),
 }
-"""For each former module: the module that replaces it, and the names that changed in it."""
+"""For each former module: the module that replaces it, and the names that changed or went elsewhere."""
 
 MEMBER: Final[Mapping[str, str]] = {
     "after_compaction": "upkeep.after_compaction",
@@ -275,7 +281,9 @@ class _AliasLoader:  # importing its base class, `importlib.abc.Loader`, would d
         names = vars(import_module(successor))
         kept = [name for name in names if not name.startswith("__") or name == "__getattr__"]
         vars(module).update({name: names[name] for name in kept})
-        vars(module).update({former: names[name] for former, name in changed.items()})
+        for former, now in changed.items():
+            home, _, name = now.rpartition(":")
+            setattr(module, former, getattr(import_module(home or successor), name))
 
 
 def find_spec(name: str) -> ModuleSpec | None:

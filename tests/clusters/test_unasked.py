@@ -16,7 +16,7 @@ from conftest import Start
 from members import Member
 from programs import GO, OURS
 
-from pyetcd.member.admin.automatic import ROOM_SHARE
+from pyetcd.member.admin.auto_disarm import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
     AlarmMember,
     AlarmRequest,

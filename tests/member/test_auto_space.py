@@ -13,7 +13,7 @@ from virtual_time import run
 from pyetcd.config.checks import ConfigError, compaction_retention_bytes
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.auto_defrag import AutoDefrag
-from pyetcd.member.admin.automatic import Disarming
+from pyetcd.member.admin.auto_disarm import Disarming
 from pyetcd.member.admin.compactor import Size
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.rpc_pb2 import AlarmMember, AlarmRequest

@@ -6,7 +6,8 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 
 from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.automatic import Disarming, promote_learners
+from pyetcd.member.admin.auto_disarm import Disarming
+from pyetcd.member.admin.auto_promote import promote_learners
 from pyetcd.member.admin.compactor import ByRevision, Periodic, Size
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration

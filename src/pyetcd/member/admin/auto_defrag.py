@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 
 from pyetcd import logs
-from pyetcd.member.admin.automatic import DEFRAGMENT_SECONDS, Sizes
+from pyetcd.member.admin.auto_disarm import DEFRAGMENT_SECONDS, Sizes
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.errors import EtcdError
 from pyetcd.storage.backend import BackendFailed

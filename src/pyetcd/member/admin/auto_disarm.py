@@ -1,19 +1,16 @@
-"""Automates two tasks that etcd leaves to the operator: `--auto-disarm` and `--auto-promote-learners`.
+"""`--auto-disarm`: clears the alarm NOSPACE once there is room again.
 
 A NOSPACE alarm normally stays until an operator compacts, defragments and disarms. With `--auto-disarm`,
 every member defragments during the alarm once compactions have freed enough pages, so that it does not raise
 the next alarm. Each member then clears its own alarm, and never that of another. A defragmentation makes no
 room if it fails, or if it overlaps the last writes or their deletion. The next one follows after a pause that
 doubles each time.
-
-With `--auto-promote-learners`, the leader promotes a learner as soon as a client's request to do so would
-pass the usual checks.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from pyetcd import logs
@@ -27,7 +24,6 @@ DISARM_CHECK_SECONDS = 1.0
 ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
 FIRST_PAUSE_SECONDS = 1.0  # after a defragmentation that made no room
 DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-defrag`
-PROMOTE_CHECK_SECONDS = 1.0
 
 _log = logs.get("member")
 
@@ -100,19 +96,3 @@ class Disarming:
             "current-db-size-in-use-bytes": self._backend.size_in_use_bytes,
         }
         _log.info("cleared the alarm NOSPACE, since there is room again", fields)
-
-
-async def promote_learners(
-    ready: Callable[[], Sequence[int]], promote: Callable[[int], Awaitable[object]]
-) -> None:
-    """Keep promoting the learners that `ready` returns. It returns none unless this member leads."""
-    while True:
-        await asyncio.sleep(PROMOTE_CHECK_SECONDS)
-        for id in ready():
-            fields = {"member-id": f"{id:x}"}
-            try:
-                await promote(id)
-            except EtcdError as error:  # tried again
-                _log.warn("failed to auto-promote a learner", {**fields, "error": error.message})
-            else:
-                _log.info("auto-promoted a learner that is in sync", fields)
