@@ -51,7 +51,14 @@ SECONDS_MAX = 300.0
 ELECTION_SECONDS = 5.0
 KV = "/etcdserverpb.KV/"
 MEMBERS = "/etcdserverpb.Cluster/Member"
-SLICED = ("containers.", "lease.lease.", "member.joining.", "mvcc.", "storage.bolt.", "storage.defrag.")
+SLICED = (
+    "containers.",
+    "lease.lease.",
+    "member.bootstrap.joining.",
+    "mvcc.",
+    "storage.bolt.",
+    "storage.defrag.",
+)
 LIMITS = {name: tiny for group in limits.TINY for name, tiny in group.items() if name.startswith(SLICED)}
 MANY, MANY_END = b"many/", b"many0"
 

@@ -188,10 +188,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
 
 # The modules of `member` that only configure, log or count. All others decide something.
 DECIDE_NOTHING: tuple[str, ...] = (
-    "config/server_config.py",
-    "config/checks.py",
     "member/telemetry/config_log.py",
-    "config/features.py",
     "member/telemetry/instruments.py",
     "member/telemetry/loop_lag.py",
     "member/telemetry/metrics.py",
@@ -201,5 +198,4 @@ DECIDE_NOTHING: tuple[str, ...] = (
     "member/telemetry/request_text.py",
     "member/telemetry/request_times.py",
     "member/telemetry/slow_requests.py",
-    "config/tls_choice.py",
 )

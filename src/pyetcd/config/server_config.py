@@ -1,6 +1,6 @@
 """A member's configuration: every setting of etcd's command line, parsed and typed.
 
-`cli.etcd` builds a `ServerConfig` from flags, the environment or a file. Tests and embedders build one
+`assemble` builds a `ServerConfig` from flags, the environment or a file. Tests and embedders build one
 directly. It is frozen, and its defaults are those of etcd 3.7.5. Fields are named after the flags, and times
 carry their unit. Where etcd reads zero as "use the default", the field keeps the zero, which the log shows,
 and a property named `effective_…` or `…_limit` gives the value to use. `config.checks` validates the whole.

@@ -9,12 +9,11 @@ import sys
 import time
 from typing import NoReturn
 
-import pyetcd.runtime.loop  # noqa: F401
-
 # `serve` imports these late. The template imports them once for all members.
+import pyetcd.runtime.loop
 import pyetcd.server.data_dir
 import pyetcd.server.default_host
-import pyetcd.server.run
+import pyetcd.server.run  # noqa: F401
 from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
 from pyetcd.server.process import serve
 from pyetcd.testing.channel import PID, Channel, Launch

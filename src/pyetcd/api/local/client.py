@@ -85,7 +85,7 @@ class LocalClient:
         return _txn_response(await member.writes.request(TXN, payload, request, cost, self._meta, late))
 
     async def release(self, key: bytes, created: int, written: int) -> None:
-        """Release a place for which no applied entry shows a retry. See `member/client_requests/abandoned_places.py`."""
+        """Release a place for which no applied entry shows a retry. See `abandoned_places`."""
         member = self._member
         await abandoned_places.release(member, Release(key, created, written, member.applied_index))
 

@@ -11,8 +11,8 @@ ends. So these rules hold:
   it may be applied long after it was proposed. A place that is not first has never been.
 * A member releases a place that it has created when its last call there has left, unless the key has been
   written since this member wrote it, or the log shows that somebody else has asked for it. etcd's Campaign,
-  and the Mutex of older clients, do not look at their key again after waiting. `member/applying/inquiries.py` covers
-  the applied entries, and `member/client_requests/abandoned_places.py` the rest.
+  and the Mutex of older clients, do not look at their key again after waiting. The member's `inquiries`
+  cover the applied entries, and its `abandoned_places` the rest.
 * A call that must wait at a key that another may release rewrites it, which voids that release.
 * A call succeeds only if its key has survived the wait.
 """

@@ -2,8 +2,8 @@
 
 Counts that the rooms keep in plain attributes are attached with `MemberMetrics.bind` when the member is
 assembled. Durations go into the histograms below. A family without a source stays at zero, as in etcd, so
-that dashboards find every name. Other families are in `request_times` (requests), `api.telemetry.grpc_metrics` (gRPC
-calls), `process_metrics` (the process) and `peer_metrics` (peer traffic).
+that dashboards find every name. Other families are in `request_times`, `process_metrics`, `peer_metrics` and
+`api.telemetry.grpc_metrics`.
 """
 
 from __future__ import annotations
