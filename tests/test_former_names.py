@@ -2,8 +2,8 @@
 
 import importlib
 import sys
-from pkgutil import resolve_name
 from pathlib import Path
+from pkgutil import resolve_name
 
 import pytest
 

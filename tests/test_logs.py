@@ -20,7 +20,7 @@ from pyetcd import logs
 from pyetcd.logs import gotext, thread
 from pyetcd.logs.files import File, Rotation
 from pyetcd.logs.journal import Journal
-from pyetcd.logs.sinks import Sink, Writer
+from pyetcd.logs.sinks import DescriptorSink, Sink
 
 
 class Memory:
@@ -47,7 +47,7 @@ def memory() -> Iterator[Memory]:
     sink = Memory()
     logs.setup("debug", "json", [sink])
     yield sink
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 log = logs.get("test")
@@ -149,10 +149,10 @@ def test_a_room_has_one_log() -> None:
 
 
 @pytest.fixture
-def pipe() -> Iterator[tuple[int, Writer]]:
+def pipe() -> Iterator[tuple[int, DescriptorSink]]:
     """Where a reader reads, and the output before it."""
     reader, writer = os.pipe()
-    yield reader, Writer(writer)
+    yield reader, DescriptorSink(writer)
     os.close(reader)
     os.close(writer)
 
@@ -165,7 +165,9 @@ def reached(fd: int, end: bytes) -> bytes:
     return got
 
 
-def test_a_reader_that_stalls_delays_nobody_and_gets_its_lines_later(pipe: tuple[int, Writer]) -> None:
+def test_a_reader_that_stalls_delays_nobody_and_gets_its_lines_later(
+    pipe: tuple[int, DescriptorSink],
+) -> None:
     reader, sink = pipe
     logs.setup("info", "json", [sink])
     for number in range(500):
@@ -175,7 +177,7 @@ def test_a_reader_that_stalls_delays_nobody_and_gets_its_lines_later(pipe: tuple
     assert [json.loads(line)["msg"].split()[0] for line in lines] == [*map(str, range(500)), "the"]
 
 
-def test_a_line_longer_than_a_pipe_takes_delays_nobody(pipe: tuple[int, Writer]) -> None:
+def test_a_line_longer_than_a_pipe_takes_delays_nobody(pipe: tuple[int, DescriptorSink]) -> None:
     reader, sink = pipe
     logs.setup("info", "json", [sink])
     log.info("y" * 200_000)
@@ -203,11 +205,11 @@ def disk() -> Iterator[Disk]:
     disk = Disk()
     yield disk
     disk.goes_on.set()
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 def test_while_a_loop_runs_a_disk_that_hangs_delays_neither_it_nor_the_other_outputs(
-    disk: Disk, pipe: tuple[int, Writer]
+    disk: Disk, pipe: tuple[int, DescriptorSink]
 ) -> None:
     reader, sink = pipe
     logs.setup("info", "json", [disk, sink])
@@ -315,9 +317,9 @@ def test_a_forked_process_writes_its_own_lines_and_none_of_its_parents(disk: Dis
 def test_a_broken_pipe_harms_nobody() -> None:
     reader, writer = os.pipe()
     os.close(reader)
-    logs.setup("info", "json", [Writer(writer)])
+    logs.setup("info", "json", [DescriptorSink(writer)])
     log.info("line")
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
     os.close(writer)
 
 

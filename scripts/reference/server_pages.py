@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.config.config_file import nested_keys
 from pyetcd.config.features import FEATURES
-from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE, Flag, Kind
+from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE, Flag, ValueKind
 from pyetcd.config.no_effect import FLAGS as WITHOUT_EFFECT
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
@@ -37,20 +37,20 @@ Names, types and labels are etcd's; names that begin with `pyetcd_` are ours.
 """
 
 KINDS = {
-    Kind.STRING: "text",
-    Kind.BOOL: "boolean",
-    Kind.INT: "number",
-    Kind.UINT: "number",
-    Kind.UINT32: "number",
-    Kind.MILLISECONDS: "milliseconds",
-    Kind.DURATION: "duration",
-    Kind.URLS: "URLs",
-    Kind.ORIGINS: "URLs",
-    Kind.STRINGS: "list",
-    Kind.UNIQUE: "list",
-    Kind.FEATURES: "gates",
-    Kind.CHOICE: "choice",
-    Kind.CHOICES: "choices",
+    ValueKind.STRING: "text",
+    ValueKind.BOOL: "boolean",
+    ValueKind.INT: "number",
+    ValueKind.UINT: "number",
+    ValueKind.UINT32: "number",
+    ValueKind.MILLISECONDS: "milliseconds",
+    ValueKind.DURATION: "duration",
+    ValueKind.URLS: "URLs",
+    ValueKind.ORIGINS: "URLs",
+    ValueKind.STRINGS: "list",
+    ValueKind.UNIQUE: "list",
+    ValueKind.FEATURES: "gates",
+    ValueKind.CHOICE: "choice",
+    ValueKind.CHOICES: "choices",
 }
 OFF_FILE = ("config-file", "version")
 TOLD = {  # etcd's help does not list these with the others
@@ -61,7 +61,7 @@ TOLD = {  # etcd's help does not list these with the others
 
 def flags() -> str:
     nested = nested_keys()
-    first = [flag for flag in FLAGS if not flag.section and flag.kind is not Kind.IGNORED]
+    first = [flag for flag in FLAGS if not flag.section and flag.kind is not ValueKind.IGNORED]
     parts = [HEAD, "## General\n", *(_flag(flag, nested) for flag in first)]
     for section in SECTIONS:
         shown = [flag for flag in FLAGS if flag.section == section]
@@ -71,7 +71,7 @@ def flags() -> str:
         parts += [_flag(flag, nested) for flag in shown]
         if section == "Features":
             parts.append(_gates())
-    ignored = [f"`--{flag.name}`" for flag in FLAGS if flag.kind is Kind.IGNORED]
+    ignored = [f"`--{flag.name}`" for flag in FLAGS if flag.kind is ValueKind.IGNORED]
     if ignored:
         told = "These flags are accepted and ignored, as in etcd: "
         parts.append(f"## Obsolete\n\n{told}{', '.join(ignored)}.\n")

@@ -31,7 +31,7 @@ from pyetcd._native import HttpRequest, Limits, Map, Meta, Server, Wake
 from pyetcd.api import failures
 from pyetcd.api.dispatch import Dispatcher, Outbox
 from pyetcd.api.gateway import streams, unary
-from pyetcd.api.gateway.exchanges import Parts
+from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.local.counts import LocalCounts
 from pyetcd.api.plain_http.metrics_port import handle_events
@@ -88,7 +88,9 @@ class Port:
             lambda: None,
             lambda calls: None,
         )
-        self.gateway = Gateway(Parts(self.server, self.outbox, self.dispatcher, Jobs(loop), loop, 1 << 20))
+        self.gateway = Gateway(
+            ExchangeParts(self.server, self.outbox, self.dispatcher, Jobs(loop), loop, 1 << 20)
+        )
         self.raw = Raw(listen_tcp(self.server))
         self.on_wake: Callable[[], object] = self._turn
         loop.add_reader(self.wake.fileno(), lambda: (self.wake.clear(), self.on_wake()))

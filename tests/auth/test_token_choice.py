@@ -11,7 +11,7 @@ from pyetcd.auth.provider import make_tokens
 from pyetcd.auth.signing import signer
 from pyetcd.auth.token_form import encoded
 from pyetcd.auth.tokens import INVALID_OPTIONS, BadTokenOptions, Tokens
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto import errors
 
 SIGNED = "jwt,sign-method=HS256,priv-key=secret"
@@ -52,7 +52,7 @@ def test_an_unknown_kind_a_malformed_option_or_no_signature_is_refused(text: str
 
 
 def test_only_the_options_that_are_unknown_draw_a_warning(capfd: pytest.CaptureFixture[str]) -> None:
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
     made(f"{SIGNED},tll=5m")
     logs.flush()
     assert '"keys":["tll"]' in capfd.readouterr().err

@@ -12,9 +12,9 @@ import pytest
 from pyetcd import logs
 from pyetcd.cli.etcd import main
 from pyetcd.config.assemble import with_fields
-from pyetcd.config.flag_table import BY_NAME, FLAGS, SECTIONS, Kind
+from pyetcd.config.flag_table import BY_NAME, FLAGS, SECTIONS, ValueKind
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.server.host import Host
 
 CLIENT = ["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:0"]
@@ -64,9 +64,9 @@ def etcd(
     module = ModuleType("pyetcd.server.run")
     module.run = runner.run  # type: ignore[attr-defined]
     monkeypatch.setitem(sys.modules, "pyetcd.server.run", module)
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
     yield runner
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 @pytest.mark.parametrize(
@@ -452,16 +452,21 @@ def test_version_begins_with_etcds_line(etcd: Etcd) -> None:
 
 def test_every_flag_has_a_field_of_its_kind() -> None:
     """Set each flag's field to a value of its kind: no path is misspelt, no type mixed up."""
-    samples: dict[Kind, object] = {Kind.BOOL: True, Kind.DURATION: 1.5, Kind.STRING: "x", Kind.CHOICE: "new"}
+    samples: dict[ValueKind, object] = {
+        ValueKind.BOOL: True,
+        ValueKind.DURATION: 1.5,
+        ValueKind.STRING: "x",
+        ValueKind.CHOICE: "new",
+    }
     kinds = {
-        Kind.BOOL: bool,
-        Kind.DURATION: float,
-        Kind.STRING: str,
-        Kind.CHOICE: str,
-        Kind.INT: int,
-        Kind.UINT: int,
-        Kind.UINT32: int,
-        Kind.MILLISECONDS: int,
+        ValueKind.BOOL: bool,
+        ValueKind.DURATION: float,
+        ValueKind.STRING: str,
+        ValueKind.CHOICE: str,
+        ValueKind.INT: int,
+        ValueKind.UINT: int,
+        ValueKind.UINT32: int,
+        ValueKind.MILLISECONDS: int,
     }
     leaves = set(_leaves(ServerConfig(), ""))
     for flag in FLAGS:

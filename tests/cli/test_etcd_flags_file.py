@@ -11,7 +11,7 @@ from pyetcd import logs
 from pyetcd.config.checks import ConfigError, compaction_retention_ns, validate
 from pyetcd.config.config_file import UrlKeyError, parse_file
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 
 DECODING = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "
 
@@ -240,7 +240,7 @@ def test_what_others_take_for_times_and_dates_is_text() -> None:
 def test_what_an_editor_left_in_the_file_is_reported_with_its_line(
     data: bytes, expected: list[tuple[int, str]], capfd: pytest.CaptureFixture[str]
 ) -> None:
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
     with suppress(ConfigError):
         parse_file(data)
     logs.flush()

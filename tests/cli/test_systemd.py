@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd import logs
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.server.systemd import notify_ready
 
 sys.path.append(str(Path(__file__).parents[1] / "interop"))
@@ -22,9 +22,9 @@ from servers import ETCD, Etcd, free_port
 
 @pytest.fixture
 def said(capfd: pytest.CaptureFixture[str]) -> Iterator[pytest.CaptureFixture[str]]:
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
     yield capfd
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 def lines(said: pytest.CaptureFixture[str]) -> list[dict[str, object]]:

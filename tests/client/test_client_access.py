@@ -125,7 +125,7 @@ def test_srv_records_supply_the_endpoints(monkeypatch):
         ports = {"_etcd-client-ssl._tcp.example.test": 1, "_etcd-client._tcp.example.test": 2}
         if name not in ports:
             raise dns.LookupFailed(f"lookup {name}: no such host")
-        return [dns.Record(priority=0, weight=0, port=ports[name], target="a.test")]
+        return [dns.SrvRecord(priority=0, weight=0, port=ports[name], target="a.test")]
 
     monkeypatch.setattr(dns, "lookup", lookup)
     assert pyetcd.connect(discovery_srv="example.test").endpoints == ["https://a.test:1", "http://a.test:2"]

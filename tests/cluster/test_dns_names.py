@@ -55,7 +55,7 @@ def response(question: bytes, code: int = 0, port: int = 2379) -> bytes:
     return question[:2] + bytes.fromhex(f"818{code} 0001 0001 0000 0000") + question[12:] + record
 
 
-def look_up(respond: Callable[[bytes], list[bytes]]) -> list[dns.Record]:
+def look_up(respond: Callable[[bytes], list[bytes]]) -> list[dns.SrvRecord]:
     """Ask a name server that sends the datagrams which `respond` makes of the question."""
     with socket.socket(type=socket.SOCK_DGRAM) as server, ThreadPoolExecutor() as pool:
         server.bind(("127.0.0.1", 0))

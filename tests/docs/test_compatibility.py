@@ -21,7 +21,7 @@ from pyetcd.api.gateway.paths import PATHS
 from pyetcd.api.server import STREAMS, UNARY
 from pyetcd.config import no_effect
 from pyetcd.config.features import FEATURES
-from pyetcd.config.flag_table import BY_NAME, FLAGS, Kind
+from pyetcd.config.flag_table import BY_NAME, FLAGS, ValueKind
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
 REAL_FLAGS = set(names_of_etcd("flags"))  # the flags that Go etcd accepts
@@ -127,7 +127,7 @@ def test_every_path_of_the_gateway_is_listed_with_its_rpc_and_is_as_that_is(memb
 
 
 def test_every_flag_of_etcd_is_taken_and_listed_and_no_other() -> None:
-    ours = {flag.name for flag in FLAGS if flag.kind is not Kind.IGNORED}
+    ours = {flag.name for flag in FLAGS if flag.kind is not ValueKind.IGNORED}
     rows = listed_flags()
     assert set(rows) == ours
     assert {name for name in ours if rows[name].state != "beyond etcd"} == REAL_FLAGS

@@ -20,7 +20,7 @@ from pyetcd.cli.command import Command
 from pyetcd.cli.etcd import proxies
 from pyetcd.cli.etcdctl import tree as etcdctl_tree
 from pyetcd.cli.etcdutl import tree as etcdutl_tree
-from pyetcd.config.flag_table import FLAGS, Kind
+from pyetcd.config.flag_table import FLAGS, ValueKind
 from pyetcd.proto.errors import EtcdError
 
 ROOT = Path(__file__).parents[2]
@@ -61,7 +61,7 @@ def kinds(base: type[EtcdError]) -> Iterator[type[EtcdError]]:
 def test_every_flag_of_etcd_has_its_place_in_the_reference(site: Path) -> None:
     page = (site / "reference" / "etcd.html").read_text()
     for flag in FLAGS:
-        if flag.kind is not Kind.IGNORED:
+        if flag.kind is not ValueKind.IGNORED:
             assert f'id="-{flag.name}"' in page or f'id="{flag.name}"' in page, flag.name
             assert f"<code>{flag.variable}</code>" in page or flag.name == "version", flag.variable
 

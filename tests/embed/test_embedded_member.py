@@ -19,7 +19,7 @@ import pytest
 from ports import free_port
 
 from pyetcd import OutcomeUnknown, embed, logs
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
 
 SECONDS = 20
@@ -29,7 +29,7 @@ SECONDS = 20
 def logs_of_others() -> Iterator[None]:
     """Outputs belong to the process, and the tests of other files have theirs."""
     yield
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 def put(member: embed.Member, key: bytes, value: bytes) -> int:

@@ -12,7 +12,7 @@ from servers import GoEtcd
 
 from pyetcd.cluster.members import Member
 from pyetcd.peer.calls import PeerHash, Versions
-from pyetcd.peer.endpoints import Endpoints, LeaseLife, Response
+from pyetcd.peer.endpoints import LeaseLife, PeerHandlers, Response
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import (
@@ -208,7 +208,7 @@ def test_the_cluster_a_hash_is_asked_of_matters(go: GoEtcd, cluster_id: str) -> 
 
 
 def check(go: GoEtcd, serving: SameAs, request: Request) -> None:
-    ours = asyncio.run(Endpoints(serving).handle(request, Meta()))  # type: ignore[arg-type]
+    ours = asyncio.run(PeerHandlers(serving).handle(request, Meta()))  # type: ignore[arg-type]
     theirs = ask_go(go, request)
     if request.method == "HEAD":
         ours = (*ours[:2], b"")

@@ -20,7 +20,7 @@ from two_users import TWO_USERS
 from pyetcd import embed, logs
 from pyetcd.api.interceptors import permissions
 from pyetcd.api.routes import ARCHIVE_REPORT, PATHS, Need, Port
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import AuthEnableRequest
 
 SECONDS = 30
@@ -99,7 +99,7 @@ def locked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Locked]:
             client.auth.enable()
         urls = {Port.CLIENT: member.client_url, Port.METRICS: metrics, Port.PEER: member.peer_url}
         yield Locked(urls, tokens_of(member.client_url))
-    logs.setup("info", "json", [Writer(2)])  # an embedded member sets up the log of the whole process
+    logs.setup("info", "json", [DescriptorSink(2)])  # an embedded member sets up the log of the whole process
 
 
 @pytest.mark.parametrize(("port", "row"), ROWS, ids=str)

@@ -33,7 +33,7 @@ from pyetcd.metrics import Registry
 from pyetcd.net.urls import Url
 from pyetcd.peer import wire as wire_module
 from pyetcd.peer.calls import CallFailed
-from pyetcd.peer.endpoints import Endpoints
+from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.seams import PeerRefusal, SnapshotSource
 from pyetcd.peer.stream_out import Outbox
 from pyetcd.peer.wire import PeerWire
@@ -292,7 +292,7 @@ class PeerRequests:
         if {self._sender, member.id} & self._network.isolated:
             raise CallFailed("no route to host")
         request = mock.Mock(method=method, target=path, headers=headers, body=body)
-        status, headers, body = await Endpoints(PeerService(member)).handle(request, mock.Mock())
+        status, headers, body = await PeerHandlers(PeerService(member)).handle(request, mock.Mock())
         return SimpleNamespace(status=status, headers=headers, body=body)
 
 

@@ -17,7 +17,7 @@ from random_log import Author
 from pyetcd.archive.backlog import Backlog
 from pyetcd.archive.batches import Moment
 from pyetcd.archive.catalog import Catalog
-from pyetcd.archive.layout import Base, Segment, Timeline, part_names, timeline_name
+from pyetcd.archive.layout import Base, SegmentHeader, Timeline, part_names, timeline_name
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import Wish, rebuild
 from pyetcd.storage import schema
@@ -58,7 +58,7 @@ async def archive(seed: int, directory: Path, timeline: Timeline) -> dict[int, d
                 backlog.note(log.last, member.store.revision, 0)
     backlog.record()
     batches = backlog.next_segment(start)
-    timeline.write_segment(Segment(1, "", 1, start, batches[-1].end, "", 0), batches)
+    timeline.write_segment(SegmentHeader(1, "", 1, start, batches[-1].end, "", 0), batches)
     return states
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd import logs
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.member.telemetry.config_log import log_start
 
 
@@ -25,9 +25,9 @@ from pyetcd.member.telemetry.config_log import log_start
 def test_who_asks_for_more_is_warned(
     capfd: pytest.CaptureFixture[str], config: ServerConfig, warnings: dict[str, str]
 ) -> None:
-    logs.setup("warn", "json", [Writer(2)])
+    logs.setup("warn", "json", [DescriptorSink(2)])
     log_start(config, member_initialized=True)
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
     lines = [json.loads(line) for line in capfd.readouterr().err.splitlines()]
     told = {line["msg"]: line.get("recommended-request-size") or line["quota-maximum-size"] for line in lines}
     assert told == warnings

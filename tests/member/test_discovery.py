@@ -10,7 +10,7 @@ import pytest
 from pyetcd.member.bootstrap import dns_members
 from pyetcd.member.bootstrap.discovery import Compacted, Discovery, DiscoveryFailed, Registered, RegistryError
 from pyetcd.net import dns
-from pyetcd.net.dns import LookupFailed, Record
+from pyetcd.net.dns import LookupFailed, SrvRecord
 from pyetcd.net.urls import parse_urls
 
 SIZE = "/_etcd/registry/token/_config/size"
@@ -219,9 +219,9 @@ def addresses(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
 
 
 def found(
-    records: dict[str, list[Record]], own: str = "http://10.0.0.2:2380", service: str = ""
+    records: dict[str, list[SrvRecord]], own: str = "http://10.0.0.2:2380", service: str = ""
 ) -> tuple[list[str], str]:
-    def lookup(name: str) -> list[Record]:
+    def lookup(name: str) -> list[SrvRecord]:
         if name not in records:
             raise LookupFailed(f"lookup {name} on 10.0.0.9:53: no such host")
         return records[name]
@@ -230,8 +230,8 @@ def found(
     return list(answer.pairs), answer.failure
 
 
-def records(*targets: str) -> list[Record]:
-    return [Record(0, 0, 2380, f"{target}.example.") for target in targets]
+def records(*targets: str) -> list[SrvRecord]:
+    return [SrvRecord(0, 0, 2380, f"{target}.example.") for target in targets]
 
 
 PLAIN = "_etcd-server._tcp.example"

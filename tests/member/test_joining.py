@@ -450,8 +450,8 @@ def test_a_member_whose_log_has_begun_asks_nobody(tmp_path: Path) -> None:
 # DNS
 
 
-def srv(monkeypatch: pytest.MonkeyPatch, records: dict[str, list[dns.Record]]) -> None:
-    def lookup(name: str, servers: object) -> list[dns.Record]:
+def srv(monkeypatch: pytest.MonkeyPatch, records: dict[str, list[dns.SrvRecord]]) -> None:
+    def lookup(name: str, servers: object) -> list[dns.SrvRecord]:
         if name not in records:
             raise dns.LookupFailed(f"lookup {name} on 10.0.0.9:53: no such host")
         return records[name]
@@ -467,7 +467,7 @@ def by_dns(directory: Path, scheme: str = "http", **settings: object) -> ServerC
 
 
 def test_first_members_come_from_dns(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    records = [dns.Record(0, 0, port, "127.0.0.1") for port in (2380, 2381, 2382)]
+    records = [dns.SrvRecord(0, 0, port, "127.0.0.1") for port in (2380, 2381, 2382)]
     srv(monkeypatch, {"_etcd-server._tcp.example": records})
     found = find(by_dns(tmp_path), silent())
     assert found is not None
@@ -485,7 +485,7 @@ def test_a_domain_that_names_nobody_is_told(tmp_path: Path, monkeypatch: pytest.
 
 
 def test_a_domain_that_does_not_name_this_member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    srv(monkeypatch, {"_etcd-server._tcp.example": [dns.Record(0, 0, 2381, "127.0.0.1")]})
+    srv(monkeypatch, {"_etcd-server._tcp.example": [dns.SrvRecord(0, 0, 2381, "127.0.0.1")]})
     text = 'error setting up initial cluster: cannot find local etcd member "a" in SRV records'
     with pytest.raises(BadCluster, match=text):
         find(by_dns(tmp_path), silent())
@@ -495,7 +495,7 @@ def test_a_domain_that_does_not_name_this_member(tmp_path: Path, monkeypatch: py
 def test_certificates_are_for_the_domain_unless_there_is_a_ca(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ca: str
 ) -> None:
-    srv(monkeypatch, {"_etcd-server-ssl._tcp.example": [dns.Record(0, 0, 2380, "127.0.0.1")]})
+    srv(monkeypatch, {"_etcd-server-ssl._tcp.example": [dns.SrvRecord(0, 0, 2380, "127.0.0.1")]})
     settings = by_dns(tmp_path, "https", peer_tls=TlsConfig(trusted_ca_file=ca))
     initial = asyncio.run(find_initial(settings, InPlace()))
     assert initial.server_name == ("" if ca else "example")

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 from pyetcd import logs
-from pyetcd.logs.sinks import Writer
-from pyetcd.member.telemetry.raft_log import RaftLog, leader_line
+from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.member.telemetry.raft_log import RaftLogger, leader_line
 
 
 class Kept:
@@ -32,7 +32,7 @@ def kept() -> Iterator[Kept]:
     kept = Kept()
     logs.setup("info", "json", [kept])
     yield kept
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 def test_each_move_of_the_leadership_is_one_line(kept: Kept) -> None:
@@ -46,7 +46,7 @@ def test_each_move_of_the_leadership_is_one_line(kept: Kept) -> None:
 
 
 def test_rafts_own_lines_name_it_as_etcds_do(kept: Kept) -> None:
-    log = RaftLog()
+    log = RaftLogger()
     log.debug("not asked for")
     log.info("entry at index 7 missing from unstable log; ignoring")
     log.info("1 became leader at term 2")

@@ -9,7 +9,7 @@ import pytest
 from watch_fakes import World
 
 from pyetcd import logs
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.mvcc.watch.group import Shape, Watcher, WatchStream
 from pyetcd.mvcc.watch.places import STALLED
 
@@ -34,7 +34,7 @@ def lines() -> Iterator[Lines]:
     sink = Lines()
     logs.setup("info", "json", [sink])
     yield sink
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])
 
 
 def serve_a_slow_client() -> None:

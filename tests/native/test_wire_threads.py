@@ -32,7 +32,7 @@ from wire_harness import (
 from pyetcd import embed, logs
 from pyetcd._native import Limits, Server, Tls, Wake, usable_cores
 from pyetcd.api import server as client_port
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 
 THREADS, CONNECTIONS = 3, 24
@@ -179,7 +179,9 @@ def test_a_member_serves_on_as_many_threads_as_its_cores_allow(
     monkeypatch.setattr(client_port, "usable_cores", lambda: cores)
     others = wire_threads()
     with ExitStack() as stack:
-        stack.callback(logs.setup, "info", "json", [Writer(2)])  # a member takes over the process's log
+        stack.callback(
+            logs.setup, "info", "json", [DescriptorSink(2)]
+        )  # a member takes over the process's log
         member = stack.enter_context(embed.Member(tmp_path / "data"))
         port = int(member.endpoint.rpartition(":")[2])
         raws = [stack.enter_context(closing(Raw(port))) for _ in range(CONNECTIONS)]

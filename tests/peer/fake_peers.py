@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pyetcd.cluster.members import Member
 from pyetcd.net.urls import Url, parse_url
 from pyetcd.peer.calls import PeerHash, Versions
-from pyetcd.peer.endpoints import Endpoints, LeaseLife
+from pyetcd.peer.endpoints import LeaseLife, PeerHandlers
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -77,7 +77,7 @@ def silent(reason: str = "dial tcp 127.0.0.1:2380: connect: connection refused")
 class Straight:
     """Requests that go straight to the endpoints of a member."""
 
-    def __init__(self, endpoints: Endpoints) -> None:
+    def __init__(self, endpoints: PeerHandlers) -> None:
         self._endpoints = endpoints
 
     async def request(

@@ -23,7 +23,7 @@ from pyetcd.peer.calls import (
     Versions,
     parse_id,
 )
-from pyetcd.peer.endpoints import Endpoints, LeaseLife, NotPrimary
+from pyetcd.peer.endpoints import LeaseLife, NotPrimary, PeerHandlers
 from pyetcd.peer.lease_batch import BATCH_MAX
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors
@@ -40,7 +40,7 @@ def run(call: Awaitable[object]) -> object:
 
 
 def straight(member: FakeMember) -> Calls:
-    return Calls(Straight(Endpoints(member)))
+    return Calls(Straight(PeerHandlers(member)))
 
 
 # One side asks the other

@@ -13,7 +13,7 @@ from fake_peers import FakeMember, Meta, Request, unknown_error
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.peer.endpoints import MEMBERS_BEHIND, Endpoints, NotPrimary, Response
+from pyetcd.peer.endpoints import MEMBERS_BEHIND, NotPrimary, PeerHandlers, Response
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveRequest
@@ -24,7 +24,7 @@ ALL = ["/members", "/version", "/members/promote/1", "/members/hashkv", "/leases
 
 
 def ask(member: FakeMember, request: Request) -> Response:
-    return asyncio.run(Endpoints(member).handle(request, Meta()))  # type: ignore[arg-type]
+    return asyncio.run(PeerHandlers(member).handle(request, Meta()))  # type: ignore[arg-type]
 
 
 def promotion(error: Exception | None) -> Response:

@@ -17,7 +17,7 @@ from pyetcd._native import ClientTls, HttpRequest, Meta, Tls
 from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url, parse_url
 from pyetcd.peer.context import Timeouts
-from pyetcd.peer.headers import Identity, hex_id
+from pyetcd.peer.headers import Introduction, hex_id
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire, Unreachable
@@ -273,7 +273,7 @@ def test_a_peer_that_does_not_read_loses_its_stream() -> None:
         timeouts = Timeouts(read_seconds=0.3, write_seconds=0.5)
         one = Member(1, parse_url(f"http://127.0.0.1:{free_port()}"), timeouts=timeouts)
         one.transport.add_peer(2, [parse_url("http://127.0.0.1:1")])
-        headers = Identity(2, CLUSTER_ID, ()).stream_headers(1)
+        headers = Introduction(2, CLUSTER_ID, ()).stream_headers(1)
         lines = [f"{key}: {value}" for key, value in (("Host", one.url.host), *headers)]
         request = "\r\n".join(["GET /raft/stream/msgapp/2 HTTP/1.1", *lines, "", ""])
         reader, writer = await asyncio.open_connection(one.url.hostname, int(one.url.port), limit=1024)

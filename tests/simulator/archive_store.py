@@ -12,7 +12,7 @@ from typing import Any
 from pyetcd.archive import bases, calls, layout, objects
 from pyetcd.archive.catalog import Catalog, Window, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Missing, Taken
-from pyetcd.archive.replay import Replay, Wish, rebuild, scratch_database
+from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.mvcc.answer import finish
 from simulator.disk import PowerCut
 from simulator.machine import Machine
@@ -87,7 +87,7 @@ class SimulatedStore:
     def restore(self, wish: Wish, catalogs: Sequence[Catalog] = ()) -> tuple[int, int]:
         """Return the restored revision and its HashKV. A real thread keeps this out of the simulated loop."""
 
-        def look(replay: Replay) -> tuple[int, int]:
+        def look(replay: ArchiveReplay) -> tuple[int, int]:
             return replay.reached.revision, finish(replay.store.hash_kv(replay.reached.revision)).hash
 
         with scratch_database() as path, ThreadPoolExecutor(1) as thread:

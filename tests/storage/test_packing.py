@@ -11,7 +11,7 @@ from pyetcd.storage.bolt import Database, page
 from pyetcd.storage.bolt.meta import Meta, encode
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.inspection import Inspection
-from pyetcd.storage.packing import NESTED_MAX, TooDeep, pack
+from pyetcd.storage.packing import NESTED_MAX, BucketsTooDeep, pack
 
 FILES = OsFiles()
 PAGE = 4096
@@ -69,6 +69,6 @@ def test_buckets_that_are_nested_beyond_all_measure_are_refused_and_nothing_is_l
     metas = [encode(Meta(PAGE, 3, 0, 2, 4 + depth, txid)) for txid in (0, 1)]
     pages.insert(0, page.header.pack(2, page.FREELIST, 0, 0))
     (tmp_path / "x.db").write_bytes(b"".join(each.ljust(PAGE, b"\0") for each in [*metas, *pages]))
-    with pytest.raises(TooDeep):
+    with pytest.raises(BucketsTooDeep):
         packed(tmp_path / "x.db", tmp_path / "y.db")
     assert not (tmp_path / "y.db").exists()

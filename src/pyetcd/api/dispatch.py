@@ -45,7 +45,7 @@ from pyetcd._native import (
 )
 from pyetcd.api.failures import Failures
 from pyetcd.api.interceptors.held_stream import HeldStream
-from pyetcd.api.local.calls import LocalCalls, Wire
+from pyetcd.api.local.calls import CallRouter, LocalCalls
 from pyetcd.logs.rejected import log_rejected
 from pyetcd.proto import errors
 from pyetcd.proto.errors import (
@@ -108,7 +108,7 @@ class Outbox:
     def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self._server = server
         self.local = LocalCalls(loop.time)
-        self.server = Wire(server, self.local)  # for the messages of streams
+        self.server = CallRouter(server, self.local)  # for the messages of streams
         self.streams: dict[int, Stream] = {}  # open ones: the dispatcher adds, `finish` removes
         self.replies: list[tuple[int, Body]] = []
         self.on_slow: OnSlow = lambda event, body, seconds, code, message: None

@@ -41,7 +41,7 @@ class Port(Flag):
     PEER = auto()
 
 
-class Path(NamedTuple):
+class HttpPath(NamedTuple):
     path: str  # with a final slash, also every path below it that has no row of its own
     ports: Port
     need: Need
@@ -116,31 +116,31 @@ _PROBED: Final = Port.CLIENT | Port.METRICS
 ARCHIVE_REPORT: Final = "/health?verbose"  # only its field `archive`; the rest is `/health`
 
 PATHS: Final = (
-    Path("/health", _PROBED, Need.NOBODY),
-    Path(ARCHIVE_REPORT, _PROBED, Need.ROOT),
-    Path("/livez", _PROBED, Need.NOBODY),
-    Path("/livez/", _PROBED, Need.NOBODY),
-    Path("/readyz", _PROBED, Need.NOBODY),
-    Path("/readyz/", _PROBED, Need.NOBODY),
-    Path("/metrics", _PROBED, Need.NOBODY),
-    Path("/version", Port.CLIENT, Need.NOBODY),
-    Path("/debug/vars", Port.CLIENT, Need.NOBODY),
-    Path("/debug/pprof/", Port.CLIENT, Need.ROOT),  # tracing allocations slows the member down
-    Path("/debug/requests", Port.CLIENT, Need.ROOT),  # shows every user's keys
-    Path("/debug/events", Port.CLIENT, Need.ROOT),
-    Path("/config/local/log", Port.CLIENT, Need.ROOT),
-    Path("/raft", Port.PEER, Need.PEER),
-    Path("/raft/probing", Port.PEER, Need.PEER),
-    Path("/raft/snapshot", Port.PEER, Need.PEER),
-    Path("/raft/stream/", Port.PEER, Need.PEER),
-    Path("/members", Port.PEER, Need.PEER),
-    Path("/members/promote/", Port.PEER, Need.ROOT),  # a client's request, forwarded with its token
-    Path("/members/hashkv", Port.PEER, Need.PEER),
-    Path("/leases", Port.PEER, Need.PEER),
-    Path("/leases/internal", Port.PEER, Need.PEER),
-    Path("/pyetcd/defrag", Port.PEER, Need.PEER),
-    Path("/pyetcd/leases", Port.PEER, Need.PEER),
-    Path("/pyetcd/release", Port.PEER, Need.PEER),
-    Path("/downgrade/enabled", Port.PEER, Need.PEER),
-    Path("/version", Port.PEER, Need.PEER),
+    HttpPath("/health", _PROBED, Need.NOBODY),
+    HttpPath(ARCHIVE_REPORT, _PROBED, Need.ROOT),
+    HttpPath("/livez", _PROBED, Need.NOBODY),
+    HttpPath("/livez/", _PROBED, Need.NOBODY),
+    HttpPath("/readyz", _PROBED, Need.NOBODY),
+    HttpPath("/readyz/", _PROBED, Need.NOBODY),
+    HttpPath("/metrics", _PROBED, Need.NOBODY),
+    HttpPath("/version", Port.CLIENT, Need.NOBODY),
+    HttpPath("/debug/vars", Port.CLIENT, Need.NOBODY),
+    HttpPath("/debug/pprof/", Port.CLIENT, Need.ROOT),  # tracing allocations slows the member down
+    HttpPath("/debug/requests", Port.CLIENT, Need.ROOT),  # shows every user's keys
+    HttpPath("/debug/events", Port.CLIENT, Need.ROOT),
+    HttpPath("/config/local/log", Port.CLIENT, Need.ROOT),
+    HttpPath("/raft", Port.PEER, Need.PEER),
+    HttpPath("/raft/probing", Port.PEER, Need.PEER),
+    HttpPath("/raft/snapshot", Port.PEER, Need.PEER),
+    HttpPath("/raft/stream/", Port.PEER, Need.PEER),
+    HttpPath("/members", Port.PEER, Need.PEER),
+    HttpPath("/members/promote/", Port.PEER, Need.ROOT),  # a client's request, forwarded with its token
+    HttpPath("/members/hashkv", Port.PEER, Need.PEER),
+    HttpPath("/leases", Port.PEER, Need.PEER),
+    HttpPath("/leases/internal", Port.PEER, Need.PEER),
+    HttpPath("/pyetcd/defrag", Port.PEER, Need.PEER),
+    HttpPath("/pyetcd/leases", Port.PEER, Need.PEER),
+    HttpPath("/pyetcd/release", Port.PEER, Need.PEER),
+    HttpPath("/downgrade/enabled", Port.PEER, Need.PEER),
+    HttpPath("/version", Port.PEER, Need.PEER),
 )

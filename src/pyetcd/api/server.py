@@ -16,7 +16,7 @@ from pyetcd.api.dispatch import (
     Outbox,
 )
 from pyetcd.api.entrances import Entrances, log_serving
-from pyetcd.api.gateway.exchanges import Parts
+from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.gateway.paths import PREFIXES, STREAMED
 from pyetcd.api.interceptors.leader_interceptor import LeaderInterceptor
@@ -55,7 +55,7 @@ from pyetcd.net.listen import Entrance
 
 if TYPE_CHECKING:
     from pyetcd.api.plain_http.metrics_port import MetricsPort
-    from pyetcd.api.telemetry.audit import Lines
+    from pyetcd.api.telemetry.audit import AuditLines
     from pyetcd.api.telemetry.http2_debug import Authorities
     from pyetcd.api.telemetry.tracing import Tracing
 
@@ -85,7 +85,7 @@ class ClientServer:
         hashing: Executor,
         tracing: Tracing | None = None,
         connections: int = 0,
-        audit_lines: Lines | None = None,
+        audit_lines: AuditLines | None = None,
         authorities: Authorities | None = None,
     ) -> None:
         """`hashing` runs the password hashes. `connections` limits concurrent client connections; 0 means no
@@ -226,7 +226,9 @@ class ClientServer:
         gateway = None
         if config.enable_grpc_gateway:
             limit = config.max_receive_bytes
-            gateway = Gateway(Parts(server, outbox, self._dispatcher, member.jobs, loop, limit)).handle
+            gateway = Gateway(
+                ExchangeParts(server, outbox, self._dispatcher, member.jobs, loop, limit)
+            ).handle
         profiles = None
         if config.enable_pprof or config.logging.level == "debug":
             from pyetcd.api.plain_http.pprof import Profiles

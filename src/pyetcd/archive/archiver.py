@@ -31,7 +31,7 @@ from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.calls import aside
 from pyetcd.archive.errors import Taken
 from pyetcd.archive.expiry import expire_cluster
-from pyetcd.archive.layout import Base, Segment, Timeline
+from pyetcd.archive.layout import Base, SegmentHeader, Timeline
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip, find_tips, follow
@@ -197,7 +197,7 @@ class Archiver:
         """`in_doubt` says that another member might be able to continue without a gap."""
         return (bool(self._preferred_term) and not in_doubt) or self._has_waited(GAP_INTERVALS)
 
-    def _may_continue(self, last: Segment) -> bool:
+    def _may_continue(self, last: SegmentHeader) -> bool:
         return (
             last.member == self._id
             or self._preferred_term > last.term
@@ -215,7 +215,7 @@ class Archiver:
             return
         moment, fingerprint = newest._replace(unix_ms=now_ms), self._fingerprint(newest)
         number, origin = (before.free, before.segment.origin) if before else (1, f"{fingerprint}-{now_ms}")
-        await self._write(timeline, Segment(number, origin, number, moment, moment, fingerprint, 0), ())
+        await self._write(timeline, SegmentHeader(number, origin, number, moment, moment, fingerprint, 0), ())
         fields = {"timeline": timeline.name, "revision": moment.revision}
         if before is None:
             _log.info("started a new timeline in the archive", fields)
@@ -247,7 +247,7 @@ class Archiver:
             if end.entry >= goal:
                 end = end._replace(unix_ms=max(end.unix_ms, current_ms))
             fingerprint = self._fingerprint(end) if batches else last.fingerprint
-            segment = Segment(tip.free, last.origin, run, start, end, fingerprint, self._base_ms(last))
+            segment = SegmentHeader(tip.free, last.origin, run, start, end, fingerprint, self._base_ms(last))
             tip = await self._write(tip.timeline, segment, batches)
             self._completed = None
             if end.entry >= goal:
@@ -258,7 +258,9 @@ class Archiver:
         assert fingerprint is not None, "the moment has just come from the backlog"
         return fingerprint
 
-    async def _write(self, timeline: Timeline, segment: Segment, batches: Sequence[AppliedEntries]) -> Tip:
+    async def _write(
+        self, timeline: Timeline, segment: SegmentHeader, batches: Sequence[AppliedEntries]
+    ) -> Tip:
         segment = segment._replace(member=self._id, term=self._preferred_term, hash=self._hash)
         await aside(timeline.write_segment, segment, batches)
         if self._hash is segment.hash:
@@ -269,7 +271,7 @@ class Archiver:
 
     # Bases
 
-    def _base_ms(self, last: Segment) -> int:
+    def _base_ms(self, last: SegmentHeader) -> int:
         base = self._completed
         if base is not None and base.origin == last.origin and base.segment >= last.run:
             return base.moment.unix_ms

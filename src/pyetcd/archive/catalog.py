@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing
-from pyetcd.archive.layout import Base, Segment, Timeline, part_names, segment_numbers, timelines
+from pyetcd.archive.layout import Base, SegmentHeader, Timeline, part_names, segment_numbers, timelines
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.times import shown
 from pyetcd.former_names import renamed
@@ -73,7 +73,7 @@ class Catalog:
         self.log_sizes = timeline.log_sizes()
         self.numbers = segment_numbers(self.log_sizes)
         self.bases: list[Base] = []
-        self._headers: dict[int, Segment] = {}
+        self._headers: dict[int, SegmentHeader] = {}
         for name in sorted(name for name in self.base_sizes if name.endswith(".base")):
             try:
                 base = timeline.base(name)
@@ -83,7 +83,7 @@ class Catalog:
             except Damaged as error:
                 self.damage.append(str(error))
 
-    def header(self, number: int) -> Segment:
+    def header(self, number: int) -> SegmentHeader:
         if number not in self._headers:
             try:
                 self._headers[number] = self.timeline.header(number)
@@ -92,7 +92,7 @@ class Catalog:
                 raise
         return self._headers[number]
 
-    def segment(self, number: int) -> tuple[Segment, list[AppliedEntries]]:
+    def segment(self, number: int) -> tuple[SegmentHeader, list[AppliedEntries]]:
         try:
             return self.timeline.segment(number)
         except Damaged as error:

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.objects import Objects
+from pyetcd.former_names import renamed
 
 PART_BYTES: Final = 4 << 20  # of the database, before compression
 TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster's ID, and a serial number
@@ -25,7 +26,7 @@ _OBJECT_NAME: Final = re.compile(
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
 
 
-class Segment(NamedTuple):
+class SegmentHeader(NamedTuple):
     """The header of a segment, which holds the entries after `start` up to `end`. There may be none."""
 
     number: int
@@ -92,7 +93,7 @@ class Timeline:
     def base_name(self, segment: int, member_id: int, unix_ms: int) -> str:
         return f"{self.name}/bases/{segment:012d}-{member_id:x}-{unix_ms}"
 
-    def write_segment(self, segment: Segment, batches: Iterable[AppliedEntries]) -> None:
+    def write_segment(self, segment: SegmentHeader, batches: Iterable[AppliedEntries]) -> None:
         parts: list[bytes] = []
         for each in batches:
             head = _BATCH.pack(each.entry, each.revision, each.unix_ms, len(each.lengths), len(each.data))
@@ -100,10 +101,10 @@ class Timeline:
         header = json.dumps(segment._asdict()).encode()
         self._objects.create(self.segment_name(segment.number), header, *parts)
 
-    def header(self, number: int) -> Segment:
+    def header(self, number: int) -> SegmentHeader:
         return _segment(self._objects.read(self.segment_name(number), with_body=False)[0])
 
-    def segment(self, number: int) -> tuple[Segment, list[AppliedEntries]]:
+    def segment(self, number: int) -> tuple[SegmentHeader, list[AppliedEntries]]:
         header, body = self._objects.read(self.segment_name(number))
         batches, at = [], 0
         while at < len(body):
@@ -152,6 +153,9 @@ def part_names(base: Base) -> list[str]:
     return [f"{base.name}.{at // PART_BYTES:06d}.part" for at in range(0, base.size, PART_BYTES)]
 
 
-def _segment(header: bytes) -> Segment:
-    read = Segment(**json.loads(header))
+def _segment(header: bytes) -> SegmentHeader:
+    read = SegmentHeader(**json.loads(header))
     return read._replace(start=Moment(*read.start), end=Moment(*read.end), hash=tuple(read.hash))
+
+
+__getattr__ = renamed(globals(), Segment="SegmentHeader")

@@ -24,6 +24,7 @@ from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.former_names import renamed
 from pyetcd.member.applying.position import Position
 from pyetcd.member.applying.state import Effect, NoRequest, ReplicatedState, decode
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
@@ -86,7 +87,7 @@ def _kind(data: bytes) -> int:
     return 0
 
 
-class Replay:
+class ArchiveReplay:
     """Applies entries to a base. `compared` lists the revisions at which the members' hashes matched."""
 
     def __init__(self, backend: Backend, target: RestorePoint, base: Base, wish: Wish) -> None:
@@ -179,7 +180,9 @@ class Replay:
                 self.compared.append(revision)
 
 
-def rebuild(catalogs: Sequence[Catalog], wish: Wish, path: str, look: Callable[[Replay], Result]) -> Result:
+def rebuild(
+    catalogs: Sequence[Catalog], wish: Wish, path: str, look: Callable[[ArchiveReplay], Result]
+) -> Result:
     """Write the wished database to `path`, and return what `look` finds in it. Raises ArchiveError."""
     while True:
         try:
@@ -191,7 +194,9 @@ def rebuild(catalogs: Sequence[Catalog], wish: Wish, path: str, look: Callable[[
             raise ArchiveError(f"cannot rebuild the database in {path}: {error}") from None
 
 
-async def _rebuild(target: RestorePoint, wish: Wish, path: str, look: Callable[[Replay], Result]) -> Result:
+async def _rebuild(
+    target: RestorePoint, wish: Wish, path: str, look: Callable[[ArchiveReplay], Result]
+) -> Result:
     # A base with the wished revision may already have the removals.
     base = target.base(target.revision - 1 if wish.undoes_removals else target.revision)
     files = OsFiles()
@@ -201,7 +206,7 @@ async def _rebuild(target: RestorePoint, wish: Wish, path: str, look: Callable[[
             files.pwrite(fd, data, files.size(fd))
         backend = Backend.open(files, path, None, checksums=False, sync=False)
         try:
-            replay = Replay(backend, target, base, wish)
+            replay = ArchiveReplay(backend, target, base, wish)
             try:
                 await replay.run()
                 result = look(replay)
@@ -227,10 +232,13 @@ def read_range(
 ) -> list[bytes]:
     """Return a range's encoded KeyValue records as of `revision`, in key order. Raises ArchiveError."""
 
-    def read(replay: Replay) -> list[bytes]:
+    def read(replay: ArchiveReplay) -> list[bytes]:
         work = replay.store.range(RangeRequest(key=key, range_end=range_end, revision=revision))
         answer = work if isinstance(work, Answer) else finish(work)
         return [each.SerializeToString() for each in RangeResponse.FromString(b"".join(answer.body)).kvs]
 
     with scratch_database() as path:
         return rebuild(read_catalogs(open_objects(place, key_file), timeline), Wish(revision), path, read)
+
+
+__getattr__ = renamed(globals(), Replay="ArchiveReplay")

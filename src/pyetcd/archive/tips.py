@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from pyetcd.archive.errors import Damaged, Missing
-from pyetcd.archive.layout import Segment, Timeline, segment_numbers, timeline_name, timelines
+from pyetcd.archive.layout import SegmentHeader, Timeline, segment_numbers, timeline_name, timelines
 from pyetcd.archive.objects import Objects
 
 PROBES_MAX: Final = 100  # beyond this many new segments, a listing is quicker
@@ -16,7 +16,7 @@ class Tip(NamedTuple):
     """A timeline's last sound segment, and the first number after it that is free."""
 
     timeline: Timeline
-    segment: Segment
+    segment: SegmentHeader
     free: int
 
 

@@ -16,15 +16,16 @@ from collections.abc import Callable, Sequence
 
 from pyetcd.cli import gotext
 from pyetcd.cli.flag import Flag
+from pyetcd.former_names import renamed
 
 SUGGESTION_DISTANCE = 2
 
 
-class FlagError(Exception):
+class BadCommandFlag(Exception):
     """A flag that is unknown, lacks its value or has a bad one. The message is pflag's."""
 
 
-class ArgumentError(FlagError):
+class ArgumentError(BadCommandFlag):
     """The command does not accept these arguments. The message is cobra's."""
 
 
@@ -32,7 +33,7 @@ class UnknownCommand(Exception):
     """There is no subcommand of this name. The message is cobra's, suggestions included."""
 
 
-class HelpWanted(Exception):
+class CommandHelpWanted(Exception):
     """`--help` was among the flags, or the command only groups others."""
 
     def __init__(self, command: Command) -> None:
@@ -240,7 +241,7 @@ def _distance(a: str, b: str) -> int:
 
 
 def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
-    """Set the command's flags from `args` and keep the rest as arguments. Raises FlagError or HelpWanted."""
+    """Set the command's flags from `args`, and keep the rest. Raises BadCommandFlag or CommandHelpWanted."""
     by_name = {flag.name: flag for flag in reversed(command.all_flags())}
     by_letter = {flag.shorthand: flag for flag in by_name.values() if flag.shorthand}
     rest = list(args)
@@ -259,22 +260,22 @@ def parse(command: Command, args: list[str], argv: list[str]) -> Invocation:
         else:
             plain.append(word)
     if by_name["help"].value:
-        raise HelpWanted(command)
+        raise CommandHelpWanted(command)
     if command.check is not None:
         command.check(command, plain)
     missing = [f'"{flag.name}"' for flag in command.flags if flag.required and not flag.changed]
     if missing:
-        raise FlagError(f"required flag(s) {', '.join(sorted(missing))} not set")
+        raise BadCommandFlag(f"required flag(s) {', '.join(sorted(missing))} not set")
     return Invocation(command, plain, dash, argv)
 
 
 def _long_flag(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
     name, equals, value = word[2:].partition("=")
     if not name or name[0] in "-=":
-        raise FlagError(f"bad flag syntax: {word}")
+        raise BadCommandFlag(f"bad flag syntax: {word}")
     flag = flags.get(name)
     if flag is None:
-        raise FlagError(f"unknown flag: --{name}")
+        raise BadCommandFlag(f"unknown flag: --{name}")
     if equals:
         _set(flag, value)
     elif flag.kind == "bool":
@@ -282,7 +283,7 @@ def _long_flag(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
     elif rest:
         _set(flag, rest.pop(0))
     else:
-        raise FlagError(f"flag needs an argument: --{name}")
+        raise BadCommandFlag(f"flag needs an argument: --{name}")
 
 
 def _short_flags(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
@@ -292,7 +293,7 @@ def _short_flags(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
         seen, letter, letters = letters, chr(letters[0]), letters[1:]
         flag = flags.get(letter)
         if flag is None:
-            raise FlagError(f"unknown shorthand flag: {gotext.quote_rune(letter)} in -{_text(seen)}")
+            raise BadCommandFlag(f"unknown shorthand flag: {gotext.quote_rune(letter)} in -{_text(seen)}")
         if letters[:1] == b"=" and len(letters) > 1:
             _set(flag, _text(letters[1:]))
             return
@@ -304,7 +305,7 @@ def _short_flags(flags: dict[str, Flag], word: str, rest: list[str]) -> None:
         elif rest:
             _set(flag, rest.pop(0))
         else:
-            raise FlagError(f"flag needs an argument: {gotext.quote_rune(letter)} in -{_text(seen)}")
+            raise BadCommandFlag(f"flag needs an argument: {gotext.quote_rune(letter)} in -{_text(seen)}")
 
 
 def _text(data: bytes) -> str:
@@ -316,4 +317,7 @@ def _set(flag: Flag, text: str) -> None:
         flag.set(text)
     except gotext.GoValueError as error:
         shown = f"-{flag.shorthand}, --{flag.name}" if flag.shorthand else f"--{flag.name}"
-        raise FlagError(f'invalid argument {gotext.quote(text)} for "{shown}" flag: {error}') from None
+        raise BadCommandFlag(f'invalid argument {gotext.quote(text)} for "{shown}" flag: {error}') from None
+
+
+__getattr__ = renamed(globals(), HelpWanted="CommandHelpWanted", FlagError="BadCommandFlag")

@@ -74,11 +74,11 @@ def _run(
     try:
         call = command.parse(chosen, rest, argv)
         if chosen.run is None:
-            raise command.HelpWanted(chosen)
+            raise command.CommandHelpWanted(chosen)
         chosen.run(call)
-    except command.HelpWanted as error:
+    except command.CommandHelpWanted as error:
         sys.stdout.write(help_of(error.command))
-    except command.FlagError as error:
+    except command.BadCommandFlag as error:
         from pyetcd.cli.usage import usage_text
 
         again = f"\nError: {error}" if twice else ""

@@ -18,7 +18,7 @@ from pyetcd import logs
 from pyetcd.config.assemble import finished, with_fields
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.features import FeatureError, FeatureGates
-from pyetcd.config.flag_table import FLAGS, Kind
+from pyetcd.config.flag_table import FLAGS, ValueKind
 from pyetcd.config.flags import UrlKeyError, parse_unique_urls
 from pyetcd.config.go_yaml import NotYaml, load
 from pyetcd.config.server_config import DEFAULT_INITIAL_CLUSTER, ServerConfig
@@ -27,20 +27,20 @@ from pyetcd.net.urls import UrlError, parse_urls
 _log = logs.get("embed")
 
 _GO_TYPES: Final = {
-    Kind.STRING: "string",
-    Kind.BOOL: "bool",
-    Kind.INT: "int",
-    Kind.UINT: "uint",
-    Kind.UINT32: "uint32",
-    Kind.MILLISECONDS: "uint",
-    Kind.DURATION: "time.Duration",
-    Kind.URLS: "string",
-    Kind.ORIGINS: "string",
-    Kind.STRINGS: "[]string",
-    Kind.UNIQUE: "[]string",
-    Kind.FEATURES: "string",
-    Kind.CHOICE: "string",
-    Kind.CHOICES: "string",
+    ValueKind.STRING: "string",
+    ValueKind.BOOL: "bool",
+    ValueKind.INT: "int",
+    ValueKind.UINT: "uint",
+    ValueKind.UINT32: "uint32",
+    ValueKind.MILLISECONDS: "uint",
+    ValueKind.DURATION: "time.Duration",
+    ValueKind.URLS: "string",
+    ValueKind.ORIGINS: "string",
+    ValueKind.STRINGS: "[]string",
+    ValueKind.UNIQUE: "[]string",
+    ValueKind.FEATURES: "string",
+    ValueKind.CHOICE: "string",
+    ValueKind.CHOICES: "string",
 }
 # Flags whose type differs from that of etcd's struct field.
 _GO_TYPE_OF: Final = {
@@ -197,9 +197,11 @@ def _flags_of(table: _Table) -> dict[str, object]:
         if value is None:
             continue
         go_type = _GO_TYPE_OF.get(flag.name, _GO_TYPES[flag.kind])
-        owner = "configJSON" if flag.kind in (Kind.URLS, Kind.ORIGINS, Kind.FEATURES) else "Config"
+        owner = (
+            "configJSON" if flag.kind in (ValueKind.URLS, ValueKind.ORIGINS, ValueKind.FEATURES) else "Config"
+        )
         typed = _typed(value, go_type, f"configYAML.{owner}.{flag.name}")
-        if flag.kind in (Kind.URLS, Kind.ORIGINS, Kind.FEATURES):
+        if flag.kind in (ValueKind.URLS, ValueKind.ORIGINS, ValueKind.FEATURES):
             assert isinstance(typed, str), flag
             if typed:
                 fields[flag.field] = _read_list(flag.name, flag.kind, typed)
@@ -212,14 +214,14 @@ def _flags_of(table: _Table) -> dict[str, object]:
     return fields
 
 
-def _read_list(name: str, kind: Kind, text: str) -> object:
-    if kind is Kind.FEATURES:
+def _read_list(name: str, kind: ValueKind, text: str) -> object:
+    if kind is ValueKind.FEATURES:
         try:
             return FeatureGates().with_text(text)
         except FeatureError as error:
             raise ConfigError(str(error)) from None
     try:
-        if kind is Kind.URLS:
+        if kind is ValueKind.URLS:
             return parse_urls(text.split(","))
         return (text,) if text == "*" else tuple(url.text for url in parse_unique_urls(text))
     except UrlError as error:

@@ -11,9 +11,10 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from pyetcd.config.server_config import DEFAULT_AUDIT_ROTATION
+from pyetcd.former_names import renamed
 
 
-class Kind(Enum):
+class ValueKind(Enum):
     """How a value is read."""
 
     STRING = auto()
@@ -37,7 +38,7 @@ class Flag(NamedTuple):
     """One flag. `in_file`: whether the configuration file knows it as a top-level key of the same name."""
 
     name: str
-    kind: Kind
+    kind: ValueKind
     field: str
     section: str = ""
     shown: str | None = ""
@@ -48,7 +49,7 @@ class Flag(NamedTuple):
     @property
     def is_bool(self) -> bool:
         """Whether the flag may be given without a value."""
-        return self.kind in (Kind.BOOL, Kind.IGNORED)
+        return self.kind in (ValueKind.BOOL, ValueKind.IGNORED)
 
     @property
     def variable(self) -> str:
@@ -73,7 +74,7 @@ _ROTATION: Final = '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": 
 _PEER: Final = "http://localhost:2380"
 _CLIENT: Final = "http://localhost:2379"
 
-_S, _B, _I, _U, _D = Kind.STRING, Kind.BOOL, Kind.INT, Kind.UINT, Kind.DURATION
+_S, _B, _I, _U, _D = ValueKind.STRING, ValueKind.BOOL, ValueKind.INT, ValueKind.UINT, ValueKind.DURATION
 
 _MEMBER_FLAGS: Final = (
     ("name", _S, "name", "default", "Human-readable name of this member."),
@@ -88,14 +89,14 @@ _MEMBER_FLAGS: Final = (
     ),
     (
         "heartbeat-interval",
-        Kind.MILLISECONDS,
+        ValueKind.MILLISECONDS,
         "heartbeat_interval_ms",
         "100",
         "Milliseconds between two heartbeats of the leader.",
     ),
     (
         "election-timeout",
-        Kind.MILLISECONDS,
+        ValueKind.MILLISECONDS,
         "election_timeout_ms",
         "1000",
         "Milliseconds without a leader until a member stands for election.",
@@ -107,17 +108,23 @@ _MEMBER_FLAGS: Final = (
         "true",
         "Skip most of the first election timeout after a start, to have a leader sooner.",
     ),
-    ("listen-peer-urls", Kind.URLS, "listen_peer_urls", _PEER, "URLs on which other members are served."),
+    (
+        "listen-peer-urls",
+        ValueKind.URLS,
+        "listen_peer_urls",
+        _PEER,
+        "URLs on which other members are served.",
+    ),
     (
         "listen-client-urls",
-        Kind.URLS,
+        ValueKind.URLS,
         "listen_client_urls",
         _CLIENT,
         "URLs on which clients are served: gRPC, and plain HTTP unless --listen-client-http-urls takes it.",
     ),
     (
         "listen-client-http-urls",
-        Kind.URLS,
+        ValueKind.URLS,
         "listen_client_http_urls",
         "",
         "URLs for plain HTTP alone. With it, --listen-client-urls serve only gRPC.",
@@ -169,7 +176,7 @@ _MEMBER_FLAGS: Final = (
     ),
     (
         "max-concurrent-streams",
-        Kind.UINT32,
+        ValueKind.UINT32,
         "max_concurrent_streams",
         "math.MaxUint32",
         "Streams a client may have open at a time.",
@@ -223,7 +230,7 @@ _MEMBER_FLAGS: Final = (
     ),
     (
         "feature-gates",
-        Kind.FEATURES,
+        ValueKind.FEATURES,
         "features",
         "",
         "Switches for alpha and beta features, as name=true,name=false. The features are:",
@@ -233,7 +240,7 @@ _MEMBER_FLAGS: Final = (
 _CLUSTERING_FLAGS: Final = (
     (
         "initial-advertise-peer-urls",
-        Kind.URLS,
+        ValueKind.URLS,
         "initial_advertise_peer_urls",
         _PEER,
         "URLs under which the other members reach this one.",
@@ -247,7 +254,7 @@ _CLUSTERING_FLAGS: Final = (
     ),
     (
         "initial-cluster-state",
-        Kind.CHOICE,
+        ValueKind.CHOICE,
         "initial_cluster_state",
         "new",
         "'new' to found a cluster, 'existing' to join one. Without effect once there is data.",
@@ -261,7 +268,7 @@ _CLUSTERING_FLAGS: Final = (
     ),
     (
         "advertise-client-urls",
-        Kind.URLS,
+        ValueKind.URLS,
         "advertise_client_urls",
         _CLIENT,
         "URLs under which clients reach this member; clients get them with the list of members.",
@@ -269,7 +276,7 @@ _CLUSTERING_FLAGS: Final = (
     ("discovery-token", _S, "discovery.token", "", "Discovery: the token of the cluster to found.", False),
     (
         "discovery-endpoints",
-        Kind.UNIQUE,
+        ValueKind.UNIQUE,
         "discovery.endpoints",
         "",
         "Discovery: the etcd cluster through which the first members find each other.",
@@ -337,7 +344,7 @@ _CLUSTERING_FLAGS: Final = (
     ),
     (
         "discovery-fallback",
-        Kind.CHOICE,
+        ValueKind.CHOICE,
         "",
         "exit",
         "What to do when discovery fails. Only 'exit' is supported.",
@@ -377,7 +384,7 @@ _CLUSTERING_FLAGS: Final = (
     ),
     (
         "v2-deprecation",
-        Kind.CHOICES,
+        ValueKind.CHOICES,
         "",
         "write-only",
         "Stage of the removal of the v2 store. Deprecated; the default is in force whatever is given.",
@@ -414,7 +421,7 @@ _SECURITY_FLAGS: Final = (
     ("client-crl-file", _S, "client_tls.crl_file", "", "Revocation list of client certificates.", False),
     (
         "client-cert-allowed-hostname",
-        Kind.STRINGS,
+        ValueKind.STRINGS,
         "client_tls.allowed_hostnames",
         "",
         "Host names, comma-separated, of which a client certificate has to carry one.",
@@ -451,7 +458,7 @@ _SECURITY_FLAGS: Final = (
     ("peer-trusted-ca-file", _S, "peer_tls.trusted_ca_file", "", "CA file to verify members with.", False),
     (
         "peer-cert-allowed-cn",
-        Kind.STRINGS,
+        ValueKind.STRINGS,
         "peer_tls.allowed_cns",
         "",
         "Common names, comma-separated, of which a member's certificate has to carry one.",
@@ -459,7 +466,7 @@ _SECURITY_FLAGS: Final = (
     ),
     (
         "peer-cert-allowed-hostname",
-        Kind.STRINGS,
+        ValueKind.STRINGS,
         "peer_tls.allowed_hostnames",
         "",
         "Host names, comma-separated, of which a member's certificate has to carry one.",
@@ -483,21 +490,21 @@ _SECURITY_FLAGS: Final = (
     ("peer-crl-file", _S, "peer_tls.crl_file", "", "Revocation list of members' certificates.", False),
     (
         "cipher-suites",
-        Kind.STRINGS,
+        ValueKind.STRINGS,
         "cipher_suites",
         "",
         "TLS cipher suites by Go's names, comma-separated. Empty leaves the choice to the TLS library.",
     ),
     (
         "cors",
-        Kind.ORIGINS,
+        ValueKind.ORIGINS,
         "cors",
         "*",
         "Origins that browsers may call from, comma-separated (* or empty: all).",
     ),
     (
         "host-whitelist",
-        Kind.UNIQUE,
+        ValueKind.UNIQUE,
         "host_whitelist",
         "*",
         "Host names that requests without TLS may be addressed to (* or empty: all).",
@@ -525,14 +532,14 @@ _AUTH_FLAGS: Final = (
     ),
     (
         "max-requests-per-user",
-        Kind.UINT32,
+        ValueKind.UINT32,
         "max_requests_per_user",
         "0",
         "Requests a second that one user may make (0: any number). Not in etcd.",
     ),
     (
         "max-requests-per-connection",
-        Kind.UINT32,
+        ValueKind.UINT32,
         "max_requests_per_connection",
         "0",
         "Requests a second that may come over one connection (0: any number). Not in etcd.",
@@ -556,7 +563,7 @@ _PROFILING_FLAGS: Final = (
     ),
     (
         "listen-metrics-urls",
-        Kind.URLS,
+        ValueKind.URLS,
         "listen_metrics_urls",
         "",
         "URLs for /metrics and /health alone; https takes the certificate for clients.",
@@ -567,7 +574,7 @@ _LOGGING_FLAGS: Final = (
     ("logger", _S, "logging.logger", "zap", "Logger to use. Only 'zap' is supported."),
     (
         "log-outputs",
-        Kind.UNIQUE,
+        ValueKind.UNIQUE,
         "logging.outputs",
         "default",
         "Where to log, comma-separated: 'default', 'stdout', 'stderr', 'systemd/journal' or files.",
@@ -806,11 +813,14 @@ def _build() -> tuple[Flag, ...]:
         for name, kind, field, shown, text, *rest in table:
             in_file = bool(rest[0]) if rest else True
             flags.append(Flag(name, kind, field, section, shown, text, in_file, _CHOICES.get(name, ())))
-    flags.append(Flag("config-file", Kind.STRING, "", in_file=False))
-    flags.append(Flag("version", Kind.BOOL, "", in_file=False))
-    flags.extend(Flag(name, Kind.IGNORED, "", in_file=False) for name in _IGNORED_NAMES)
+    flags.append(Flag("config-file", ValueKind.STRING, "", in_file=False))
+    flags.append(Flag("version", ValueKind.BOOL, "", in_file=False))
+    flags.extend(Flag(name, ValueKind.IGNORED, "", in_file=False) for name in _IGNORED_NAMES)
     return tuple(flags)
 
 
 FLAGS: Final[tuple[Flag, ...]] = _build()
 BY_NAME: Final[dict[str, Flag]] = {flag.name: flag for flag in FLAGS}
+
+
+__getattr__ = renamed(globals(), Kind="ValueKind")

@@ -13,7 +13,7 @@ from typing import Final
 
 from pyetcd import logs
 from pyetcd.config.features import FeatureError, FeatureGates
-from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, Kind
+from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
 from pyetcd.logs import quote
 from pyetcd.logs.gotext import (
     GoRangeError,
@@ -113,7 +113,7 @@ def _take(argument: str, pending: list[str], settings: Settings) -> None:
     try:
         settings.set(flag, text)
     except (GoValueError, UrlError, FeatureError) as error:
-        if flag.kind is Kind.BOOL:
+        if flag.kind is ValueKind.BOOL:
             raise FlagError(f"invalid boolean value {quote(text)} for -{name}: {error}") from None
         raise FlagError(f"invalid value {quote(text)} for flag -{name}: {error}") from None
 
@@ -121,22 +121,22 @@ def _take(argument: str, pending: list[str], settings: Settings) -> None:
 def read_value(flag: Flag, text: str, before: Value | None) -> Value | None:
     """Parse a flag's text. `before` is its earlier value. Return None if etcd would keep that value."""
     kind = flag.kind
-    if kind is Kind.STRING:
+    if kind is ValueKind.STRING:
         return text
-    if kind in (Kind.BOOL, Kind.INT, Kind.UINT, Kind.MILLISECONDS, Kind.DURATION):
+    if kind in (ValueKind.BOOL, ValueKind.INT, ValueKind.UINT, ValueKind.MILLISECONDS, ValueKind.DURATION):
         return _read_number(kind, text)
-    if kind is Kind.UINT32:
+    if kind is ValueKind.UINT32:
         return parse_uint(text, 32)
-    if kind is Kind.URLS:
+    if kind is ValueKind.URLS:
         # As in etcd, an empty list is accepted and changes nothing.
         return parse_unique_urls(text) if text else None
-    if kind is Kind.ORIGINS:
+    if kind is ValueKind.ORIGINS:
         return (text,) if text == "*" else tuple(url.text for url in parse_unique_urls(text))
-    if kind is Kind.STRINGS:
+    if kind is ValueKind.STRINGS:
         return tuple(text.split(","))
-    if kind is Kind.UNIQUE:
+    if kind is ValueKind.UNIQUE:
         return tuple(sorted(set(text.split(","))))
-    if kind is Kind.FEATURES:
+    if kind is ValueKind.FEATURES:
         gates = before if isinstance(before, FeatureGates) else FeatureGates()
         return gates.with_text(text)
     return _read_choice(flag, text, before)
@@ -147,14 +147,14 @@ def parse_unique_urls(text: str) -> tuple[Url, ...]:
     return tuple({url.text: url for url in parse_urls(text.split(","))}.values())
 
 
-def _read_number(kind: Kind, text: str) -> bool | int | float:
+def _read_number(kind: ValueKind, text: str) -> bool | int | float:
     # Go's flag package replaces the parsers' messages with these two.
     try:
-        if kind is Kind.BOOL:
+        if kind is ValueKind.BOOL:
             return parse_bool(text)
-        if kind is Kind.INT:
+        if kind is ValueKind.INT:
             return parse_int(text)
-        if kind is Kind.DURATION:
+        if kind is ValueKind.DURATION:
             return parse_duration_ns(text) / 1e9
         return parse_uint(text)
     except GoRangeError:
@@ -164,17 +164,17 @@ def _read_number(kind: Kind, text: str) -> bool | int | float:
 
 
 def _read_choice(flag: Flag, text: str, before: Value | None) -> Value | None:
-    if flag.kind is Kind.CHOICE:
+    if flag.kind is ValueKind.CHOICE:
         if text not in flag.choices:
             raise GoValueError("invalid value")
         return text
-    if flag.kind is Kind.CHOICES:
+    if flag.kind is ValueKind.CHOICES:
         chosen = before if isinstance(before, tuple) else ()
         for part in text.split(","):
             if part not in flag.choices:
                 raise GoValueError(f"invalid value {quote(part)}")
         return tuple(sorted([*map(str, chosen), *text.split(",")]))
-    assert flag.kind is Kind.IGNORED, flag
+    assert flag.kind is ValueKind.IGNORED, flag
     return True
 
 

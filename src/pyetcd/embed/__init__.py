@@ -37,7 +37,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.embed.daemon_pool import DaemonPool
 from pyetcd.embed.forks import kept_from_children
 from pyetcd.runtime.loop import Loop
-from pyetcd.server.data_dir import DataDirError, look_at_data_dir
+from pyetcd.server.data_dir import DataDirLayoutError, look_at_data_dir
 from pyetcd.server.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, command_line
 from pyetcd.server.log_setup import set_up_logs
 from pyetcd.server.run import run
@@ -184,7 +184,7 @@ def configured(arguments: list[str]) -> ServerConfig:
         config = with_defaults(config, "")
         look_at_data_dir(OsFiles(), config.data_dir)
         check_start(config)
-    except (FlagError, HelpWanted, ConfigError, DataDirError) as error:
+    except (FlagError, HelpWanted, ConfigError, DataDirLayoutError) as error:
         raise StartFailed(str(error)) from error
     return config
 

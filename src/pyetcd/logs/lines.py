@@ -18,7 +18,7 @@ from types import FrameType
 from typing import Final
 
 from pyetcd.logs.gotext import duration
-from pyetcd.logs.sinks import Outlet, Sink, Writer
+from pyetcd.logs.sinks import DescriptorSink, Outlet, Sink
 
 DEBUG: Final = 0
 INFO: Final = 1
@@ -87,7 +87,7 @@ class _Output:
     def __init__(self) -> None:
         self.level: int = INFO
         self.console = False
-        self.outlets: list[Outlet] = [Outlet(Writer(2), self._lost_line)]
+        self.outlets: list[Outlet] = [Outlet(DescriptorSink(2), self._lost_line)]
         self._loops = 0  # the number of active `aside` blocks
         self._callers: dict[str, str] = {}
         self._clock = _Clock()

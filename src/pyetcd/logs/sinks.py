@@ -18,6 +18,7 @@ from collections.abc import Callable
 from threading import RLock
 from typing import Final
 
+from pyetcd.former_names import renamed
 from pyetcd.logs.thread import Sink as Sink
 from pyetcd.logs.thread import SinkThread
 
@@ -25,7 +26,7 @@ from pyetcd.logs.thread import SinkThread
 _PIPE_TAKES_BYTES: Final = 4096
 
 
-class Writer:
+class DescriptorSink:
     """A sink for a descriptor that may have a slow reader: stdout, stderr or a FIFO. It never closes it."""
 
     def __init__(self, fd: int) -> None:
@@ -102,3 +103,6 @@ class Outlet:
         """Reset after a fork. The child has no writer thread, and the parent writes the pending lines."""
         self._lock = RLock()
         self._thread = None
+
+
+__getattr__ = renamed(globals(), Writer="DescriptorSink")

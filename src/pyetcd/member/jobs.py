@@ -18,6 +18,7 @@ from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
 from pyetcd._native import FAILURES
+from pyetcd.former_names import renamed
 
 Result = TypeVar("Result")
 Job = Generator[None, None, Result]
@@ -43,7 +44,7 @@ class _Running(Generic[Result]):
         self.cancelled = False
 
 
-class Handle:
+class JobHandle:
     """Lets its owner cancel a job whose result nobody wants any more."""
 
     __slots__ = ("_running",)
@@ -77,7 +78,7 @@ class Jobs:
         failed: Callable[[Exception], None],
         *,
         goes_first: bool = False,
-    ) -> Handle:
+    ) -> JobHandle:
         """Run `job` in slices, then call `done(result)` or `failed(error)`, unless it was cancelled. Set
         `goes_first` for a job that holds up the log."""
         running = _Running(job, done, failed, goes_first)
@@ -86,7 +87,7 @@ class Jobs:
         else:
             (self._running if len(self._running) < MAX_RUNNING else self._waiting).append(running)
         self._schedule()
-        return Handle(running)
+        return JobHandle(running)
 
     async def run(self, job: Job[Result]) -> Result:
         """Run `job` and await its result."""
@@ -175,3 +176,6 @@ class Jobs:
         self._resting.clear()
         self._running.clear()
         self._waiting.clear()
+
+
+__getattr__ = renamed(globals(), Handle="JobHandle")

@@ -12,6 +12,7 @@ import socket
 import time
 from typing import Final
 
+from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import os_error
 
 RESOLV_CONF: Final = "/etc/resolv.conf"
@@ -27,7 +28,7 @@ class LookupFailed(Exception):
     """A lookup failed. The message is that of Go's resolver."""
 
 
-class Record:
+class SrvRecord:
     """One SRV record."""
 
     __slots__ = ("port", "priority", "target", "weight")
@@ -74,7 +75,7 @@ def _settings() -> list[list[str]]:
     return [words for words in split if len(words) > 1 and words[0][0] not in "#;"]
 
 
-def lookup(name: str, servers: list[tuple[str, int]]) -> list[Record]:
+def lookup(name: str, servers: list[tuple[str, int]]) -> list[SrvRecord]:
     """Return a name's SRV records sorted by priority. Ties are shuffled by weight."""
     failure = LookupFailed(f"lookup {name}: no such host")
     for full in full_names(name):
@@ -87,7 +88,7 @@ def lookup(name: str, servers: list[tuple[str, int]]) -> list[Record]:
     raise failure
 
 
-def _lookup(full: str, name: str, servers: list[tuple[str, int]]) -> list[Record]:
+def _lookup(full: str, name: str, servers: list[tuple[str, int]]) -> list[SrvRecord]:
     """Query `full`. Error messages show `name`."""
     from dns.exception import DNSException, Timeout  # most users of this module need only `address`
 
@@ -109,7 +110,7 @@ def _lookup(full: str, name: str, servers: list[tuple[str, int]]) -> list[Record
     raise failure
 
 
-def _ask(name: str, server: tuple[str, int]) -> list[Record]:
+def _ask(name: str, server: tuple[str, int]) -> list[SrvRecord]:
     from dns import message, query, rcode
     from dns.rdtypes.IN.SRV import SRV
 
@@ -133,7 +134,7 @@ def _ask(name: str, server: tuple[str, int]) -> list[Record]:
         raise OSError(None, "server misbehaving")
     found = [each for records in response.answer for each in records if isinstance(each, SRV)]
     return [
-        Record(each.priority, each.weight, each.port, b".".join(each.target.labels).decode("ascii"))
+        SrvRecord(each.priority, each.weight, each.port, b".".join(each.target.labels).decode("ascii"))
         for each in found
     ]
 
@@ -150,9 +151,9 @@ def address(host: str, port: int) -> str:
 
 def client_endpoints(
     domain: str, service_name: str, servers: list[tuple[str, int]]
-) -> list[tuple[str, Record]]:
+) -> list[tuple[str, SrvRecord]]:
     """Return a cluster's client URLs and their records, https first. Raise LookupFailed if both fail."""
-    found: list[tuple[str, Record]] = []
+    found: list[tuple[str, SrvRecord]] = []
     failures: list[str] = []
     suffix = f"-{service_name}" if service_name else ""
     for scheme, service in (("https", "etcd-client-ssl"), ("http", "etcd-client")):
@@ -167,3 +168,6 @@ def client_endpoints(
     if len(failures) == 2:
         raise LookupFailed(f"dns lookup errors: {failures[0]} and {failures[1]}")
     return found
+
+
+__getattr__ = renamed(globals(), Record="SrvRecord")

@@ -6,7 +6,7 @@ import asyncio
 from typing import NamedTuple
 
 from pyetcd.peer.counters import Counters
-from pyetcd.peer.headers import Identity
+from pyetcd.peer.headers import Introduction
 from pyetcd.peer.picker import UrlPicker
 from pyetcd.peer.seams import RaftReceiver
 from pyetcd.peer.status import PeerStatus
@@ -24,7 +24,7 @@ class Timeouts(NamedTuple):
 class Link(NamedTuple):
     """Everything needed to communicate with the member `id`."""
 
-    identity: Identity
+    identity: Introduction
     id: int
     picker: UrlPicker
     status: PeerStatus

@@ -23,6 +23,7 @@ from google.protobuf.message import DecodeError
 from pyetcd import logs
 from pyetcd.cluster import gojson
 from pyetcd.cluster.members import Member, to_json
+from pyetcd.former_names import renamed
 from pyetcd.peer.calls import (
     CLUSTER_ID,
     DOWNGRADE_ENABLED,
@@ -133,7 +134,7 @@ class Serving(Protocol):
         """Return whether this member defragments, or waits for its turn."""
 
 
-class Endpoints:
+class PeerHandlers:
     """Answers requests of other members for a `Serving`."""
 
     def __init__(self, serving: Serving) -> None:
@@ -376,3 +377,6 @@ def _revision(body: bytes) -> int:
                 raise ValueError("revision is not a 64-bit integer")
             revision = value
     return revision
+
+
+__getattr__ = renamed(globals(), Endpoints="PeerHandlers")

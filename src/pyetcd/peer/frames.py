@@ -44,7 +44,7 @@ def encode_framed(message: Message) -> tuple[list[bytes], int]:
     return parts, LENGTH_BYTES + size
 
 
-class Pieces:
+class Chunks:
     """Buffers the chunks of a stream until the decoder has enough bytes to continue."""
 
     __slots__ = ("_chunks", "_have", "_need")
@@ -81,7 +81,7 @@ class MessageDecoder:
     """Reads a stream of kind `message`."""
 
     def __init__(self, limit_bytes: int = MESSAGE_BYTES_MAX) -> None:
-        self._pieces = Pieces()
+        self._pieces = Chunks()
         self._limit_bytes = limit_bytes
 
     def feed(self, chunk: bytes) -> list[Message]:
@@ -124,3 +124,6 @@ class MessageEncoder:
         """Return the encoded message and its size."""
         parts, size = encode_framed(message)
         return joined(parts, size), size
+
+
+Pieces = Chunks  # its former name

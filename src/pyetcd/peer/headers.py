@@ -65,7 +65,7 @@ _LOCAL: Final = parse_version(SERVER_VERSION) or (0, 0)
 _LOWEST: Final = parse_version(MIN_CLUSTER_VERSION) or (0, 0)
 
 
-class Identity(NamedTuple):
+class Introduction(NamedTuple):
     """This member, as it introduces itself."""
 
     local_id: int
@@ -136,3 +136,6 @@ def sends_streams(version: str) -> bool:
 
 
 _WITH_STREAMS: Final = {(2, 1), (2, 2), (2, 3), *((3, minor) for minor in range(_LOCAL[1] + 1))}
+
+
+Identity = Introduction  # its former name

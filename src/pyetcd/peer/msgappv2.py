@@ -22,7 +22,7 @@ from pyetcd.peer.frames import (
     MESSAGE_BYTES_MAX,
     BadStream,
     Body,
-    Pieces,
+    Chunks,
     encode_framed,
     joined,
     read_message,
@@ -99,7 +99,7 @@ class MsgAppV2Decoder:
         self._local = local
         self._remote = remote
         self._limit_bytes = limit_bytes
-        self._pieces = Pieces()
+        self._pieces = Chunks()
         self._term = 0
         self._index = 0
         self._entries: list[Entry] = []  # of the batch that is being read

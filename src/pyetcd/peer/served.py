@@ -15,7 +15,7 @@ from pyetcd import logs
 from pyetcd._native import FAILURES
 from pyetcd.peer import kinds, replies
 from pyetcd.peer.counters import Counters
-from pyetcd.peer.headers import Headers, Identity, header, hex_id, parse_id
+from pyetcd.peer.headers import Headers, Introduction, header, hex_id, parse_id
 from pyetcd.peer.kinds import StreamKind
 from pyetcd.peer.message_in import MessageReceiver
 from pyetcd.peer.peer import described, unfit
@@ -41,7 +41,7 @@ _log = logs.get("peer")
 class Members(Protocol):
     """The part of the transport that this module uses."""
 
-    identity: Identity
+    identity: Introduction
     unknown: Counters
 
     def has_peer(self, id: int) -> bool: ...

@@ -17,7 +17,7 @@ from pyetcd.net.urls import Url
 from pyetcd.peer import replies
 from pyetcd.peer.context import Link, Timeouts
 from pyetcd.peer.counters import Counters
-from pyetcd.peer.headers import Identity, hex_id
+from pyetcd.peer.headers import Introduction, hex_id
 from pyetcd.peer.kinds import StreamKind
 from pyetcd.peer.message_in import MessageReceiver
 from pyetcd.peer.peer import Peer
@@ -53,7 +53,7 @@ class Transport:
         loop: asyncio.AbstractEventLoop,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
-        self.identity = Identity(local_id, cluster_id, tuple(advertised))
+        self.identity = Introduction(local_id, cluster_id, tuple(advertised))
         self.counters: dict[int, Counters] = {}  # by member ID, including removed members
         self.unknown = Counters()  # shared by all unknown senders
         self._wire = wire

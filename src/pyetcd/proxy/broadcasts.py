@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from pyetcd.former_names import renamed
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 from pyetcd.proxy.cache import Span
 from pyetcd.proxy.namespace import prefixed_span
@@ -40,7 +41,7 @@ class Receiver(Protocol):
 class Broadcast:
     """One upstream watch and its receivers."""
 
-    def __init__(self, ranges: Ranges, span: Span, line: WatchLine, next_revision: int) -> None:
+    def __init__(self, ranges: BroadcastsByRange, span: Span, line: WatchLine, next_revision: int) -> None:
         self._ranges = ranges
         self.span = span
         self.line = line
@@ -94,7 +95,7 @@ class Broadcast:
         return self.next_revision != 0 or receiver.next_revision == 0
 
 
-class Ranges:
+class BroadcastsByRange:
     """All broadcasts, by range. `seen` is called for each response that has events."""
 
     def __init__(
@@ -170,3 +171,6 @@ class Ranges:
             broadcasts.remove(broadcast)
         if not broadcasts:
             self._broadcasts.pop(broadcast.span, None)
+
+
+__getattr__ = renamed(globals(), Ranges="BroadcastsByRange")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from pyetcd import logs
 from pyetcd.logs.gotext import os_error
-from pyetcd.net.dns import LookupFailed, Record, client_endpoints, name_servers
+from pyetcd.net.dns import LookupFailed, SrvRecord, client_endpoints, name_servers
 from pyetcd.proxy.dial_errors import dial_error
 
 CHECK_SECONDS = 5.0
@@ -28,7 +28,7 @@ class Discovered:
     """Endpoint URLs, and the SRV record of each."""
 
     endpoints: list[str] = field(default_factory=list)
-    records: list[Record] = field(default_factory=list)
+    records: list[SrvRecord] = field(default_factory=list)
 
 
 def discover(

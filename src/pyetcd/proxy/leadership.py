@@ -10,6 +10,7 @@ import asyncio
 from typing import Final, Protocol
 
 from pyetcd._native import Meta
+from pyetcd.former_names import renamed
 from pyetcd.proto.errors import NO_LEADER
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest, WatchResponse
 from pyetcd.proxy.watch_line import WatchLine
@@ -29,7 +30,7 @@ def wants_leader(meta: Meta) -> bool:
     return ("hasleader", "true") in meta.headers
 
 
-class Leadership:
+class LeaderWatch:
     """Ends `streams` when the leader is lost."""
 
     def __init__(self, line: WatchLine, loop: asyncio.AbstractEventLoop) -> None:
@@ -55,3 +56,6 @@ class Leadership:
             for stream in streams:
                 stream.end(NO_LEADER.code, NO_LEADER.message)
         self._loop.call_later(RETRY_SECONDS, self._line.add, self)
+
+
+__getattr__ = renamed(globals(), Leadership="LeaderWatch")

@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from pyetcd.former_names import renamed
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, ResponseHeader
 from pyetcd.proxy.watch_news import News
@@ -22,7 +23,7 @@ NOTES_MAX: Final = 100_000
 BACK_OFF_SECONDS: Final = 2.0  # the wait before a revoked key is leased again
 
 
-class Held:
+class HeldKey:
     """A key that has been held since `revision`. Readers wait while `writers` counts writes in flight."""
 
     __slots__ = ("answer", "free", "revision", "writers")
@@ -70,7 +71,7 @@ class Held:
             self.answer.header.CopyFrom(header)
 
 
-class Waiter:
+class DeletionWaiter:
     """Waits for the deletion of a leasing key. `deleted` is the revision of its latest deletion."""
 
     __slots__ = ("deleted", "happened")
@@ -107,11 +108,11 @@ class LeasedKeys:
         self._loop = loop
         self._asked = asked
         self._broken = broken
-        self._held: dict[bytes, Held] = {}
+        self._held: dict[bytes, HeldKey] = {}
         self._taken: dict[bytes, tuple[float, int]] = {}  # the time and revision of each revocation
-        self._waiters: dict[bytes, list[Waiter]] = {}
+        self._waiters: dict[bytes, list[DeletionWaiter]] = {}
 
-    def get(self, key: bytes) -> Held | None:
+    def get(self, key: bytes) -> HeldKey | None:
         return self._held.get(key)
 
     def revision(self, key: bytes) -> int:
@@ -124,13 +125,13 @@ class LeasedKeys:
         rested = taken is None or self._loop.time() - taken[0] > BACK_OFF_SECONDS
         return rested and len(self._held) < KEYS_MAX
 
-    def add(self, key: bytes, held: Held) -> None:
+    def add(self, key: bytes, held: HeldKey) -> None:
         """Record the key as held, unless it has been revoked in the meantime."""
         taken = self._taken.get(key)
         if taken is None or taken[1] < held.revision:
             self._held[key] = held
 
-    def drop(self, key: bytes, revision: int = 0) -> Held | None:
+    def drop(self, key: bytes, revision: int = 0) -> HeldKey | None:
         """Stop holding the key. `revision` is that of its revocation or loss."""
         if revision:
             self._taken[key] = (self._loop.time(), max(revision, self._taken.get(key, (0.0, 0))[1]))
@@ -142,12 +143,12 @@ class LeasedKeys:
         """Return the held keys in a range."""
         return [each for each in self._held if key <= each and (end == b"\0" or each < end)]
 
-    def wait(self, key: bytes) -> Waiter:
-        waiter = Waiter()
+    def wait(self, key: bytes) -> DeletionWaiter:
+        waiter = DeletionWaiter()
         self._waiters.setdefault(key, []).append(waiter)
         return waiter
 
-    def wait_no_more(self, key: bytes, waiter: Waiter) -> None:
+    def wait_no_more(self, key: bytes, waiter: DeletionWaiter) -> None:
         waiters = self._waiters.get(key, [])
         if waiter in waiters:
             waiters.remove(waiter)
@@ -179,3 +180,6 @@ class LeasedKeys:
         elif event.kv.value == REVOKE and event.kv.lease == self._lease:
             self.drop(key, revision)
             self._asked(key, revision)
+
+
+__getattr__ = renamed(globals(), Waiter="DeletionWaiter", Held="HeldKey")

@@ -18,7 +18,7 @@ from pyetcd.proto.errors import NO_LEADER, OK, RESOURCE_EXHAUSTED, EtcdError
 from pyetcd.proto.retries import may_reopen
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from pyetcd.proxy.calls import CallContext
-from pyetcd.proxy.leadership import Leadership, wants_leader
+from pyetcd.proxy.leadership import LeaderWatch, wants_leader
 from pyetcd.proxy.upstream import Line, Upstream
 
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
@@ -161,7 +161,7 @@ class KeepAlives:
 class LeaseStreams:
     """Owns the keep-alive streams to clients and to the cluster."""
 
-    def __init__(self, upstream: Upstream, outbox: Outbox, leadership: Leadership) -> None:
+    def __init__(self, upstream: Upstream, outbox: Outbox, leadership: LeaderWatch) -> None:
         self.finish = outbox.finish
         self._upstream = upstream
         self._outbox = outbox

@@ -37,12 +37,12 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from pyetcd.proxy.broadcasts import Ranges
+from pyetcd.proxy.broadcasts import BroadcastsByRange
 from pyetcd.proxy.cache import Span
 from pyetcd.proxy.calls import ENDED, NOBODY, CallContext, Done, Handle, Kv, ask
 from pyetcd.proxy.keeper import Keeper
 from pyetcd.proxy.kv import COMPACT, DELETE_RANGE, PUT, RANGE, TXN, written
-from pyetcd.proxy.leased_keys import REVOKE, Held, LeasedKeys
+from pyetcd.proxy.leased_keys import REVOKE, HeldKey, LeasedKeys
 from pyetcd.proxy.members import GRANT
 from pyetcd.proxy.namespace import prefixed_span
 from pyetcd.proxy.upstream import Upstream, status_text
@@ -67,7 +67,7 @@ class _Running:
 class LeasingKv:
     """The leasing layer in front of `kv`. It works only while `hold` runs."""
 
-    def __init__(self, upstream: Upstream, kv: Kv, ranges: Ranges, prefix: bytes) -> None:
+    def __init__(self, upstream: Upstream, kv: Kv, ranges: BroadcastsByRange, prefix: bytes) -> None:
         self._upstream = upstream
         self._loop = upstream.loop
         self._kv = kv
@@ -195,7 +195,7 @@ class LeasingKv:
         answer = await self._commit(txn, caller)
         found = answer.responses[0].response_range
         found.header.CopyFrom(answer.header)
-        held = Held(found, answer.header.revision)
+        held = HeldKey(found, answer.header.revision)
         is_ours = answer.succeeded
         if not is_ours:
             owners = answer.responses[1].response_range.kvs
@@ -209,7 +209,7 @@ class LeasingKv:
         operation = RequestOp(request_put=request)
         is_plain = not (request.lease or request.ignore_lease or request.ignore_value)
 
-        def wrote(held: Held, answer: TxnResponse) -> bool:
+        def wrote(held: HeldKey, answer: TxnResponse) -> bool:
             if is_plain:
                 held.put(request.key, request.value, answer.header)
             return is_plain
@@ -225,7 +225,7 @@ class LeasingKv:
             answer = await self._write_many([operation], [(request.key, request.range_end)], caller)
         else:
 
-            def wrote(held: Held, answer: TxnResponse) -> bool:
+            def wrote(held: HeldKey, answer: TxnResponse) -> bool:
                 held.delete(answer.header)
                 return True
 
@@ -251,7 +251,7 @@ class LeasingKv:
         key: bytes,
         operation: RequestOp,
         caller: CallContext,
-        wrote: Callable[[Held, TxnResponse], bool],
+        wrote: Callable[[HeldKey, TxnResponse], bool],
     ) -> TxnResponse:
         """Write one key. `wrote` updates the cached copy, or returns False if it cannot."""
         while True:
@@ -318,7 +318,7 @@ class LeasingKv:
         finally:
             keys.wait_no_more(key, waiter)
 
-    def _let_go(self, keys: LeasedKeys, key: bytes, held: Held) -> None:
+    def _let_go(self, keys: LeasedKeys, key: bytes, held: HeldKey) -> None:
         """Release a key voluntarily."""
         keys.drop(key, held.revision)
         self._asked(key, held.revision + 1)

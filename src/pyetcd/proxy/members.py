@@ -13,6 +13,7 @@ import socket
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.former_names import renamed
 from pyetcd.proto.errors import UNKNOWN, EtcdError
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.kv_pb2 import Event, KeyValue
@@ -26,7 +27,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from pyetcd.proxy.broadcasts import Ranges
+from pyetcd.proxy.broadcasts import BroadcastsByRange
 from pyetcd.proxy.calls import ENDED, NOBODY, CallContext, Done, Handle, Kv, ask
 from pyetcd.proxy.keeper import Keeper
 from pyetcd.proxy.kv import PUT, RANGE
@@ -41,10 +42,10 @@ ENDPOINTS_MAX: Final = 10_000
 _log = logs.get("proxy")
 
 
-class Members:
+class MemberListing:
     """Answers MemberList."""
 
-    def __init__(self, upstream: Upstream, advertised: str, registered: Registered | None) -> None:
+    def __init__(self, upstream: Upstream, advertised: str, registered: RegisteredProxies | None) -> None:
         self._upstream = upstream
         self._advertised = advertised
         self._registered = registered
@@ -59,10 +60,12 @@ class Members:
         return ENDED
 
 
-class Registered:
+class RegisteredProxies:
     """The proxies that have registered under the prefix, this one included once it has."""
 
-    def __init__(self, kv: Kv, ranges: Ranges, prefix: str, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(
+        self, kv: Kv, ranges: BroadcastsByRange, prefix: str, loop: asyncio.AbstractEventLoop
+    ) -> None:
         self.next_revision = 0
         self._kv = kv
         self._ranges = ranges
@@ -180,3 +183,6 @@ class Registration:
         await ask(lambda done: self._kv.begin(PUT, put, NOBODY, done), PutResponse, self._loop)
         _log.info("registered session with lease", {"addr": self._address, "lease-ttl": self._ttl})
         return granted.ID
+
+
+__getattr__ = renamed(globals(), Registered="RegisteredProxies", Members="MemberListing")

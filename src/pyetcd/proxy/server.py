@@ -23,21 +23,21 @@ from pyetcd.net.listen import Entrance
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import MemberListRequest, MemberListResponse, RangeRequest, RangeResponse
 from pyetcd.proxy import kv as kv_paths
-from pyetcd.proxy.broadcasts import Ranges
+from pyetcd.proxy.broadcasts import BroadcastsByRange
 from pyetcd.proxy.cache import RangeCache
 from pyetcd.proxy.calls import NOBODY, Kv, ask
 from pyetcd.proxy.endpoints import Dial
 from pyetcd.proxy.front import Front, OpenStream, Unary
 from pyetcd.proxy.http import ProxyHealth, ReadCheck, Routes
 from pyetcd.proxy.kv import DirectKv, KvService, NoRangeStream
-from pyetcd.proxy.leadership import Leadership
+from pyetcd.proxy.leadership import LeaderWatch
 from pyetcd.proxy.leases import KEEP_ALIVE, LeaseStreams
 from pyetcd.proxy.leasing import LeasingKv
-from pyetcd.proxy.members import MEMBER_LIST, Members, Registered, Registration
+from pyetcd.proxy.members import MEMBER_LIST, MemberListing, RegisteredProxies, Registration
 from pyetcd.proxy.namespace import NamespaceKv
 from pyetcd.proxy.ordering import OrderedKv
 from pyetcd.proxy.passing import passed, passed_streams
-from pyetcd.proxy.upstream import Sizes, Upstream, status_text
+from pyetcd.proxy.upstream import SizeLimits, Upstream, status_text
 from pyetcd.proxy.watch import WatchService
 from pyetcd.proxy.watch_line import WATCH, WatchLine
 from pyetcd.proxy.watch_news import News
@@ -55,7 +55,7 @@ class ProxyConfig:
     """The proxy's settings from its flags. Times are in seconds, and 0 means never."""
 
     endpoints: Sequence[str]
-    sizes: Sizes
+    sizes: SizeLimits
     namespace: bytes = b""
     advertised: str = ""
     leasing_prefix: bytes = b""
@@ -106,18 +106,18 @@ class GrpcProxy:
         self._kv = kv
         self._cache = RangeCache()
         self._lines: dict[str, WatchLine] = {}
-        self._ranges = Ranges(self._line, config.namespace, self._seen)
+        self._ranges = BroadcastsByRange(self._line, config.namespace, self._seen)
         self._leasing: LeasingKv | None = None
         if config.leasing_prefix:
             self._leasing = LeasingKv(self._upstream, kv, self._ranges, config.leasing_prefix)
             kv = self._kv = self._leasing
-        self._registered: Registered | None = None
+        self._registered: RegisteredProxies | None = None
         if config.resolver_prefix and config.advertised:
-            self._registered = Registered(kv, self._ranges, config.resolver_prefix, loop)
+            self._registered = RegisteredProxies(kv, self._ranges, config.resolver_prefix, loop)
         self._serve(registry)
         own = own_kv = None
         if config.advertised:
-            own = Upstream(self._wake, loop, [config.advertised], dial_own, Sizes(MAX_INT32, MAX_INT32))
+            own = Upstream(self._wake, loop, [config.advertised], dial_own, SizeLimits(MAX_INT32, MAX_INT32))
             own_kv = DirectKv(own)
         self._own = own
         self._routes = Routes(
@@ -252,9 +252,9 @@ class GrpcProxy:
             kv_paths.TXN: service.txn,
             kv_paths.COMPACT: service.compact,
             **passed(upstream, config.namespace),
-            MEMBER_LIST: Members(upstream, config.advertised, self._registered).list,
+            MEMBER_LIST: MemberListing(upstream, config.advertised, self._registered).list,
         }
-        leadership = Leadership(WatchLine(upstream, "", has_leader=True), self._loop)
+        leadership = LeaderWatch(WatchLine(upstream, "", has_leader=True), self._loop)
         watches = WatchService(self._ranges, self._kv, outbox, leadership, self._loop.call_soon)
         streams: Mapping[str, OpenStream] = {
             WATCH: watches.open,

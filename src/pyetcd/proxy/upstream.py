@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyetcd._native import Calls, Wake
+from pyetcd.former_names import renamed
 from pyetcd.proto import retries
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, EtcdError
 from pyetcd.proxy.calls import ENDED, CallContext, Done, Handle, StreamOwner
@@ -26,7 +27,7 @@ TOO_MANY: Final = "grpc-proxy: too many calls wait for the cluster"
 
 
 @dataclass(frozen=True, slots=True)
-class Sizes:
+class SizeLimits:
     """The size limits for requests and responses, in bytes."""
 
     send: int
@@ -115,7 +116,7 @@ class Upstream:
         loop: asyncio.AbstractEventLoop,
         endpoints: Sequence[str],
         dial: Dial,
-        sizes: Sizes,
+        sizes: SizeLimits,
     ) -> None:
         self.loop = loop
         self._calls = Calls(wake)
@@ -266,3 +267,6 @@ _ANSWERS: Final = frozenset(
 def status_text(code: int, text: str) -> str:
     """Format a status as clientv3 does. A cancellation appears without its code."""
     return text if text == "context canceled" else retries.error_text(code, text)
+
+
+__getattr__ = renamed(globals(), Sizes="SizeLimits")

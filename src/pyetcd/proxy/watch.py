@@ -21,10 +21,10 @@ from pyetcd.api.dispatch import Outbox
 from pyetcd.former_names import renamed
 from pyetcd.proto.errors import CANCELED_CODE, COMPACTED, NO_LEADER, RESOURCE_EXHAUSTED, EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest, WatchCreateRequest, WatchRequest
-from pyetcd.proxy.broadcasts import Ranges
+from pyetcd.proxy.broadcasts import BroadcastsByRange
 from pyetcd.proxy.calls import CallContext, Handle, Kv
 from pyetcd.proxy.kv import RANGE
-from pyetcd.proxy.leadership import Leadership, wants_leader
+from pyetcd.proxy.leadership import LeaderWatch, wants_leader
 from pyetcd.proxy.upstream import status_text
 from pyetcd.proxy.watch_news import NO_WATCH_ID, News, filters_of, header_at, message
 
@@ -213,10 +213,10 @@ class WatchService:
 
     def __init__(
         self,
-        ranges: Ranges,
+        ranges: BroadcastsByRange,
         kv: Kv,
         outbox: Outbox,
-        leadership: Leadership,
+        leadership: LeaderWatch,
         loop_soon: Callable[[Callable[[], None]], object],
     ) -> None:
         self.ranges = ranges

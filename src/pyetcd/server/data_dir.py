@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pyetcd import logs
+from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage.files import Files
 
 _log = logs.get("etcdmain")
 
 
-class DataDirError(Exception):
+class DataDirLayoutError(Exception):
     """The directory cannot be used. `message` and `fields` are the log line."""
 
     def __init__(self, message: str, fields: Mapping[str, object]) -> None:
@@ -21,23 +22,26 @@ class DataDirError(Exception):
 
 
 def look_at_data_dir(files: Files, path: str) -> bool:
-    """Log the contents and return whether a member's data is there. Raise DataDirError if it is unusable."""
+    """Log the contents and return whether a member's data is there. Raises DataDirLayoutError."""
     try:
         names = sorted(files.listdir(path))
     except FileNotFoundError:
         names = []
     except OSError as error:
         why = f"open {path}: {os_error(error)}"
-        raise DataDirError("failed to list data directory", {"dir": path, "error": why}) from None
+        raise DataDirLayoutError("failed to list data directory", {"dir": path, "error": why}) from None
     for name in names:
         if name not in ("member", "proxy"):
             _log.warn("found invalid file under data directory", {"filename": name, "data-dir": path})
     if "member" in names and "proxy" in names:
-        raise DataDirError("invalid datadir; both member and proxy directories exist", {})
+        raise DataDirLayoutError("invalid datadir; both member and proxy directories exist", {})
     if "proxy" in names:
-        raise DataDirError("v2 http proxy has already been deprecated in 3.6", {"dir-type": "proxy"})
+        raise DataDirLayoutError("v2 http proxy has already been deprecated in 3.6", {"dir-type": "proxy"})
     if "member" in names:
         _log.info("server has already been initialized", {"data-dir": path, "dir-type": "member"})
         return True
     _log.info("Initialize and start etcd server", {"data-dir": path, "dir-type": "empty"})
     return False
+
+
+__getattr__ = renamed(globals(), DataDirError="DataDirLayoutError")

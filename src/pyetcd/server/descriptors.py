@@ -10,13 +10,15 @@ from __future__ import annotations
 import resource
 from typing import Final, NamedTuple
 
+from pyetcd.former_names import renamed
+
 RESERVED: Final = 150  # files, sockets to other members, the port for metrics
 PEERS: Final = 64  # the peers' share of RESERVED
 
 TOO_LOW: Final = "file descriptor limit of etcd process is too low; please set higher"
 
 
-class Connections(NamedTuple):
+class ConnectionLimits(NamedTuple):
     """The maximum numbers of concurrent inbound connections; 0 means unlimited."""
 
     clients: int
@@ -42,11 +44,14 @@ def raise_limit() -> int:
     return hard
 
 
-def connections(limit: int) -> Connections:
+def connections(limit: int) -> ConnectionLimits:
     """Divide the descriptors between clients and peers, or raise TooFewDescriptors."""
     if limit == resource.RLIM_INFINITY:
-        return Connections(0, 0)
+        return ConnectionLimits(0, 0)
     free = limit - RESERVED
     if free < 1:
         raise TooFewDescriptors(limit)
-    return Connections(clients=free - free // 16, peers=PEERS + free // 16)
+    return ConnectionLimits(clients=free - free // 16, peers=PEERS + free // 16)
+
+
+__getattr__ = renamed(globals(), Connections="ConnectionLimits")

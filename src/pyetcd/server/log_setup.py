@@ -8,7 +8,7 @@ from pyetcd import logs
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.server_config import LogConfig
 from pyetcd.logs.gotext import os_error
-from pyetcd.logs.sinks import Sink, Writer
+from pyetcd.logs.sinks import DescriptorSink, Sink
 
 if TYPE_CHECKING:
     from pyetcd.logs.files import Rotation
@@ -47,7 +47,7 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
         from pyetcd.logs.journal import SOCKET, Journal
 
         try:
-            return [Journal(Writer(2))]
+            return [Journal(DescriptorSink(2))]
         except OSError as error:
             why = f"dial unixgram {SOCKET}: connect: {_reason(error)}"
             raise ConfigError(f"can't find journal ({why})") from None
@@ -56,10 +56,10 @@ def _sinks(outputs: tuple[str, ...], rotation: Rotation | None) -> list[Sink]:
     sinks: list[Sink] = []
     for output in sorted(set(outputs)):
         if output in ("default", "stderr"):
-            if not any(isinstance(sink, Writer) and sink.fd == 2 for sink in sinks):
-                sinks.append(Writer(2))
+            if not any(isinstance(sink, DescriptorSink) and sink.fd == 2 for sink in sinks):
+                sinks.append(DescriptorSink(2))
         elif output == "stdout":
-            sinks.append(Writer(1))
+            sinks.append(DescriptorSink(1))
         else:
             from pyetcd.logs.files import File
 

@@ -136,7 +136,7 @@ def _run(config: ServerConfig, process: Host | None) -> int:
     faulthandler.register(signal.SIGQUIT, chain=True)
 
     from pyetcd.runtime.loop import run as run_loop
-    from pyetcd.server.data_dir import DataDirError, look_at_data_dir
+    from pyetcd.server.data_dir import DataDirLayoutError, look_at_data_dir
     from pyetcd.server.default_host import default_host
     from pyetcd.server.host import OwnProcess
     from pyetcd.server.run import run
@@ -150,7 +150,7 @@ def _run(config: ServerConfig, process: Host | None) -> int:
         look_at_data_dir(OsFiles(), config.data_dir)
         check_start(config)
         code = run_loop(run(config, process or OwnProcess()))
-    except DataDirError as error:
+    except DataDirLayoutError as error:
         _log.fatal(error.message, error.fields)
         return 1
     except ConfigError as error:

@@ -22,7 +22,7 @@ from pyetcd.api.server import ClientServer
 from pyetcd.api.telemetry import http2_debug
 from pyetcd.api.telemetry.http2_debug import Authorities
 from pyetcd.api.tls.certificates import Certificates
-from pyetcd.api.tls.self_signed import CannotSign, with_certificates
+from pyetcd.api.tls.self_signed import CannotGenerate, with_certificates
 from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
@@ -40,11 +40,11 @@ from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.listen import Sockets
 from pyetcd.peer import replies
-from pyetcd.peer.endpoints import Endpoints
+from pyetcd.peer.endpoints import PeerHandlers
 from pyetcd.peer.port import PeerPort
 from pyetcd.peer.wire import RAFT_PATH, PeerWire
 from pyetcd.server.audit_log import open_audit
-from pyetcd.server.descriptors import RESERVED, TOO_LOW, Connections, TooFewDescriptors, connections
+from pyetcd.server.descriptors import RESERVED, TOO_LOW, ConnectionLimits, TooFewDescriptors, connections
 from pyetcd.server.host import Host
 from pyetcd.server.local_address import local_address
 from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, told
@@ -116,7 +116,7 @@ async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] |
         except TooFewDescriptors as error:
             _log.fatal(TOO_LOW, {"limit": error.limit, "recommended-limit": RESERVED})
             host.failed(error)
-        except (CannotSign, ListenerFailed) as error:
+        except (CannotGenerate, ListenerFailed) as error:
             _log.fatal(error.failed, {"error": str(error)})
             host.failed(error)
         except REFUSALS as error:
@@ -138,7 +138,7 @@ class _Outside(NamedTuple):
     hashing: ThreadPoolExecutor
     certificates: Certificates
     entrances: Entrances
-    allowed: Connections
+    allowed: ConnectionLimits
     local: str | None
     tracing: Tracing | None
     audit: AuditWriter | None
@@ -242,7 +242,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     try:
         unix_ms = int(time.time() * 1000)
         member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, ending.removed, tokens)
-        endpoints = Endpoints(PeerService(member))
+        endpoints = PeerHandlers(PeerService(member))
         guard = partial(peer_refusal, member.identity, member.cluster_id)
         peer_port = PeerPort(peer_wire, member.transport, {}, {"/": endpoints.handle}, guard)
         peer_port.listen(outside.entrances.peers)

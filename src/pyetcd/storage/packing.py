@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
+from pyetcd.former_names import renamed
 from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.database import PAGE_SIZE
@@ -27,7 +28,7 @@ Encoded: TypeAlias = Callable[[int, int], bytes]
 """Encodes a page, given its number and its overflow count."""
 
 
-class TooDeep(Exception):
+class BucketsTooDeep(Exception):
     """Buckets are nested more than `NESTED_MAX` deep."""
 
 
@@ -82,7 +83,7 @@ class _Packing:
     def _tree(self, root: int, depth: int) -> _Tree:
         """Copy one source tree. The last page of each level stays unwritten."""
         if depth > NESTED_MAX:
-            raise TooDeep(f"buckets are nested deeper than {NESTED_MAX}")
+            raise BucketsTooDeep(f"buckets are nested deeper than {NESTED_MAX}")
         tree = _Tree(self)
         for key, value, flag in self._source.rows(root):
             if flag & page.BUCKET:
@@ -194,3 +195,6 @@ class _Tree:
         if len(branch.keys) > 2 and branch.size + page.ELEMENT_SIZE + len(key) > PAGE_SIZE:
             self._write_branch(level, branch.split())
         branch.add(key, child)
+
+
+__getattr__ = renamed(globals(), TooDeep="BucketsTooDeep")

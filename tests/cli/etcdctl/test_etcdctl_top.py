@@ -28,7 +28,7 @@ from servers import Etcd
 
 from pyetcd.cli.etcdctl.extensions.hot_prefixes import CAPACITY, HALF_LIFE_SECONDS, HotPrefixes, prefix_of
 from pyetcd.cli.etcdctl.extensions.top_samples import Round, Seen
-from pyetcd.cli.etcdctl.extensions.top_view import View
+from pyetcd.cli.etcdctl.extensions.top_view import ClusterView
 from pyetcd.cli.table import columns_of
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS
 from pyetcd.proto.lite import Message
@@ -72,12 +72,12 @@ CLUSTER = [
 HOTTEST = ([(b"/registry/pods/", 75.0), (b"a\nb/", 25.0)], 100.0)
 
 
-def texts(view: View, size: tuple[int, int] = FULL) -> list[str]:
+def texts(view: ClusterView, size: tuple[int, int] = FULL) -> list[str]:
     return [text.rstrip() for _, text in view.lines(*size)]
 
 
 def test_a_view_shows_the_cluster_its_members_and_what_changes_most() -> None:
-    assert texts(View(CLUSTER, HOTTEST, "12:00:00")) == [
+    assert texts(ClusterView(CLUSTER, HOTTEST, "12:00:00")) == [
         "etcdctl top  12:00:00  leader one  2 of 3 endpoints answer  term 4  cluster c1",
         "revision 700  100 revisions/s  100 puts/s  20.0 reads/s",
         "",
@@ -94,7 +94,7 @@ def test_a_view_shows_the_cluster_its_members_and_what_changes_most() -> None:
 
 def test_what_is_not_known_yet_is_a_dash() -> None:
     only = [Seen("one:2379", Round(1.0, status(ONE, 5), read_seconds=None)), Seen("two:2379")]
-    shown = texts(View(only, ([], 0.0), "12:00:00"))
+    shown = texts(ClusterView(only, ([], 0.0), "12:00:00"))
     assert shown[1] == "revision 5  - revisions/s  - puts/s  - reads/s"
     assert shown[4].split() == ["a1", "one:2379", "leader", *"----", "50", "MB", "50%", "2%", "0", "3.7.4"]
     assert shown[5] == "-     two:2379  waiting for an answer"
@@ -102,27 +102,27 @@ def test_what_is_not_known_yet_is_a_dash() -> None:
 
 def test_alarms_and_the_want_of_a_leader_stand_out() -> None:
     alarm = "memberID:161 alarm:NOSPACE "
-    shown = View([seen(ONE, "one", 0, errors=[alarm]), seen(TWO, "two", 0, errors=[alarm])], None, "t")
+    shown = ClusterView([seen(ONE, "one", 0, errors=[alarm]), seen(TWO, "two", 0, errors=[alarm])], None, "t")
     lines = shown.lines(*FULL)
     assert lines[0][1].startswith("etcdctl top  t  no leader  ")
     assert [text for style, text in lines if style == "bad"] == ["alarm: memberID:161 alarm:NOSPACE"]
 
 
 def test_members_that_are_not_asked_are_named_and_learners_are_called_so() -> None:
-    shown = texts(View([seen(TWO, "two", isLearner=1)], None, "t"))
+    shown = texts(ClusterView([seen(TWO, "two", isLearner=1)], None, "t"))
     assert shown[4].split()[2] == "learner"
     assert shown[5:] == [f"{name} is not asked; --cluster asks all members" for name in ("one", "three")]
 
 
 def test_a_member_that_is_behind_shows_by_how_much_and_a_restart_makes_no_rate() -> None:
     behind = Seen("two:2379", Round(12.0, status(TWO, 650), counters={PUTS: 5.0}), CLUSTER[1].before)
-    row = texts(View([CLUSTER[0], behind], None, "t"))[5].split()
+    row = texts(ClusterView([CLUSTER[0], behind], None, "t"))[5].split()
     assert row[4] == "-"
     assert row[-2] == "50"
 
 
 def test_the_reason_why_there_are_no_prefixes_is_told() -> None:
-    assert texts(View(CLUSTER, None, "t", note="permission denied"))[-2:] == [
+    assert texts(ClusterView(CLUSTER, None, "t", note="permission denied"))[-2:] == [
         "HOTTEST PREFIXES",
         "permission denied",
     ]
@@ -132,13 +132,13 @@ def test_the_reason_why_there_are_no_prefixes_is_told() -> None:
 @pytest.mark.parametrize("rows", [1, 2, 3, 5, 8, 10, 24, 60])
 def test_a_view_fits_screens_of_every_size(columns: int, rows: int) -> None:
     hottest = ([("キー/".encode() * 20, 1.0), *((b"%d/" % at, 1.0) for at in range(90))], 91.0)
-    lines = View(CLUSTER, hottest, "12:00:00").lines(columns, rows)
+    lines = ClusterView(CLUSTER, hottest, "12:00:00").lines(columns, rows)
     assert 0 < len(lines) <= rows
     assert max(columns_of(text) for _, text in lines) <= columns
 
 
 def test_of_a_small_screen_the_most_important_is_left() -> None:
-    assert texts(View(CLUSTER, HOTTEST, "12:00:00"), (30, 6)) == [
+    assert texts(ClusterView(CLUSTER, HOTTEST, "12:00:00"), (30, 6)) == [
         "etcdctl top  12:00:00  leader",
         "revision 700  100 revisions/s",
         "NAME   ROLE       READ     DB",
@@ -146,7 +146,7 @@ def test_of_a_small_screen_the_most_important_is_left() -> None:
         "two    follower  1.2ms  50 MB",
         "three  no status: context dead",
     ]
-    assert texts(View(CLUSTER, HOTTEST, "12:00:00"), (30, 4))[-1] == "… 3 more lines"
+    assert texts(ClusterView(CLUSTER, HOTTEST, "12:00:00"), (30, 4))[-1] == "… 3 more lines"
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from go_programs import go_program
 from utl_runner import Made, Utl, make_snapshot
 
 from pyetcd import logs
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 
 BUILD_SECONDS = 900
 
@@ -48,4 +48,4 @@ def goetcd() -> Path:
 def utl(capfd: pytest.CaptureFixture[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Utl]:
     monkeypatch.chdir(tmp_path)
     yield Utl(capfd)
-    logs.setup("info", "json", [Writer(2)])
+    logs.setup("info", "json", [DescriptorSink(2)])

@@ -24,7 +24,8 @@ from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
-from pyetcd.member.jobs import Handle, Jobs
+from pyetcd.former_names import renamed
+from pyetcd.member.jobs import JobHandle, Jobs
 from pyetcd.proto.errors import (
     CANCELED_CODE,
     DEADLINE_EXCEEDED_CODE,
@@ -42,7 +43,7 @@ LATE: Final = EtcdError(DEADLINE_EXCEEDED_CODE, "context deadline exceeded")
 Result = TypeVar("Result")
 
 
-class Parts(NamedTuple):
+class ExchangeParts(NamedTuple):
     """The dependencies that all exchanges share."""
 
     server: Server
@@ -56,15 +57,17 @@ class Parts(NamedTuple):
 class Exchange(ABC):
     """One HTTP request. `http` is its call ID on the wire; `headers` go on every response of this port."""
 
-    def __init__(self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers) -> None:
+    def __init__(
+        self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers
+    ) -> None:
         self._parts = parts
         self._http = http
         self._rpc = rpc
         self._meta = meta
         self._headers = headers
         self._call = 0  # the local call's ID, or 0
-        self._running: Handle | None = None
-        self._reading: Handle | None = None  # the job that parses a stream's input
+        self._running: JobHandle | None = None
+        self._reading: JobHandle | None = None  # the job that parses a stream's input
         self._timer: asyncio.TimerHandle | None = None
         self._is_open = True
         self._began = parts.loop.time()
@@ -169,7 +172,7 @@ class Exchange(ABC):
             send_error(self._parts.server, self._http, error, self._headers)
 
 
-def error_of(error: Exception, parts: Parts) -> EtcdError:
+def error_of(error: Exception, parts: ExchangeParts) -> EtcdError:
     """Return what the client is told of `error`. An unexpected one is also logged and counted."""
     if isinstance(error, EtcdError):
         return error
@@ -212,3 +215,6 @@ def too_large(size: int, limit: int) -> EtcdError:
 
 def joined(body: Body) -> bytes:
     return body if isinstance(body, bytes) else b"".join(body)
+
+
+__getattr__ = renamed(globals(), Parts="ExchangeParts")

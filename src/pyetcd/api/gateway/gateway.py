@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd._native import FAILURES, HttpRequest, Meta
 from pyetcd.api.gateway import handshake
-from pyetcd.api.gateway.exchanges import Parts, error_of, send_error, too_large
+from pyetcd.api.gateway.exchanges import ExchangeParts, error_of, send_error, too_large
 from pyetcd.api.gateway.handshake import header
 from pyetcd.api.gateway.metadata import meta_of
 from pyetcd.api.gateway.paths import rpcs
@@ -20,7 +20,7 @@ _FORM = "application/x-www-form-urlencoded"
 class Gateway:
     """Serves the paths."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: ExchangeParts) -> None:
         self._parts = parts
 
     def handle(self, call: int, request: HttpRequest, meta: Meta, path: str, headers: Headers) -> None:

@@ -22,7 +22,7 @@ from pyetcd.api.gateway.exchanges import (
     FROM_GRPC,
     JSON,
     Exchange,
-    Parts,
+    ExchangeParts,
     check_size,
     first_message,
     joined,
@@ -34,6 +34,7 @@ from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
+from pyetcd.former_names import renamed
 from pyetcd.proto.errors import OK, EtcdError
 
 MESSAGES_PER_SLICE: Final = 16
@@ -42,10 +43,12 @@ BACKLOG_BYTES: Final = 1 << 20  # the wire's own bound
 _RESULT, _LINE_END = b'{"result":', b"}\n"
 
 
-class Answers(Exchange):
+class ResponseHalf(Exchange):
     """The response half of a stream. `_begin`, `_put` and `_over` write its lines as an HTTP body."""
 
-    def __init__(self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers) -> None:
+    def __init__(
+        self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers
+    ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
@@ -149,11 +152,11 @@ class Answers(Exchange):
         self._parts.server.finish_many([(self._http, OK, "")])
 
 
-class StreamOfOne(Answers):
+class StreamOfOne(ResponseHalf):
     """A server-streaming call. Its one request is validated before the call is opened."""
 
     def __init__(
-        self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
+        self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
     ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
         self._run(first_message(rpc.request, body, parts.message_bytes_max), self._ask)
@@ -166,13 +169,13 @@ class StreamOfOne(Answers):
                 self._tell(kind, data)
 
 
-class StreamOfMany(Answers):
+class StreamOfMany(ResponseHalf):
     """A bidirectional call. Each JSON value in the body is a message, dispatched as soon as it is complete,
     so the client may keep the request open and send more. As in etcd, an invalid value silently ends the
     input."""
 
     def __init__(
-        self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
+        self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
     ) -> None:
         """`body` is the whole body if it came with the request. Otherwise it arrives by `on_message`."""
         super().__init__(parts, http, rpc, meta, headers)
@@ -254,3 +257,6 @@ class StreamOfMany(Answers):
                 at = len(text)
         self._text = text[at:]
         self._looks = 0 if at else self._looks + 1
+
+
+__getattr__ = renamed(globals(), Answers="ResponseHalf")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd._native import UNARY, Meta
 from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, Parts, first_message, joined
+from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, ExchangeParts, first_message, joined
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
@@ -15,7 +15,7 @@ class Unary(Exchange):
     """A unary exchange. The constructor starts it."""
 
     def __init__(
-        self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
+        self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
     ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
         self._run(first_message(rpc.request, body, parts.message_bytes_max), self._ask)

@@ -23,13 +23,13 @@ from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 from pyetcd._native import FAILURES, HALF_CLOSE, MESSAGE, OPEN, UNARY, HttpRequest, Meta
 from pyetcd.api.gateway import decode
 from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.exchanges import Parts, check_size, joined
+from pyetcd.api.gateway.exchanges import ExchangeParts, check_size, joined
 from pyetcd.api.gateway.handshake import acceptance
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import status_json
-from pyetcd.api.gateway.streams import Answers
+from pyetcd.api.gateway.streams import ResponseHalf
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
 from pyetcd.proto.errors import INVALID_ARGUMENT, OK, EtcdError
@@ -38,10 +38,12 @@ PARTS_MAX: Final = 64
 CHUNK_BYTES: Final = 2_048
 
 
-class WebSocket(Answers):
+class WebSocket(ResponseHalf):
     """One open websocket and its call. The constructor accepts the handshake."""
 
-    def __init__(self, parts: Parts, http: int, rpc: GatewayMethod, meta: Meta, request: HttpRequest) -> None:
+    def __init__(
+        self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, request: HttpRequest
+    ) -> None:
         super().__init__(parts, http, rpc, meta, ())
         self._frames = Connection(ConnectionType.SERVER)
         self._heard: deque[bytes] = deque()  # unparsed frames; bounded by the wire's read-ahead
@@ -212,7 +214,7 @@ class WebSocket(Answers):
         self._parts.server.finish_many([(self._http, OK, "")])
 
 
-def refuse_path(parts: Parts, http: int, request: HttpRequest, error: EtcdError) -> None:
+def refuse_path(parts: ExchangeParts, http: int, request: HttpRequest, error: EtcdError) -> None:
     """Accept the websocket, send the error, and close it."""
     frames = Connection(ConnectionType.SERVER)
     said = frames.send(TextMessage(status_json(error.code, error.message).decode()))

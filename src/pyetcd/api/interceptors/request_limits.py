@@ -18,6 +18,7 @@ from typing import Final
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Admit, OpenStream, Outbox, Stream
 from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
+from pyetcd.former_names import renamed
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
@@ -28,7 +29,7 @@ TEXT: Final = "etcdserver: too many requests of this {}, at most {} a second"
 Admission = Callable[[], Admit | None]
 
 
-class Buckets:
+class TokenBuckets:
     """A token bucket for each user or connection, by name. `clock` returns monotonic seconds."""
 
     def __init__(self, a_second: int, of: str, clock: Callable[[], float]) -> None:
@@ -70,8 +71,8 @@ class RequestLimits:
         outbox: Outbox,
         clock: Callable[[], float],
     ) -> None:
-        self._users = Buckets(per_user, "user", clock) if per_user else None
-        self._connections = Buckets(per_connection, "connection", clock) if per_connection else None
+        self._users = TokenBuckets(per_user, "user", clock) if per_user else None
+        self._connections = TokenBuckets(per_connection, "connection", clock) if per_connection else None
         self._identity = identity
         self._outbox = outbox
 
@@ -145,3 +146,6 @@ class _Limited(StreamInterceptor):
             self._limits.end(self._call, error)
             return
         self.stream.on_message(payload)
+
+
+__getattr__ = renamed(globals(), Buckets="TokenBuckets")

@@ -1,8 +1,8 @@
 """Routes calls made inside this process: those of the JSON gateway, and the watches of `local.client`.
 
 A handler treats a local call like any other: it responds through the `Outbox` and sends stream messages to
-the wire. A local call has a negative ID, and its `LocalReceiver` gets the output. `Wire` wraps the native
-server to divert those messages. While no local call is open, this costs one check per batch.
+the wire. A local call has a negative ID, and its `LocalReceiver` gets the output. `CallRouter` wraps the
+native server to divert those messages. While no local call is open, this costs one check per batch.
 """
 
 from __future__ import annotations
@@ -128,7 +128,7 @@ def _size(body: Body) -> int:
     return len(body) if isinstance(body, bytes) else sum(map(len, body))
 
 
-class Wire:
+class CallRouter:
     """Sends stream messages to the native wire, or to the `LocalReceiver` of a local call.
 
     The messages of a turn wake the wire's threads only at its end, together with its responses.
@@ -181,3 +181,6 @@ class Wire:
 
 
 Caller = LocalReceiver  # its former name
+
+
+Wire = CallRouter  # its former name

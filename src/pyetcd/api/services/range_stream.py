@@ -6,7 +6,7 @@ from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.one_request import OneRequest
 from pyetcd.auth.caller import NOBODY, Caller
-from pyetcd.member.jobs import Handle, Job
+from pyetcd.member.jobs import Job, JobHandle
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.record import MORE
@@ -30,7 +30,7 @@ class RangeStream(OneRequest[RangeRequest]):
         self._outbox = outbox
         self._call = call
         self._stream: Stream | None = None
-        self._running: Handle | None = None
+        self._running: JobHandle | None = None
         self._times = member.times
         self._begun = 0.0  # when the reading of the next message began, loop time
 

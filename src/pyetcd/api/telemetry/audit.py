@@ -27,6 +27,7 @@ from pyetcd._native import FAILURES, HttpRequest, HttpResponse, Meta
 from pyetcd.api.dispatch import Body, Event, OpenStream, Stream
 from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
 from pyetcd.api.telemetry.audit_fields import Fields, fields_of, range_fields
+from pyetcd.former_names import renamed
 from pyetcd.member.client_requests.identity import BEARER
 from pyetcd.proto.errors import CODE_NAMES, INTERNAL, OK, EtcdError
 from pyetcd.proto.rpc_pb2 import LeaseKeepAliveRequest
@@ -40,7 +41,7 @@ LEASES_MAX: Final = 64  # lease IDs listed for one keep-alive stream
 Permit = Callable[[Meta, bytes, bytes], None]
 
 
-class Lines(Protocol):
+class AuditLines(Protocol):
     def write(self, line: bytes) -> None: ...
 
 
@@ -79,7 +80,7 @@ class _Open:
 class Audit:
     """Builds the lines. `methods` is the wire's method list; `clock` returns monotonic seconds."""
 
-    def __init__(self, methods: list[str], lines: Lines, clock: Callable[[], float]) -> None:
+    def __init__(self, methods: list[str], lines: AuditLines, clock: Callable[[], float]) -> None:
         self._methods = methods
         self._lines = lines
         self._clock = clock
@@ -228,3 +229,6 @@ def _lease_of(payload: bytes) -> int:
         return LeaseKeepAliveRequest.FromString(payload).ID
     except DecodeError:
         return 0
+
+
+__getattr__ = renamed(globals(), Lines="AuditLines")

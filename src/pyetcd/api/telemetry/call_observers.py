@@ -16,7 +16,7 @@ from pyetcd.config.checks import TracingUnavailable as TracingUnavailable
 from pyetcd.member.member import Member
 
 if TYPE_CHECKING:
-    from pyetcd.api.telemetry.audit import Audit, Lines
+    from pyetcd.api.telemetry.audit import Audit, AuditLines
     from pyetcd.api.telemetry.recent_requests import RecentRequests
     from pyetcd.api.telemetry.tracing import StreamCalls, Tracing
 
@@ -25,7 +25,11 @@ class CallObservers:
     """The wire reports a unary call to `unary_ended` only if it took `slow_seconds` or longer."""
 
     def __init__(
-        self, member: Member, tracing: Tracing | None, audit_lines: Lines | None, clock: Callable[[], float]
+        self,
+        member: Member,
+        tracing: Tracing | None,
+        audit_lines: AuditLines | None,
+        clock: Callable[[], float],
     ) -> None:
         stats = RequestStats(METHODS, member.config.warning_unary_request_duration_seconds)
         self.slow_seconds = stats.slow_seconds

@@ -16,13 +16,14 @@ from dataclasses import replace
 from pyetcd import logs
 from pyetcd.cluster.datadir import make_directory
 from pyetcd.config.server_config import ServerConfig, TlsConfig
+from pyetcd.former_names import renamed
 from pyetcd.net.urls import Url
 from pyetcd.storage.files import Files
 
 _log = logs.get("embed")
 
 
-class CannotSign(Exception):
+class CannotGenerate(Exception):
     """A certificate could not be generated. `failed` is the message to log. Both texts are etcd's."""
 
     def __init__(self, side: str, why: str) -> None:
@@ -31,7 +32,7 @@ class CannotSign(Exception):
 
 
 def with_certificates(files: Files, config: ServerConfig, now_seconds: float) -> ServerConfig:
-    """Return the configuration with the requested certificates generated. Raises CannotSign or OSError."""
+    """Return the configuration with the requested certificates. Raises CannotGenerate or OSError."""
     peers = _side(files, config, config.peer_tls, "peer", config.listen_peer_urls, now_seconds)
     served = (*config.listen_client_urls, *config.listen_client_http_urls)
     clients = _side(files, config, config.client_tls, "client", served, now_seconds)
@@ -50,7 +51,7 @@ def _side(
     if years == 0:
         error = "selfSignedCertValidity is invalid,it should be greater than 0"
         _log.warn("cannot generate cert", {"error": error})
-        raise CannotSign(side, error)
+        raise CannotGenerate(side, error)
     hosts = [url.host for url in urls]
     return generated(files, config.data_dir, side, hosts, years, now_seconds)
 
@@ -76,3 +77,6 @@ def generated(
         auto_tls=True,
         self_signed=True,
     )
+
+
+__getattr__ = renamed(globals(), CannotSign="CannotGenerate")

@@ -12,7 +12,7 @@ from pyetcd import logs
 from pyetcd._native import Channel, ClientTls, plain_pem
 from pyetcd.api.plain_http.pprof import PREFIX
 from pyetcd.api.tls.certificates import BadCertificate, Certificates, describe
-from pyetcd.api.tls.self_signed import CannotSign, generated
+from pyetcd.api.tls.self_signed import CannotGenerate, generated
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcd.signals import until_stopped
 from pyetcd.cli.exits import ERROR, Exit
@@ -20,7 +20,7 @@ from pyetcd.cli.flag import SECOND_NS
 from pyetcd.cli.gotext import UINT32_MAX
 from pyetcd.config.server_config import ServerConfig, TlsConfig
 from pyetcd.config.tls_choice import VERSIONS
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.dialing import Tls, open_channel, uses_tls
@@ -31,7 +31,7 @@ from pyetcd.proto.retries import DEFAULT_SEND_BYTES
 from pyetcd.proxy.discovered import NothingDiscovered, discover
 from pyetcd.proxy.endpoints import Dial
 from pyetcd.proxy.server import GrpcProxy, ProxyConfig
-from pyetcd.proxy.upstream import Sizes
+from pyetcd.proxy.upstream import SizeLimits
 from pyetcd.runtime.loop import run as run_loop
 from pyetcd.server.descriptors import raise_limit
 from pyetcd.server.systemd import notify_ready
@@ -42,14 +42,14 @@ MAX_INT32 = (1 << 31) - 1
 
 _log = logs.get("etcdmain")
 
-REFUSALS = (BadCertificate, CannotSign, NothingDiscovered, OSError)
+REFUSALS = (BadCertificate, CannotGenerate, NothingDiscovered, OSError)
 
 
 def start(call: Invocation) -> None:
     """Serve until a signal arrives. Raise Exit if the proxy cannot start."""
     _check(call)
     if call.on("debug"):
-        logs.setup("debug", "json", [Writer(2)])
+        logs.setup("debug", "json", [DescriptorSink(2)])
     files = OsFiles()
     try:
         serving = _serving_tls(files, call)
@@ -150,7 +150,7 @@ def _config(call: Invocation, endpoints: Sequence[str]) -> ProxyConfig:
     streams = call.number("max-concurrent-streams")
     return ProxyConfig(
         endpoints=tuple(endpoints),
-        sizes=Sizes(send if send > 0 else DEFAULT_SEND_BYTES, receive if receive > 0 else MAX_INT32),
+        sizes=SizeLimits(send if send > 0 else DEFAULT_SEND_BYTES, receive if receive > 0 else MAX_INT32),
         namespace=os.fsencode(call.text("namespace")),
         leasing_prefix=os.fsencode(call.text("experimental-leasing-prefix")),
         advertised=call.text("advertise-client-url"),

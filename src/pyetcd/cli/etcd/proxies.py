@@ -31,11 +31,11 @@ def main(argv: Sequence[str]) -> int:
     try:
         call = command.parse(chosen, rest, arguments)
         if chosen.run is None:
-            raise command.HelpWanted(chosen)
+            raise command.CommandHelpWanted(chosen)
         chosen.run(call)
-    except command.HelpWanted as error:
+    except command.CommandHelpWanted as error:
         sys.stdout.write(help_text(error.command))
-    except command.FlagError as error:
+    except command.BadCommandFlag as error:
         sys.stderr.write(f"Error: {error}\n{usage_text(chosen)}\n{error}")
         return ERROR
     except Exit as error:

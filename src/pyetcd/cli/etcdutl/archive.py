@@ -15,7 +15,7 @@ from pyetcd.archive.errors import ArchiveError, Damaged
 from pyetcd.archive.expiry import expired, promised_seconds
 from pyetcd.archive.layout import part_names
 from pyetcd.archive.objects import open_objects
-from pyetcd.archive.replay import Replay, Wish, rebuild, scratch_database
+from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.archive.times import parse_time, shown
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
@@ -161,7 +161,7 @@ def _read_all(catalog: Catalog) -> None:
     progress.close()
 
 
-def _describe_rebuilt(replay: Replay) -> None:
+def _describe_rebuilt(replay: ArchiveReplay) -> None:
     store, compared = replay.store, replay.compared
     print(f"  rebuilt     revision {store.revision}, hash {finish(store.hash_kv(0)).hash}")
     if compared:

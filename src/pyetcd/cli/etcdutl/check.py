@@ -13,7 +13,7 @@ from typing import Final
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.checks.buckets import Contents, check_buckets
+from pyetcd.cli.etcdutl.checks.buckets import DatabaseContents, check_buckets
 from pyetcd.cli.etcdutl.checks.findings import DAMAGE, Finding, Report
 from pyetcd.cli.etcdutl.checks.history import check_history
 from pyetcd.cli.etcdutl.checks.log import LogState, check_entries, check_log, check_snap_files
@@ -55,7 +55,7 @@ def check(call: Invocation) -> None:
 def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     """Run all checks. Raise DatabaseLocked if a member is running, or OSError."""
     report = Report()
-    contents: Contents | None = None
+    contents: DatabaseContents | None = None
     has_database = files.exists(place.database) and files.file_size(place.database) > 0
     has_log = exists(files, place.wal)
     if not has_database and not has_log:
@@ -89,7 +89,7 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     return report
 
 
-def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> Contents | None:
+def _database(report: Report, files: Files, place: DataDir, timeout_ns: int) -> DatabaseContents | None:
     """Check the database and return its contents, or None if its pages are damaged."""
     path = place.database
     try:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 
 from pyetcd import logs
-from pyetcd.logs.sinks import Writer
+from pyetcd.logs.sinks import DescriptorSink
 
 _STDERR = 2
 # The timestamp that starts each line from `logs`: 2026-11-25T23:23:21.004512Z, or +0200 in place of Z.
 _STAMP = re.compile(rb"(\S{19})\.\d+(?:Z|([+-]\d\d)(\d\d))\t")
 
 
-class _WholeSeconds(Writer):
+class _WholeSeconds(DescriptorSink):
     """Rewrites timestamps to RFC 3339 with whole seconds, as etcd's etcdutl prints them."""
 
     def write(self, level: int, line: bytes) -> bool:

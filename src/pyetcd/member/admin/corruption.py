@@ -28,6 +28,7 @@ from typing import NamedTuple
 from pyetcd import logs
 from pyetcd.cluster.members import Member
 from pyetcd.cluster.membership import Membership
+from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import duration
 from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import UrlError, parse_url
@@ -51,7 +52,7 @@ class Inconsistent(Exception):
     """This member's data differs from that of its peers, or cannot be read."""
 
 
-class Answer(NamedTuple):
+class PeerAnswer(NamedTuple):
     """A peer's hash, or the error that the request for it ended in."""
 
     member: Member
@@ -158,7 +159,7 @@ class Corruption:
         _log.error("checkInitialHashKV failed", {"error": failure})
         return failure
 
-    def _agrees_with(self, own: KeyValueHash | None, answer: Answer) -> bool | None:
+    def _agrees_with(self, own: KeyValueHash | None, answer: PeerAnswer) -> bool | None:
         """Return whether a peer's hash matches, or None if it is not comparable. Log any difference."""
         theirs = answer.hash
         if theirs is None:
@@ -183,7 +184,7 @@ class Corruption:
         _log.warn("found different hash values from remote peer", fields)
         return False
 
-    def _tell_why_not(self, answer: Answer) -> None:
+    def _tell_why_not(self, answer: PeerAnswer) -> None:
         reasons = {
             errors.FUTURE_REVISION: "cannot fetch hash from slow remote peer",
             errors.COMPACTED: "cannot fetch hash from remote peer; local member is behind",
@@ -331,7 +332,7 @@ class Corruption:
         _log.warn(reason, {**fields, "number-of-peers": peers})
         return False
 
-    def _tell_skipped(self, answer: Answer, own: KeyValueHash, peers: int) -> None:
+    def _tell_skipped(self, answer: PeerAnswer, own: KeyValueHash, peers: int) -> None:
         reason = "no response"
         if answer.hash is not None:
             reason = (
@@ -377,11 +378,11 @@ class Corruption:
         cluster = self._cluster
         return [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
 
-    async def _ask_all(self, revision: int, timeout_seconds: float) -> Sequence[Answer]:
+    async def _ask_all(self, revision: int, timeout_seconds: float) -> Sequence[PeerAnswer]:
         asks = (self._ask(member, revision, timeout_seconds) for member in self._others())
         return await asyncio.gather(*asks)
 
-    async def _ask(self, member: Member, revision: int, timeout_seconds: float) -> Answer:
+    async def _ask(self, member: Member, revision: int, timeout_seconds: float) -> PeerAnswer:
         """Request a peer's hash, trying each of its URLs."""
         failure: Exception = CallFailed("no peer URLs")
         for text in member.peer_urls or ():
@@ -389,7 +390,7 @@ class Corruption:
                 found = await self._calls.hash_kv(
                     parse_url(text), self._cluster.cluster_id, revision, timeout_seconds
                 )
-                return Answer(member, found)
+                return PeerAnswer(member, found)
             except (UrlError, CallFailed, EtcdError) as error:
                 failure = error
             fields: Fields = {
@@ -399,7 +400,7 @@ class Corruption:
                 "error": _text_of(failure),
             }
             _log.warn("failed hash kv request", fields)
-        return Answer(member, None, failure)
+        return PeerAnswer(member, None, failure)
 
     def _told_of_own(self, own: KeyValueHash) -> Fields:
         return {
@@ -430,3 +431,6 @@ def _changed(before: KeyValueHash, now: KeyValueHash) -> bool:
 
 def _told_of(member: Member) -> Fields:
     return {"remote-peer-id": member.hex_id, "remote-peer-endpoints": list(member.peer_urls or ())}
+
+
+__getattr__ = renamed(globals(), Answer="PeerAnswer")

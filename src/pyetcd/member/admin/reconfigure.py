@@ -21,6 +21,7 @@ from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member, new_member
 from pyetcd.cluster.membership import Membership
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.former_names import renamed
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
@@ -39,7 +40,7 @@ _OWN_WORDS = {
 _log = logs.get("member")
 
 
-class Connections(Protocol):
+class PeerActivity(Protocol):
     """Reports since when each peer has been connected."""
 
     def active_since(self, id: int) -> float | None: ...
@@ -54,7 +55,7 @@ class Reconfiguration:
         config: ServerConfig,
         cluster: Membership,
         node: Node,
-        connections: Connections,
+        connections: PeerActivity,
         clock: Callable[[], float],
         next_id: Callable[[], int],
         propose: Callable[[AnyConfChange], None],
@@ -260,7 +261,7 @@ class Reconfiguration:
         )
 
 
-def connected_since(connections: Connections, since: float, local_id: int, members: Sequence[Member]) -> int:
+def connected_since(connections: PeerActivity, since: float, local_id: int, members: Sequence[Member]) -> int:
     """Count the `members` that were connected before `since` and still are, including this one."""
     return sum(
         member.id == local_id
@@ -272,3 +273,6 @@ def connected_since(connections: Connections, since: float, local_id: int, membe
 def _rejected(why: str, fields: Mapping[str, object], error: type[errors.KnownError]) -> errors.KnownError:
     _log.warn(why, {**fields, "error": error.message})
     return error()
+
+
+__getattr__ = renamed(globals(), Connections="PeerActivity")

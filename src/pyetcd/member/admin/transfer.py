@@ -7,7 +7,7 @@ import asyncio
 from pyetcd import logs
 from pyetcd.cluster.membership import Membership
 from pyetcd.logs import duration
-from pyetcd.member.admin.reconfigure import Connections
+from pyetcd.member.admin.reconfigure import PeerActivity
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.proto import errors
 from pyetcd.proto.errors import UNKNOWN, EtcdError
@@ -21,7 +21,7 @@ class Transfer:
     """Runs leadership transfers. Use it only on the loop."""
 
     def __init__(
-        self, cluster: Membership, consensus: Consensus, connections: Connections, timeout_seconds: float
+        self, cluster: Membership, consensus: Consensus, connections: PeerActivity, timeout_seconds: float
     ) -> None:
         self._cluster = cluster
         self._consensus = consensus

@@ -31,7 +31,7 @@ from pyetcd.member.applying.state import (
     decode,
 )
 from pyetcd.member.client_requests.quota import Quota
-from pyetcd.member.client_requests.requests import Command, Waiter, Waiters
+from pyetcd.member.client_requests.requests import LoggedRequest, Waiter, Waiters
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.telemetry.request_times import RequestTimes, shown_proposal
 from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, response_revision
@@ -50,7 +50,7 @@ class Running:
 
     __slots__ = ("begun", "command", "index", "waiter")
 
-    def __init__(self, index: int, command: Command, waiter: Waiter[Any] | None, begun: float) -> None:
+    def __init__(self, index: int, command: LoggedRequest, waiter: Waiter[Any] | None, begun: float) -> None:
         self.index = index
         self.command = command
         self.waiter = waiter
@@ -120,7 +120,7 @@ class Applier:
         if running is not None and running.waiter is not None:
             running.waiter.done(running.waiter.token, None, errors.STOPPED())
 
-    def _run(self, entry: Entry, command: Command, waiter: Waiter[Any] | None) -> bool:
+    def _run(self, entry: Entry, command: LoggedRequest, waiter: Waiter[Any] | None) -> bool:
         running = Running(entry.index, command, waiter, self._clock())
         if command.kind == TXN and self._inquiries.counts:
             self._inquiries.applied(command.request)

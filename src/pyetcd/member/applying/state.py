@@ -35,7 +35,7 @@ from pyetcd.member.applying.alarms import Alarms
 from pyetcd.member.applying.position import Position
 from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.client_requests.quota import cost_of
-from pyetcd.member.client_requests.requests import Command
+from pyetcd.member.client_requests.requests import LoggedRequest
 from pyetcd.member.leasing.leases import min_ttl_seconds
 from pyetcd.member.replication import configuration
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished, finish
@@ -138,21 +138,21 @@ class LoadedDatabase(NamedTuple):
     leases: Held
 
 
-def decode(data: bytes) -> Command:
+def decode(data: bytes) -> LoggedRequest:
     """Read the request in an entry. Raise DecodeError, EtcdError or NoRequest if there is none, and TooDeep
     if this member cannot tell."""
     put = plain_put_of_entry(data)
     if put is not None:
-        return Command(PUT, put, data)
+        return LoggedRequest(PUT, put, data)
     update = plain_update_of_entry(data)
     if update is not None:
-        return Command(TXN, update, data)
+        return LoggedRequest(TXN, update, data)
     puts = plain_puts_of_entry(data)
     if puts is not None:
-        return Command(TXN, puts, data)
+        return LoggedRequest(TXN, puts, data)
     for field, value in deep.raft_request(data).ListFields():
         if field.number != InternalRaftRequest.HEADER_FIELD_NUMBER and isinstance(value, Message):
-            return Command(field.number, value, data)
+            return LoggedRequest(field.number, value, data)
     raise NoRequest("no request in the entry")
 
 
@@ -225,7 +225,7 @@ class ReplicatedState:
         """The last entry that is applied completely."""
         return self.position.index - self.is_unfinished
 
-    def apply(self, entry: Entry, command: Command | None) -> Outcome:
+    def apply(self, entry: Entry, command: LoggedRequest | None) -> Outcome:
         """Apply the next entry. `command` is the request in it (see `decode`), or None if it has none."""
         position = self.position
         position.index, position.term = entry.index, entry.term
@@ -243,7 +243,7 @@ class ReplicatedState:
             return self._put(request)
         return self._handlers.get(command.kind, _unknown)(request)
 
-    def _once_in_memory(self, command: Command) -> Job[Answer | Job[Answer]]:
+    def _once_in_memory(self, command: LoggedRequest) -> Job[Answer | Job[Answer]]:
         """Apply a request after a thread has fetched the pages that it reads."""
         while self.store.waits_for(command.request):
             yield

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple, Protocol
 
 from pyetcd import logs
 from pyetcd.cluster.bootstrap import BadCluster
+from pyetcd.former_names import renamed
 from pyetcd.net.urls import UrlError, parse_cluster
 
 PREFIX: Final = "/_etcd/registry"
@@ -53,7 +54,7 @@ class Registered(NamedTuple):
     create_revision: int
 
 
-class Registry(Protocol):
+class DiscoveryClient(Protocol):
     """A client of the discovery cluster. Every method may raise RegistryError."""
 
     async def get(self, key: str) -> str | None: ...
@@ -75,7 +76,7 @@ class Discovery:
 
     def __init__(
         self,
-        registry: Registry,
+        registry: DiscoveryClient,
         token: str,
         member_id: int,
         endpoints: str,
@@ -218,3 +219,6 @@ class Discovery:
 
     def _warn(self, text: str, fields: Mapping[str, object]) -> None:
         _log.warn(text, {**self._about, **fields})
+
+
+__getattr__ = renamed(globals(), Registry="DiscoveryClient")

@@ -12,24 +12,25 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from pyetcd import logs
+from pyetcd.former_names import renamed
 from pyetcd.net import dns
-from pyetcd.net.dns import LookupFailed, Record
+from pyetcd.net.dns import LookupFailed, SrvRecord
 from pyetcd.net.same_urls import address_text
 from pyetcd.net.urls import Url
 
-Lookup = Callable[[str], list[Record]]  # returns a name's SRV records; raises LookupFailed
+Lookup = Callable[[str], list[SrvRecord]]  # returns a name's SRV records; raises LookupFailed
 
 _log = logs.get("embed")
 
 
-class Found(NamedTuple):
+class DnsMembers(NamedTuple):
     """The `name=url` pairs found, and the text of any lookup failures."""
 
     pairs: Sequence[str]
     failure: str
 
 
-def members(domain: str, service_name: str, name: str, own: Sequence[Url], lookup: Lookup) -> Found:
+def members(domain: str, service_name: str, name: str, own: Sequence[Url], lookup: Lookup) -> DnsMembers:
     """Look up the members of a domain. Those that use TLS come first."""
     suffix = f"-{service_name}" if service_name else ""
     pairs: list[str] = []
@@ -52,7 +53,7 @@ def members(domain: str, service_name: str, name: str, own: Sequence[Url], looku
             **({} if failure is None else {"error": failure}),
         }
         _log.info(f"get cluster for {kind} SRV", fields)
-    return Found(pairs, "\n".join(failures))
+    return DnsMembers(pairs, "\n".join(failures))
 
 
 def _pairs(
@@ -92,3 +93,6 @@ def _pairs(
 
 def _address(host: str, port: str) -> str:
     return address_text(dns.address(host, int(port or 0)), port)
+
+
+__getattr__ = renamed(globals(), Found="DnsMembers")

@@ -62,7 +62,7 @@ from pyetcd.member.bootstrap.log_behind import begin_anew, must_reach
 from pyetcd.member.bootstrap.old_members import LogTail, lists_only_former, settle
 from pyetcd.member.bootstrap.roster import conf_state_of
 from pyetcd.member.replication.amnesia import Amnesia
-from pyetcd.member.telemetry.raft_log import RaftLog
+from pyetcd.member.telemetry.raft_log import RaftLogger
 from pyetcd.net.urls import parse_cluster
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import (
@@ -448,7 +448,7 @@ class _Opening:
                 check_quorum=True,
                 pre_vote=self.config.pre_vote,
                 gather_reads=True,
-                logger=RaftLog(),
+                logger=RaftLogger(),
             )
         )
 

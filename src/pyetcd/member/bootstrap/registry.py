@@ -51,7 +51,7 @@ class _NoAddress(Exception):
 
 
 class EtcdRegistry:
-    """Implements `discovery.Registry`. Call `connect` first and `close` last."""
+    """Implements `discovery.DiscoveryClient`. Call `connect` first and `close` last."""
 
     def __init__(self, config: DiscoveryConfig, files: Files, executor: Executor) -> None:
         self._config = config

@@ -60,7 +60,7 @@ class RequestIds:
         return MORE[suffix & 0x3FFF] + self._tail if self._tail != b"\0" else SMALL[suffix]
 
 
-class Command:
+class LoggedRequest:
     """The parsed request of a log entry, with the entry's `data`."""
 
     __slots__ = ("caller", "data", "is_awaited", "kind", "request")
@@ -73,7 +73,7 @@ class Command:
         self.caller: Caller | None = None  # None: anonymous, or authentication was off
 
 
-class Waiter(Command, Generic[Token]):
+class Waiter(LoggedRequest, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
     __slots__ = ("done", "lasts", "meta", "since", "token")
@@ -218,3 +218,6 @@ def _header_of(data: bytes) -> bytes:
         return data[3 : 3 + data[2]]
     behind = varint_end(data, 2, len(data))  # a long user name needs a multi-byte length
     return data[behind : behind + varint_of(data, 2, behind)] if behind else b""
+
+
+Command = LoggedRequest  # its former name

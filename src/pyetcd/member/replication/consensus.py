@@ -60,7 +60,7 @@ class Loop(Protocol):
     def call_soon(self, callback: Callable[[], object], /) -> object: ...
 
 
-class Snapshots(Protocol):
+class SnapshotInstaller(Protocol):
     """Handles a leader's snapshot. Each method calls back on the loop, or calls `on_failure`."""
 
     def save(self, snapshot: Snapshot, saved: Callable[[], None]) -> None:
@@ -94,7 +94,7 @@ class Consensus:
         on_failure: Callable[[Exception], None],
         send: Callable[[list[Message]], None],
         is_full: Callable[[], bool],
-        snapshots: Snapshots,
+        snapshots: SnapshotInstaller,
         phases: Phases,
         pacing: Pacing,
         loop: Loop,
@@ -425,3 +425,6 @@ class Consensus:
     def _fail(self, error: Exception) -> None:
         self._ended = True
         self._on_failure(error)
+
+
+Snapshots = SnapshotInstaller  # its former name

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyetcd import logs
+from pyetcd.former_names import renamed
 
 # Several appends are under way at once, so two often acknowledge the same entry. etcd makes one at a time.
 REPEATED_ACKNOWLEDGEMENT = "missing from unstable log; ignoring"
@@ -10,7 +11,7 @@ REPEATED_ACKNOWLEDGEMENT = "missing from unstable log; ignoring"
 _log = logs.get("raft")
 
 
-class RaftLog:
+class RaftLogger:
     """Raft's `Logger`."""
 
     def debug(self, message: str, /) -> None:
@@ -40,3 +41,6 @@ def leader_line(id: int, before: int, now: int, term: int) -> None:
     else:
         what = f"changed leader from {before:x} to {now:x}"
     _log.info(f"raft.node: {id:x} {what} at term {term}")
+
+
+__getattr__ = renamed(globals(), RaftLog="RaftLogger")

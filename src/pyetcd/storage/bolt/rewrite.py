@@ -29,7 +29,7 @@ SPLIT_FILL: Final = 0.5  # of nodes that change anywhere
 APPEND_FILL: Final = 0.9  # of nodes that only grow at their end, as etcd sets it for the bucket `key`
 
 
-class Sink(Protocol):
+class PageSink(Protocol):
     """The transaction that allocates, writes and frees pages for a rewrite."""
 
     pages: Pages
@@ -79,7 +79,7 @@ Draft = LeafDraft | BranchDraft
 
 
 def rewrite_tree(
-    sink: Sink, root: int, keys: Sequence[bytes], values: Sequence[bytes | None], fill: float
+    sink: PageSink, root: int, keys: Sequence[bytes], values: Sequence[bytes | None], fill: float
 ) -> Generator[None, None, Draft | int]:
     """Apply changes to the tree at `root`, and free the pages of the replaced nodes.
 
@@ -99,7 +99,7 @@ def rewrite_tree(
     return draft
 
 
-def write_root(sink: Sink, draft: Draft, fill: float) -> Generator[None, None, int]:
+def write_root(sink: PageSink, draft: Draft, fill: float) -> Generator[None, None, int]:
     """Write a root draft; where it must be split, branches are put above it. Returns the root page."""
     while True:
         entries = yield from _write_split(sink, draft, fill)
@@ -173,7 +173,7 @@ def _extend_leaf(
 
 
 def _rewrite(
-    sink: Sink,
+    sink: PageSink,
     page_id: int,
     keys: Sequence[bytes],
     values: Sequence[bytes | None],
@@ -206,7 +206,7 @@ def _rewrite(
     return node
 
 
-def _load(sink: Sink, page_id: int) -> Draft:
+def _load(sink: PageSink, page_id: int) -> Draft:
     """Load an existing node as a draft, and free its pages."""
     kind, count, data, overflow = sink.read(page_id)
     sink.free(page_id, overflow + 1)
@@ -217,7 +217,7 @@ def _load(sink: Sink, page_id: int) -> Draft:
     return BranchDraft(separators, list(children), False)
 
 
-def _settle(sink: Sink, node: BranchDraft, fill: float) -> Steps:
+def _settle(sink: PageSink, node: BranchDraft, fill: float) -> Steps:
     """Give every draft below `node` its pages, after merging those that became too small. A draft that is
     too small and has no neighbour here is left to the node above."""
     if not (yield from _merge_small(sink, node, fill)):
@@ -237,7 +237,7 @@ def _settle(sink: Sink, node: BranchDraft, fill: float) -> Steps:
     node.children = children
 
 
-def _merge_small(sink: Sink, node: BranchDraft, fill: float) -> Generator[None, None, bool]:
+def _merge_small(sink: PageSink, node: BranchDraft, fill: float) -> Generator[None, None, bool]:
     """Drop empty drafts, and merge small ones with a neighbour.
 
     Return False if the only child is a small draft, which has no neighbour.
@@ -268,7 +268,7 @@ def _merge_small(sink: Sink, node: BranchDraft, fill: float) -> Generator[None, 
     return True
 
 
-def _as_draft(sink: Sink, child: int | Draft) -> Draft:
+def _as_draft(sink: PageSink, child: int | Draft) -> Draft:
     return _load(sink, child) if isinstance(child, int) else child
 
 
@@ -296,7 +296,7 @@ def _too_small(draft: Draft, page_size: int) -> bool:
     return draft.shrunk and page.HEADER_SIZE + sum(draft.item_sizes()) < page_size // 4
 
 
-def _write_split(sink: Sink, draft: Draft, fill: float) -> Generator[None, None, list[tuple[bytes, int]]]:
+def _write_split(sink: PageSink, draft: Draft, fill: float) -> Generator[None, None, list[tuple[bytes, int]]]:
     """Write a draft on as many nodes as it needs; returns first key and page of each."""
     page_size = sink.pages.page_size
     ends = _ends(draft.item_sizes())
@@ -331,7 +331,7 @@ def _ends(sizes: list[int]) -> list[int]:
     return ends
 
 
-def _write(sink: Sink, draft: Draft, first: int, stop: int, size: int) -> int:
+def _write(sink: PageSink, draft: Draft, first: int, stop: int, size: int) -> int:
     page_size = sink.pages.page_size
     pages = -(-size // page_size)
     page_id = sink.allocate(pages)
@@ -346,3 +346,6 @@ def _write(sink: Sink, draft: Draft, first: int, stop: int, size: int) -> int:
     assert len(data) == size, "a page is as long as was reserved for it"
     sink.write(page_id, data.ljust(pages * page_size, b"\0"))
     return page_id
+
+
+Sink = PageSink  # its former name

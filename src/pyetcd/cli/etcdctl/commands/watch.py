@@ -16,6 +16,7 @@ from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.formats.output import WatchAnswer, emit, flush
 from pyetcd.cli.etcdctl.session import Session, raw
 from pyetcd.cli.exits import BAD_ARGS, ERROR, INTERRUPTED, INVALID_INPUT, Exit
+from pyetcd.former_names import renamed
 from pyetcd.proto import lite
 from pyetcd.proto.key_ranges import prefix_end
 from pyetcd.proto.lite import Message
@@ -25,7 +26,7 @@ CONFLICT = "bad number of arguments (found conflicting environment key)"
 NO_COMMANDS = "bad number of arguments (found separator --, but no commands)"
 
 
-class Wanted:
+class WatchCommand:
     """A parsed watch command. `keys` holds the key and an optional range end. `program` runs per event."""
 
     __slots__ = ("call", "keys", "program")
@@ -81,7 +82,7 @@ def watch(call: Invocation) -> None:
     if call.on("interactive"):
         _interactive(call, keys)
         return
-    wanted = Wanted(call, keys)
+    wanted = WatchCommand(call, keys)
     session = Session(call)
     _follow(session, WatchRunner(session.client, wanted.request()), wanted.program)
     raise Exit(INTERRUPTED, "watch is canceled by the server")
@@ -162,7 +163,7 @@ def _stdin_lines() -> Iterator[str]:
     raise Exit(INVALID_INPUT, "error reading watch request line: EOF")
 
 
-def _command_in(line: str, keys: list[str], watchers: list[WatchRunner]) -> Wanted | None:
+def _command_in(line: str, keys: list[str], watchers: list[WatchRunner]) -> WatchCommand | None:
     """Handle one input line. Return the watch that it requests, or None for any other line."""
     from pyetcd.cli.etcdctl import words
     from pyetcd.cli.etcdctl.tree import watch_command
@@ -180,9 +181,9 @@ def _command_in(line: str, keys: list[str], watchers: list[WatchRunner]) -> Want
     else:
         try:
             inner = command.parse(watch_command(), args[1:], args[1:])
-        except (command.FlagError, command.HelpWanted) as error:
+        except (command.BadCommandFlag, command.CommandHelpWanted) as error:
             raise Exit(BAD_ARGS, str(error) or "pflag: help requested") from None
-        return Wanted(inner, keys)
+        return WatchCommand(inner, keys)
     return None
 
 
@@ -198,3 +199,6 @@ def _follow_in_background(session: Session, watcher: WatchRunner, program: list[
 
 def _complain(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
+
+
+__getattr__ = renamed(globals(), Wanted="WatchCommand")

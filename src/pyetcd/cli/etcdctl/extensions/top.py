@@ -10,7 +10,7 @@ from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.maintenance import asked_endpoints, settings_of
 from pyetcd.cli.etcdctl.connection.client import Deadline
 from pyetcd.cli.etcdctl.extensions.top_samples import Asker, ChangeWatch, Worker
-from pyetcd.cli.etcdctl.extensions.top_view import View
+from pyetcd.cli.etcdctl.extensions.top_view import ClusterView
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.interrupts import Canceled, Interrupts
 from pyetcd.cli.etcdctl.settings import Settings
@@ -62,14 +62,14 @@ class _Look:
         if self._depth:
             self._changes = ChangeWatch(self._settings, self._depth, self._interval)
 
-    def view(self, hottest_max: int) -> View:
+    def view(self, hottest_max: int) -> ClusterView:
         seen = [asker.seen for asker in self.askers]
         clock = time.strftime("%H:%M:%S")
         if self._changes is None:
-            return View(seen, None, clock)
+            return ClusterView(seen, None, clock)
         if self._changes.failure:
-            return View(seen, None, clock, note=self._changes.failure)
-        return View(seen, self._changes.prefixes.hottest(hottest_max, time.monotonic()), clock)
+            return ClusterView(seen, None, clock, note=self._changes.failure)
+        return ClusterView(seen, self._changes.prefixes.hottest(hottest_max, time.monotonic()), clock)
 
     def end(self, code: int) -> None:
         """Stop the threads and end the command.

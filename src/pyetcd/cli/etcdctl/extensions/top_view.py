@@ -14,6 +14,7 @@ from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
 from pyetcd.explore.metrics import PUTS, READS
 from pyetcd.explore.overview import role_of
+from pyetcd.former_names import renamed
 from pyetcd.net.endpoints import Target
 from pyetcd.proto.lite import Message
 
@@ -28,7 +29,7 @@ LEAST_FIRST = ("VERSION", "BEHIND", "IN USE", "FSYNC", "QUOTA", "ENDPOINT", "REA
 HOT_TITLES = ("HOTTEST PREFIXES", "CHANGES/S", "SHARE")
 
 
-class View:
+class ClusterView:
     """The state of a cluster as sampled at the time `clock`."""
 
     def __init__(self, seen: Sequence[Seen], hottest: Hottest | None, clock: str, *, note: str = "") -> None:
@@ -222,3 +223,6 @@ def _milliseconds(seconds: float | None) -> str:
 
 def _percent(part: float, whole: float) -> str:
     return f"{part / whole:.0%}" if whole else UNKNOWN
+
+
+__getattr__ = renamed(globals(), View="ClusterView")

@@ -10,7 +10,7 @@ from pyetcd.cli.etcdutl.bbolt.opened import size_of_source, whole
 from pyetcd.cli.etcdutl.bbolt.texts import line
 from pyetcd.cli.etcdutl.places import said
 from pyetcd.storage.files import OsFiles
-from pyetcd.storage.packing import TooDeep, pack
+from pyetcd.storage.packing import BucketsTooDeep, pack
 
 
 def compact(call: Invocation) -> None:
@@ -27,6 +27,6 @@ def compact(call: Invocation) -> None:
             after = pack(files, source, target, sync=not call.on("no-sync"))
         except OSError as error:
             raise ArgumentError(said("open", target, error)) from None
-        except TooDeep as error:
+        except BucketsTooDeep as error:
             raise ArgumentError(str(error)) from None
     line(f"{before} -> {after} bytes (gain={before / after:.2f}x)")

@@ -12,6 +12,7 @@ from pyetcd.cli import gotext
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.history import ADVICE
 from pyetcd.cluster.membership import BadMembership, Membership
+from pyetcd.former_names import renamed
 from pyetcd.member.bootstrap.old_members import is_old, stored_conf_state
 from pyetcd.proto.auth_pb2 import Role, User
 from pyetcd.proto.lease_pb2 import Lease
@@ -25,7 +26,7 @@ NUMBER_BYTES: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class DatabaseContents:
     """The database's contents that other checks need. `members` includes learners."""
 
     leases: frozenset[int]
@@ -37,7 +38,7 @@ class Contents:
     conf_state: ConfState | None = None
 
 
-def check_buckets(report: Report, pin: Pin) -> Contents:
+def check_buckets(report: Report, pin: Pin) -> DatabaseContents:
     names = set(pin.buckets())
     for name in schema.ALL_BUCKETS:
         if name not in names:
@@ -50,7 +51,7 @@ def check_buckets(report: Report, pin: Pin) -> Contents:
     index, term = _position(report, pin)
     members, removed = frozenset(cluster.members), frozenset(cluster.removed)
     conf_state = _conf_state(report, pin)
-    return Contents(_leases(report, pin), members, removed, index, term, cluster, conf_state)
+    return DatabaseContents(_leases(report, pin), members, removed, index, term, cluster, conf_state)
 
 
 def _rows(pin: Pin, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -177,3 +178,6 @@ class _ForReading:
 
     def delete(self, bucket: bytes, key: bytes) -> None:
         raise AssertionError("a check does not write")
+
+
+__getattr__ = renamed(globals(), Contents="DatabaseContents")

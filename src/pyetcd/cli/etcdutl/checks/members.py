@@ -7,7 +7,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.cli.etcdutl.checks.buckets import META, Contents
+from pyetcd.cli.etcdutl.checks.buckets import META, DatabaseContents
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState
 from pyetcd.cluster.datadir import DataDir
@@ -25,7 +25,9 @@ REMOVED: Final = (
 )
 
 
-def check_members(report: Report, files: Files, place: DataDir, contents: Contents, log: LogState) -> None:
+def check_members(
+    report: Report, files: Files, place: DataDir, contents: DatabaseContents, log: LogState
+) -> None:
     cluster, owner = contents.cluster, log.member_id
     history = old_members.LogTail(log.marker, log.entries, contents.consistent_index)
     is_foreign = bool(contents.members) and owner not in contents.members | contents.removed | _added(log)

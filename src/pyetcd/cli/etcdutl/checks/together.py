@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.cli.etcdutl.checks.buckets import Contents
+from pyetcd.cli.etcdutl.checks.buckets import DatabaseContents
 from pyetcd.cli.etcdutl.checks.findings import Report
 from pyetcd.cli.etcdutl.checks.log import LogState, check_entries
 from pyetcd.cli.etcdutl.checks.members import FOREIGN, WHERE, check_members
@@ -11,7 +11,9 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.storage.files import Files
 
 
-def check_together(report: Report, files: Files, place: DataDir, contents: Contents, log: LogState) -> None:
+def check_together(
+    report: Report, files: Files, place: DataDir, contents: DatabaseContents, log: LogState
+) -> None:
     applied, marker = contents.consistent_index, log.marker.index
     if marker > applied:
         received = place.received_database(marker)
