@@ -69,7 +69,9 @@ def look_up(respond: Callable[[bytes], list[bytes]]) -> list[dns.SrvRecord]:
 
 def test_the_response_to_another_question_is_ignored() -> None:
     def respond(question: bytes) -> list[bytes]:
-        return [response(bytes([question[0] ^ 1]) + question[1:], port=1), response(question)]
+        other = response(bytes([question[0] ^ 1]) + question[1:], port=1)
+        truncated = other[:2] + bytes([other[2] | 2]) + other[3:]
+        return [other, other[:5], truncated, response(question)]
 
     assert [(record.target, record.port) for record in look_up(respond)] == [("a.", 2379)]
 

@@ -116,18 +116,18 @@ def _ask(name: str, server: tuple[str, int]) -> list[SrvRecord]:
 
     host, port = server
     question = message.make_query(name.rstrip(".").encode("idna").decode(), "SRV")
-    end = time.time() + TIMEOUT_SECONDS
+    end = time.monotonic() + TIMEOUT_SECONDS
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as asker:
             asker.connect(server)  # unlike dnspython's own socket, it learns at once that nobody listens
-            asker.setblocking(False)
-            query.send_udp(asker, question, None, end)
+            asker.send(question.to_wire())
             while True:
-                response, *_ = query.receive_udp(
-                    asker, expiration=end, ignore_trailing=True, raise_on_truncation=True
-                )
-                if question.is_response(response):
-                    break
+                asker.settimeout(max(end - time.monotonic(), 0.001))
+                datagram = asker.recv(65535)
+                if datagram[:2] == question.id.to_bytes(2):  # others need not even be messages
+                    response = message.from_wire(datagram, ignore_trailing=True, raise_on_truncation=True)
+                    if question.is_response(response):
+                        break
     except message.Truncated:
         response = query.tcp(question, host, TIMEOUT_SECONDS, port, ignore_trailing=True)
     if response.rcode() not in (rcode.NOERROR, rcode.NXDOMAIN):
