@@ -8,6 +8,7 @@ from pkgutil import resolve_name
 import pytest
 
 from pyetcd.api.interceptors import permissions
+from pyetcd.cli.fast_start import write_cache
 from pyetcd.former_names import MODULES
 
 sys.path.append(str(Path(__file__).parent / "member"))
@@ -26,6 +27,20 @@ def test_a_renamed_module_imports_by_its_former_name(former: str) -> None:
     kept = {name: name for name in vars(new) if not name.startswith("_")}
     for before, now in {**kept, **renamed}.items():
         assert getattr(old, before) is resolve_name(now if ":" in now else f"{successor}:{now}")
+
+
+def test_a_setting_changed_through_a_former_name_takes_effect(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.warns(DeprecationWarning, match="pyetcd.net.dns"):
+        old = importlib.import_module("pyetcd.cluster.dns")
+    del sys.modules["pyetcd.cluster.dns"]
+    monkeypatch.setattr(old, "ATTEMPTS", 7)
+    assert importlib.import_module("pyetcd.net.dns").ATTEMPTS == 7
+
+
+def test_bytecode_can_still_be_written_ahead_of_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "pycache_prefix", str(tmp_path))
+    write_cache()
+    assert any(tmp_path.rglob("former_names.*.pyc"))
 
 
 def test_a_module_that_never_existed_is_not_found() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import warnings
 from collections.abc import Callable, Mapping
 from importlib import import_module
@@ -89,7 +90,13 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.cli.etcdctl.check": ("pyetcd.cli.etcdctl.commands.check", {}),
     "pyetcd.cli.etcdctl.check_datascale": ("pyetcd.cli.etcdctl.commands.check_datascale", {}),
     "pyetcd.cli.etcdctl.check_perf": ("pyetcd.cli.etcdctl.commands.check_perf", {}),
-    "pyetcd.cli.etcdctl.client": ("pyetcd.cli.etcdctl.connection.client", {}),
+    "pyetcd.cli.etcdctl.client": (
+        "pyetcd.cli.etcdctl.connection.client",
+        {
+            "NOT_CONNECTED": "pyetcd.net.dialing:NOT_CONNECTED",
+            "IN_GOS_WORDS": "pyetcd.net.dialing:IN_GOS_WORDS",
+        },
+    ),
     "pyetcd.cli.etcdctl.decoded": ("pyetcd.cli.etcdctl.extensions.decoded", {}),
     "pyetcd.cli.etcdctl.differences": ("pyetcd.decoding.differences", {}),
     "pyetcd.cli.etcdctl.elect": ("pyetcd.cli.etcdctl.commands.elect", {}),
@@ -137,7 +144,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.cluster.endpoints": ("pyetcd.net.endpoints", {}),
     "pyetcd.cluster.same_urls": ("pyetcd.net.same_urls", {}),
     "pyetcd.cluster.urls": ("pyetcd.net.urls", {}),
-    "pyetcd.cold_dataclass": ("pyetcd.sses", {"cold_dataclass": "dataclass"}),
+    "pyetcd.cold_dataclass": ("dataclasses", {"cold_dataclass": "dataclass"}),
     "pyetcd.compiler_hints": ("pyetcd.runtime.compiler_hints", {}),
     "pyetcd.daemon_pool": ("pyetcd.embed.daemon_pool", {}),
     "pyetcd.forks": ("pyetcd.embed.forks", {}),
@@ -214,6 +221,7 @@ MODULES: Final[Mapping[str, tuple[str, Mapping[str, str]]]] = {
     "pyetcd.member.upkeep": ("pyetcd.member.admin.upkeep", {}),
     "pyetcd.member.version_keeper": ("pyetcd.member.admin.version_keeper", {}),
     "pyetcd.member.writes": ("pyetcd.member.client_requests.writes", {}),
+    "pyetcd.mvcc.key_list": ("pyetcd.containers.key_list", {}),
     "pyetcd.mvcc.membership": ("pyetcd.mvcc.births_and_deaths", {"Membership": "BirthsAndDeaths"}),
     "pyetcd.mvcc.watch_catchup": ("pyetcd.mvcc.watch.catchup", {}),
     "pyetcd.mvcc.watch_group": ("pyetcd.mvcc.watch.group", {}),
@@ -271,13 +279,18 @@ def renamed(module: Mapping[str, object], **now: str) -> Callable[[str], object]
     return find
 
 
-class _AliasLoader:  # importing its base class, `importlib.abc.Loader`, would delay every etcdctl command
+class _AliasLoader:
+    """An `importlib.abc.Loader`. A module whose names are all unchanged is its successor itself."""
+
     def create_module(self, spec: ModuleSpec) -> None:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
         successor, changed = MODULES[module.__name__]
         warnings.warn(f"{module.__name__} is now {successor}", DeprecationWarning, stacklevel=2)
+        if not changed:
+            sys.modules[module.__name__] = import_module(successor)
+            return
         names = vars(import_module(successor))
         kept = [name for name in names if not name.startswith("__") or name == "__getattr__"]
         vars(module).update({name: names[name] for name in kept})

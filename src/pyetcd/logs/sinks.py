@@ -18,7 +18,6 @@ from collections.abc import Callable
 from threading import RLock
 from typing import Final
 
-from pyetcd.former_names import renamed
 from pyetcd.logs.thread import Sink as Sink
 from pyetcd.logs.thread import SinkThread
 
@@ -105,4 +104,4 @@ class Outlet:
         self._thread = None
 
 
-__getattr__ = renamed(globals(), Writer="DescriptorSink")
+Writer = DescriptorSink  # its former name

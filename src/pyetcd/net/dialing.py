@@ -15,7 +15,7 @@ from pyetcd.proto.retries import DEADLINE_EXCEEDED, HEALTH, UNAVAILABLE
 # `$(cat FILE)` keeps line ends and byte order marks. It drops the zero bytes of UTF-16.
 AROUND_TOKEN = "\ufeff\udcff\udcfe \t\r\n"
 NOT_CONNECTED = "connection error: "  # the start of gRPC's message when it has no connection
-_IN_GOS_WORDS = {  # maps the wire's connection errors to Go's wording
+IN_GOS_WORDS = {  # maps the wire's connection errors to Go's wording
     "error reading from server: ": "",
     "stream closed because of a broken pipe": "EOF",
     "the stream is closed": "EOF",
@@ -128,7 +128,7 @@ def silence(channel: Channel, seconds: float) -> str | None:
             return f'{NOT_CONNECTED}desc = "error reading server preface: i/o timeout"'
         if error.code == UNAVAILABLE:
             why = error.message
-            for ours, theirs in _IN_GOS_WORDS.items():
+            for ours, theirs in IN_GOS_WORDS.items():
                 why = why.replace(ours, theirs)
             return why if error.unsent else f'{NOT_CONNECTED}desc = "error reading server preface: {why}"'
     return None
