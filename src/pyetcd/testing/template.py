@@ -51,7 +51,11 @@ def run_member() -> NoReturn:
     time.tzset()
     try:
         settings = parse_arguments(launch.arguments)
-    except (FlagError, HelpWanted) as error:
+        if settings.values.get("version"):
+            raise HelpWanted
+    except FlagError as error:
         print(error, file=sys.stderr)
         sys.exit(2)
+    except HelpWanted:
+        sys.exit("--help and --version start no member")
     sys.exit(serve(settings, ["etcd", *launch.arguments], os.environ, Control(connection, launch.cut_off)))
