@@ -145,7 +145,7 @@ class Line:
         )
 
     def renew(self, lease_id: int, again: Any, answered: Any, fail: Any) -> None:
-        """As `member.leader_leases` where this member is about to know by itself."""
+        """As `member.leasing.leader_leases` where this member is about to know by itself."""
         self.leases.when_primary(again, fail)
 
     def propose(

@@ -83,7 +83,7 @@ def test_the_stacks_of_tasks_and_threads_are_told(member: Etcd) -> None:
     assert text.startswith("tasks: ")
     assert "_serve" in text, "the task that serves"
     assert "\nthreads: " in text
-    assert "http_profiles.py" in text, "the very one that tells"
+    assert "plain_http/pprof.py" in text, "the very one that tells"
 
 
 def test_the_command_line_and_the_index_are_told(member: Etcd) -> None:

@@ -75,7 +75,7 @@ async def serving_all(config: ServerConfig) -> AsyncIterator[Member]:
 
 
 async def begun() -> None:
-    """What is there already is not the collector's business any more (`cli.etcd.host`)."""
+    """What is there already is not the collector's business any more (`server.host`)."""
     gc.collect()
     gc.freeze()
     await asyncio.sleep(0)

@@ -12,11 +12,7 @@ import sys
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1]
-ENVIRONMENT = {
-    "PYTHONHASHSEED": "0",  # a run depends on the iteration order of sets
-    # A heap that grows in large steps and on huge pages saves 4% of the time.
-    "GLIBC_TUNABLES": f"glibc.malloc.hugetlb=1:glibc.malloc.top_pad={64 << 20}",
-}
+ENVIRONMENT = {"PYTHONHASHSEED": "0"}  # a run depends on the iteration order of sets
 
 if __name__ == "__main__":
     if not ENVIRONMENT.items() <= os.environ.items():

@@ -293,7 +293,7 @@ class Machine:
 
 
 class _Host:
-    """`cli.etcd.host.Host` of a simulated process."""
+    """`server.host.Host` of a simulated process."""
 
     def __init__(self, machine: Machine, around: Surroundings) -> None:
         self._machine = machine

@@ -36,7 +36,7 @@ def make_tokens(
         _log.warn("simple token is not cryptographically signed")
         return SimpleTokens(clock, chance, ttl_seconds)
     if kind == "jwt":
-        from pyetcd.auth.signed_tokens import signed_tokens  # this import adds a tenth to the start time
+        from pyetcd.auth.signed_tokens import signed_tokens  # PyJWT is loaded only if it is needed
 
         return signed_tokens(options, read, unix)
     if kind == "":

@@ -144,7 +144,11 @@ class Size(_Compactor):
             if target <= oldest or not await self._try(target, "size", setting, SIZE_CHECK_SECONDS):
                 continue
             if target == noted[0] and (used := await self._used_bytes()) > self._limit_bytes:
-                fields = {**setting, "current-db-size-in-use-bytes": used}
+                fields = {
+                    **setting,
+                    "current-db-size-in-use-bytes": used,
+                    "remedy": "Delete keys, or raise --auto-compaction-retention.",
+                }
                 _log.warn("current values and recent history exceed the auto compaction size", fields)
                 excess_bytes = int(used * SIZE_RETRY_GROWTH) - self._limit_bytes
                 retry_at = loop.time() + SIZE_RETRY_SECONDS

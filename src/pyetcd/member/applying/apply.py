@@ -229,7 +229,7 @@ class Applier:
             }
             _log.warn("failed to apply request", fields)
         else:
-            _log.error("skipped an invalid or unknown log entry", {"index": index, "error": error})
+            old_entries.tell_skipped(index, error)
 
     def _end(self, waiter: Waiter[Any] | None, error: Exception) -> bool:
         """End the member. Return False, because no further entry may be applied."""

@@ -53,10 +53,15 @@ def v2_value(data: bytes) -> bytes:
     )
 
 
+def tell_skipped(index: int, why: object) -> None:
+    remedy = "If other members run a newer version, compare `etcdctl endpoint hashkv --cluster`."
+    _log.error("skipped an invalid or unknown log entry", {"index": index, "error": why, "remedy": remedy})
+
+
 def tell(index: int, data: bytes, error: Exception) -> None:
     old = v2_request(data)
     if old is None:
-        _log.error("skipped an invalid or unknown log entry", {"index": index, "error": str(error)})
+        tell_skipped(index, str(error))
     elif old.is_of_etcd:
         _log.info("dropping legacy v2 WAL request", {"request": f"{old.method} {old.path}"})
     else:

@@ -31,6 +31,7 @@ from pyetcd.cluster.membership import Membership
 from pyetcd.cluster.versions import LOWEST, Downgrade, Version
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lessor import Held, Lessor
+from pyetcd.member.applying import old_entries
 from pyetcd.member.applying.alarms import Alarms
 from pyetcd.member.applying.position import Position
 from pyetcd.member.bootstrap.roster import conf_state_of
@@ -374,13 +375,10 @@ class ReplicatedState:
             applied = conf_change_of(entry)
             change = ConfChange.FromString(entry.data)
         except (DecodeError, InvalidMessage) as error:
-            _log.error("skipped an invalid or unknown log entry", {"index": entry.index, "error": str(error)})
+            old_entries.tell_skipped(entry.index, str(error))
             return Answer(self.store.revision, NOTHING)
         if isinstance(applied, ConfChangeV2):  # etcd proposes none, and ends where it finds one
-            _log.error(
-                "skipped an invalid or unknown log entry",
-                {"index": entry.index, "error": "joint consensus is not supported"},
-            )
+            old_entries.tell_skipped(entry.index, "joint consensus is not supported")
             return Answer(self.store.revision, NOTHING)
         try:
             self.cluster.validate(change)

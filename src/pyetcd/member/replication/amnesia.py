@@ -75,7 +75,8 @@ class Amnesia:
                 f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
             )
             _log.error(
-                "the log may have lost entries; not voting until that is certain", {"error": self._why}
+                "the log may have lost entries; not voting for now, and stopping if that is confirmed",
+                {"error": self._why},
             )
             return None
         return self._certain(self._why) if now - self._since >= CERTAIN_SECONDS else None

@@ -308,8 +308,8 @@ class Peers:
             if self._clock() - warned_at >= UNANSWERED_SECONDS:
                 warned_at = self._clock()
                 _log.warn(
-                    "no other member has said whether this one has served before; until one does, all raft "
-                    "messages are dropped, also the vote requests that are logged as sent",
+                    "waiting for another member to confirm that this one is new; until then it takes no part "
+                    "in elections, even if raft logs vote requests",
                     {"asked-peer-urls": [url.text for url in urls], "remedy": UNANSWERED_REMEDY},
                 )
             await asyncio.sleep(ASK_AGAIN_SECONDS)
