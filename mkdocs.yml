@@ -76,7 +76,7 @@ nav:
       - Administration: python/administration.md
       - Tests and embedding: embedding.md
       - Exploring data: explore.md
-      - The public interface: python/interface.md
+      - The public interface: interface.md
       - From python-etcd3: python/from-python-etcd3.md
       - From aetcd: python/from-aetcd.md
       - From etcd3gw: python/from-etcd3gw.md

@@ -173,7 +173,7 @@ def test_a_member_that_reaches_nobody_keeps_saying_why_it_does_not_join(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     def warnings() -> int:
-        return capfd.readouterr().err.count("all raft messages are dropped")
+        return capfd.readouterr().err.count("it takes no part in elections")
 
     async def scenario() -> None:
         world = started(tmp_path, {})

@@ -154,7 +154,7 @@ def test_what_is_no_database_is_refused_at_its_beginning(tmp_path: Path, piece: 
     received = ReceivedDatabase(OsFiles(), str(tmp_path), 7, 1)
     for _ in range((SIZE - 1) // piece):
         received.write(b"y" * piece)
-    with pytest.raises(NotTheSnapshot, match="begins"):
+    with pytest.raises(NotTheSnapshot, match="is not a database"):
         received.write(b"y" * piece)
     assert received.size < SIZE
     received.drop()

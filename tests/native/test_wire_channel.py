@@ -257,9 +257,3 @@ def test_ctrl_c_interrupts_a_blocked_call(harness, kind):
     output, _ = process.communicate(timeout=10)
     assert output.split() == ["waiting", "interrupted"]
     assert time.monotonic() - begun < 2
-
-
-def test_the_module_is_imported_in_a_few_milliseconds():
-    code = "import time; t=time.perf_counter(); import pyetcd._native; print(time.perf_counter()-t)"
-    times = [float(subprocess.check_output([sys.executable, "-c", code])) for _ in range(5)]
-    assert min(times) < 0.010

@@ -241,7 +241,7 @@ async def archive_whose_base_hangs(stage: Stage) -> None:
         await asyncio.sleep(0.3)
     assert not machine.member.alarm_names()
     store.latency = lambda machine: 0.0
-    await stage.until(lambda: "abandoned" in report(machine)["last_error"], "it is not reported")
+    await stage.until(lambda: "gave up" in report(machine)["last_error"], "it is not reported")
     await stage.until(lambda: report(machine)["healthy"], "no base follows")
     store.latency = lambda machine: DAY
     machine.stop()

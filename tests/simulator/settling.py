@@ -132,7 +132,7 @@ class Settling:
         except ArchiveError as error:
             raise Violation(f"the archive cannot be restored: {error}") from None
         for *_, line in self.cluster.journal.lines:
-            if b"failed to archive" in line and not any(text in line for text in (*OF_DISKS, b"abandoned")):
+            if b"failed to archive" in line and not any(text in line for text in (*OF_DISKS, b"gave up a")):
                 raise Violation(f"the archive has failed: {line.decode()}")
 
     def _have_stopped(self) -> bool:

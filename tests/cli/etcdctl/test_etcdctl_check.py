@@ -29,7 +29,8 @@ from pyetcd.cli.exits import Exit
 SMALL = """
 import sys
 from pyetcd.cli import command, program
-from pyetcd.cli.etcdctl import check_datascale, check_perf, tree
+from pyetcd.cli.etcdctl import tree
+from pyetcd.cli.etcdctl.commands import check_datascale, check_perf
 root = tree.root()
 chosen, _ = command.resolve(root, sys.argv[1:])
 smaller = {
