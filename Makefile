@@ -82,6 +82,7 @@ lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and cl
 	.venv/bin/ruff check src tests bench scripts
 	.venv/bin/ruff format --check src tests bench scripts
 	.venv/bin/mypy
+	.venv/bin/mypy --python-version 3.13  # which the tarball compiles with
 	@scripts/lint-native
 
 tarball:  ## build dist/pyetcd-VERSION-linux-amd64.tar.gz, which needs no Python to run (needs micromamba)

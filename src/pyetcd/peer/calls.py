@@ -366,8 +366,8 @@ class Calls:
 
         questions = [asyncio.create_task(ask(member)) for member in members]
         try:
-            for question in asyncio.as_completed(questions):
-                if (enabled := await question) is not None:
+            for answer in asyncio.as_completed(questions):
+                if (enabled := await answer) is not None:
                     return enabled
             return False
         finally:
