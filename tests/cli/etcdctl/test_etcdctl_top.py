@@ -27,7 +27,7 @@ from ctl_runner import RUN_ETCDCTL, Etcdctl
 from servers import Etcd
 
 from pyetcd.cli.etcdctl.extensions.hot_prefixes import CAPACITY, HALF_LIFE_SECONDS, HotPrefixes, prefix_of
-from pyetcd.cli.etcdctl.extensions.top_samples import Round, Seen
+from pyetcd.cli.etcdctl.extensions.top_samples import EndpointPoll, Seen
 from pyetcd.cli.etcdctl.extensions.top_view import ClusterView
 from pyetcd.cli.table import columns_of
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS
@@ -59,15 +59,17 @@ def seen(member: int, name: str, leader: int = ONE, **more: int | str | list[str
     new = {PUTS: 300.0, READS: 1020.0, FSYNC_SECONDS: 1.1, FSYNCS: 60.0}
     return Seen(
         f"{name}:2379",
-        Round(12.0, status(member, 700, leader, **more), members=MEMBERS, read_seconds=0.0012, counters=new),
-        Round(10.0, status(member, 500, leader, **more), members=MEMBERS, counters=old),
+        EndpointPoll(
+            12.0, status(member, 700, leader, **more), members=MEMBERS, read_seconds=0.0012, counters=new
+        ),
+        EndpointPoll(10.0, status(member, 500, leader, **more), members=MEMBERS, counters=old),
     )
 
 
 CLUSTER = [
     seen(ONE, "one"),
     seen(TWO, "two"),
-    Seen("three:2379", Round(12.0, error="context deadline exceeded")),
+    Seen("three:2379", EndpointPoll(12.0, error="context deadline exceeded")),
 ]
 HOTTEST = ([(b"/registry/pods/", 75.0), (b"a\nb/", 25.0)], 100.0)
 
@@ -93,7 +95,7 @@ def test_a_view_shows_the_cluster_its_members_and_what_changes_most() -> None:
 
 
 def test_what_is_not_known_yet_is_a_dash() -> None:
-    only = [Seen("one:2379", Round(1.0, status(ONE, 5), read_seconds=None)), Seen("two:2379")]
+    only = [Seen("one:2379", EndpointPoll(1.0, status(ONE, 5), read_seconds=None)), Seen("two:2379")]
     shown = texts(ClusterView(only, ([], 0.0), "12:00:00"))
     assert shown[1] == "revision 5  - revisions/s  - puts/s  - reads/s"
     assert shown[4].split() == ["a1", "one:2379", "leader", *"----", "50", "MB", "50%", "2%", "0", "3.7.4"]
@@ -115,7 +117,7 @@ def test_members_that_are_not_asked_are_named_and_learners_are_called_so() -> No
 
 
 def test_a_member_that_is_behind_shows_by_how_much_and_a_restart_makes_no_rate() -> None:
-    behind = Seen("two:2379", Round(12.0, status(TWO, 650), counters={PUTS: 5.0}), CLUSTER[1].before)
+    behind = Seen("two:2379", EndpointPoll(12.0, status(TWO, 650), counters={PUTS: 5.0}), CLUSTER[1].before)
     row = texts(ClusterView([CLUSTER[0], behind], None, "t"))[5].split()
     assert row[4] == "-"
     assert row[-2] == "50"

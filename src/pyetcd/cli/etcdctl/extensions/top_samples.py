@@ -20,6 +20,7 @@ from pyetcd.cli.etcdctl.extensions.hot_prefixes import HotPrefixes
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import Exit
 from pyetcd.explore.metrics import Rates, counters
+from pyetcd.former_names import renamed
 from pyetcd.proto.lite import Message
 
 PERMISSION_DENIED = "etcdserver: permission denied"
@@ -27,7 +28,7 @@ ALL_KEYS = b"\0"
 READ_SECONDS_MIN = 1.0
 
 
-class Round:
+class EndpointPoll:
     """The result of one poll of an endpoint.
 
     It has either a `status` or an `error`. `at` is a monotonic time. Times are in seconds, or None if
@@ -54,10 +55,12 @@ class Round:
         self.counters = counters or {}
 
 
-class Seen(Rates[Round]):
+class Seen(Rates[EndpointPoll]):
     """The last two polls of an endpoint. A poll that has not happened yet is None."""
 
-    def __init__(self, endpoint: str, last: Round | None = None, before: Round | None = None) -> None:
+    def __init__(
+        self, endpoint: str, last: EndpointPoll | None = None, before: EndpointPoll | None = None
+    ) -> None:
         super().__init__(last, before)
         self.endpoint = endpoint
 
@@ -107,17 +110,17 @@ class Asker(Worker):
         if self._client is not None:
             self._client.close()
 
-    def _round(self) -> Round:
+    def _round(self) -> EndpointPoll:
         at = time.monotonic()
         try:
             if self._client is None:
                 self._client = Client(self._settings, [self.seen.endpoint], logger="")
             status = self._call("Maintenance/Status", Message("etcdserverpb.StatusRequest"))
         except CallError as error:
-            return Round(at, error=str(error))
+            return EndpointPoll(at, error=str(error))
         except Exit as refused:
-            return Round(at, error=refused.message or "")
-        return Round(
+            return EndpointPoll(at, error=refused.message or "")
+        return EndpointPoll(
             at,
             status,
             members=self._members(),
@@ -186,3 +189,6 @@ class ChangeWatch(Worker):
                 self.failure = answer.error
                 self.prefixes.count([event.child("kv").data("key") for event in answer.events])
         client.close()
+
+
+__getattr__ = renamed(globals(), Round="EndpointPoll")
