@@ -286,6 +286,18 @@ def test_a_lease_that_has_run_out_is_answered_when_its_revocation_is_applied() -
     assert line.answers == [(1, 0), (2, 100)]
 
 
+def test_a_later_empty_entry_of_the_term_revives_no_lease_whose_revocation_is_in_the_log() -> None:
+    line = primary()
+    line.grant(1)
+    line.loop.now += TTL
+    line.leases.revoker.hurry(1)
+    line.leases.promote(1)
+    line.ask(1)
+    assert line.answers == []
+    line.apply()
+    assert line.answers == [(1, 0)]
+
+
 def test_a_lease_that_has_run_out_is_asked_for_again_where_the_leader_has_changed() -> None:
     line = primary()
     line.grant(1)

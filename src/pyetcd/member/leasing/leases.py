@@ -135,7 +135,13 @@ class Leases:
     # Member events
 
     def promote(self, term: int) -> None:
-        """Become the primary. This member must lead in `term` and have applied all earlier terms."""
+        """Become the primary. This member must lead in `term` and have applied all earlier terms.
+
+        Only the first call in a term counts. Raft also turns a refused change of the membership into an empty
+        entry, and a second promotion would revive leases whose revocations are in the log already.
+        """
+        if self.lessor.is_primary and term == self._term:
+            return
         self._term = term
         self._background(self.lessor.promote(self._config.effective_election_timeout_seconds))
         self._until_primary.release(0)
