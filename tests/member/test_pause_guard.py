@@ -29,6 +29,21 @@ def test_a_new_leader_does_not_shorten_the_delay_after_a_pause(idle: float, dela
     run(main())
 
 
+@pytest.mark.parametrize(("backlog", "delay"), [(0.02, 0.02), (10.0, LISTEN_SECONDS)])
+def test_proposals_wait_for_a_backlog_of_events_but_not_for_ever(backlog: float, delay: float) -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        ends: list[float] = []
+        began = loop.time()
+        guard = PauseGuard(loop, 0.1, lambda: ends.append(loop.time()))
+        guard.has_backlog = lambda: loop.time() < began + backlog
+        guard.leader_found()
+        await asyncio.sleep(0.2)
+        assert ends == [pytest.approx(began + delay, abs=2 * TURN_SECONDS)]
+
+    run(main())
+
+
 def turns_until_open(burst_seconds: float) -> int:
     """Run in bursts between pauses, and return the number of the burst in which proposals may go."""
 

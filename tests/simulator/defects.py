@@ -164,7 +164,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "news of a leader overtakes a cancellation that has arrived",
-        ("member/member.py", "self._pause_guard.leader_found()", "pass"),
+        ("member/member.py", "self.pause_guard.leader_found()", "pass"),
         schedule="given_up_as_the_leader_returns",
     ),
     _defect(

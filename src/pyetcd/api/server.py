@@ -125,6 +125,7 @@ class ClientServer:
         member.store.watch(self.hub.on_change, self.hub.on_bulk, self.hub.restored)
         member.turn.watches, member.turn.answers = self.hub, outbox
         self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
+        member.pause_guard.has_backlog = lambda: self._dispatcher.has_more
         self._metrics_port: MetricsPort | None = None
         self._http: HttpRoutes = self._plain_http(registry, metrics)
         self._count_calls(registry, metrics)

@@ -245,7 +245,7 @@ class Member:
         loop, timeout = self._loop, config.request_timeout_seconds
         turn = self.turn = Turn(loop, self.reads, self.consensus, self.transport.outbox, self.times)
         self.ticker = Ticker(config, opened, self.reads, turn, self._tick, loop)
-        self._pause_guard = PauseGuard(loop, config.heartbeat_interval_ms / 1000, turn.run)
+        self.pause_guard = PauseGuard(loop, config.heartbeat_interval_ms / 1000, turn.run)
         self.token_waits = TokenWaits(
             self.identity, self._applied_index, loop.time, timeout, loop.call_soon, turn.run
         )
@@ -449,7 +449,7 @@ class Member:
 
     def _tick(self) -> None:
         now = self._loop.time()
-        self._pause_guard.ticked()
+        self.pause_guard.ticked()
         self.writes.end_late()
         self.consensus.tick()
         if self.consensus.applied_index == self.state.applied_index:  # nothing is half done
@@ -474,10 +474,10 @@ class Member:
     def _leader_found(self) -> None:
         self.writes.end_late()
         if self.consensus.waiting_bytes:
-            self._pause_guard.leader_found()
+            self.pause_guard.leader_found()
 
     def _defers_proposals(self) -> bool:
-        return self._pause_guard.is_needed() or self.writes.waits_for_backend
+        return self.pause_guard.is_needed() or self.writes.waits_for_backend
 
     def _dropped(self, proposals: list[bytes]) -> None:
         for data in proposals:
@@ -614,7 +614,7 @@ class Member:
     def cease(self) -> None:
         """Stop proposing, applying and reading, and fail all waiting requests."""
         self.consensus.stop()
-        self._pause_guard.stop()
+        self.pause_guard.stop()
         self.reads.stop()
         self.leases.cease()
         self.reconfiguration.stop()

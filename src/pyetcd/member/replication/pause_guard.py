@@ -6,7 +6,8 @@ time to receive them. A process that is paused again and again may never run for
 interrupts the delay shortens it, until there is none.
 
 Proposals that have waited for a leader get a short delay too, because the news of the leader may be handled
-before a cancellation that arrived earlier.
+before a cancellation that arrived earlier. Either delay lasts while the wire has more events than a turn
+takes, but for at most `LISTEN_SECONDS` longer.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ class PauseGuard:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, tick_seconds: float, go_on: Callable[[], None]
     ) -> None:
+        self.has_backlog: Callable[[], bool] = lambda: False  # set by the client port
         self._loop = loop
         self._still_seconds = max(STILL_SECONDS, STILL_TICKS * tick_seconds)
         self._go_on = go_on
@@ -71,9 +73,13 @@ class PauseGuard:
 
     def _hear_the_last(self) -> None:
         """Wait one more turn of the loop, because timers run before pending input is handled."""
-        self._timer = self._loop.call_later(TURN_SECONDS, self._end)
+        self._timer = self._loop.call_later(TURN_SECONDS, self._end, self._loop.time() + LISTEN_SECONDS)
 
-    def _end(self) -> None:
-        if not self._has_paused():  # else the next tick finds the delay interrupted
+    def _end(self, latest: float) -> None:
+        if self._has_paused():
+            return  # the next tick finds the delay interrupted
+        if self.has_backlog() and self._loop.time() < latest:
+            self._timer = self._loop.call_later(TURN_SECONDS, self._end, latest)
+        else:
             self._timer = None
             self._go_on()
