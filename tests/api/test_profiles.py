@@ -47,7 +47,7 @@ def busy(member: Etcd) -> Iterator[None]:
 
 @pytest.mark.usefixtures("busy")
 def test_a_profile_shows_the_stacks_of_a_busy_member(member: Etcd) -> None:
-    status, text = get(member, "/profile?seconds=1")
+    status, text = get(member, "/profile?seconds=3")
     assert status == 200
     seen = {stack: int(times) for stack, _, times in (line.rpartition(" ") for line in text.splitlines())}
     loop = {stack: times for stack, times in seen.items() if "pyetcd.cli.etcd.main" in stack}

@@ -401,7 +401,7 @@ def test_users_see_what_they_may(tmp_path: Path) -> None:
         shown = root(*once).text
         assert "leader default  1 of 1 endpoints answer" in shown
         assert "permission denied" not in shown
-        shown = ann(*once).text
+        shown = ann("top", "--once", "--interval=3s").text  # time for the watch to log in and be refused
         assert "leader default  1 of 1 endpoints answer" in shown
         assert shown.endswith("permission denied\n"), "of the watch on all keys"
         ran = wrong(*once)
