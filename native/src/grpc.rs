@@ -198,6 +198,11 @@ impl Messages {
         }
     }
 
+    /// The size of the incomplete message with its header, once that has arrived.
+    pub fn awaited_bytes(&self) -> Option<usize> {
+        declared(&self.partial).map(|(_, length)| MESSAGE_HEADER_BYTES + length)
+    }
+
     pub fn held_bytes(&self) -> usize {
         self.partial.len()
     }

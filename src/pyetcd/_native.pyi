@@ -72,6 +72,15 @@ class Meta:
     def peer(self) -> str:
         """Address of the client, `127.0.0.1:40000`, or `@` for a Unix socket."""
     @property
+    def connection(self) -> int:
+        """Tells the clients' connections apart. Except for Unix sockets, it follows from `peer`."""
+    @property
+    def unsent_bytes(self) -> int:
+        """The size of the HTTP/2 responses that the connection has not taken yet; 0 if constructed."""
+    @property
+    def certificate_expires(self) -> int | None:
+        """When the client's verified certificate ends, in Unix time."""
+    @property
     def is_secure(self) -> bool:
         """Whether the connection uses TLS."""
     @property
@@ -126,6 +135,7 @@ class Limits:
         connections: int = ...,  # at once; an idle one makes way for a new one; 0 = no limit
         calls_make_way: bool = ...,  # a busy one does too, for a port whose calls are all short
         held_bytes: int = ...,
+        request_bytes: int = ...,
         http_rules_over_tls: bool = ...,
         cut_prefixes: Sequence[str] = ...,
         tripwire: str | None = ...,
@@ -133,6 +143,9 @@ class Limits:
         """`held_bytes` bounds the memory of all connections' unanswered requests and unsent plain responses.
         Beyond a quarter of it, a connection's requests are refused. Beyond all of it, the one that holds most
         is closed.
+
+        `request_bytes` bounds unanswered unary requests of 4 KiB and more without refusing any: flow control
+        makes the heaviest connections wait.
 
         With `http_rules_over_tls`, a TLS listener for both gRPC and HTTP behaves as Go's net/http does: the
         keepalive limits do not apply, and gRPC requests must be well-formed HTTP/2 too.
@@ -244,6 +257,16 @@ class Server:
         """Return the unary calls and streams started, by caller header (`unknown` if it was missing)."""
     def refusals(self) -> list[tuple[str, int, str]]:
         """Return the wire's refusals that no other counter covers: reason, count, latest client address."""
+    def held_bytes(self) -> tuple[int, int]:
+        """The size of unanswered requests (see `Limits.request_bytes`) and of unsent HTTP/2 responses."""
+    def heaviest(self, most: int) -> list[tuple[int, str, int, int, int, int, int]]:
+        """Return the connections that hold most, and after them those that have moved most.
+
+        The fields are: `Meta.connection`, `Meta.peer`, the bytes received and sent so far, its two parts of
+        `held_bytes`, and the number of its requests that may not be sent yet.
+        """
+    def certificates(self) -> list[tuple[str, int]]:
+        """Return the common names of the open connections, each with its earliest `certificate_expires`."""
     def listen(
         self,
         descriptor: int,
@@ -268,6 +291,12 @@ class Server:
 
         Return the slow calls, each as its event, its index in `replies` and its duration in seconds.
         An invalid body fails its call, and raises TypeError once the other replies have left.
+        """
+    def reply_in_parts(self, call: int, message_bytes: int) -> None:
+        """Begin the reply to a unary call, whose message has exactly this size. The call goes on like a stream:
+        `send_many` adds raw parts, and `finish_many` ends it. A wrong total fails it.
+
+        Raise ValueError if gRPC cannot carry so large a message.
         """
     def finish_many(self, ends: Sequence[tuple[int, int, str]]) -> list[tuple[Event, int, float]]:
         """Finish calls with `(call, gRPC code, message)`, and return the slow unary ones.

@@ -9,6 +9,7 @@ use rustc_hash::FxHashMap;
 
 use super::handover::backlog::Backlog;
 use super::handover::ids::{dialled_id, is_dialled, lane_of, slot_of, LANES_MAX};
+use super::handover::meta::Slot;
 
 /// The loop thread's record of one call.
 #[derive(Default)]
@@ -21,6 +22,8 @@ pub struct Known {
     /// For a unary call: its arrival time and its event.
     pub arrived: Option<Instant>,
     pub event: Option<Py<PyAny>>,
+    /// For a unary call: its metadata, which leads to its connection.
+    pub meta: Option<Arc<Slot>>,
 }
 
 /// The calls that Python has received and not yet finished.

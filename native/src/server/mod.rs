@@ -46,16 +46,21 @@ use accounting::counts::{self, Counts};
 use accounting::limits;
 use accounting::refusals::Refusals;
 use accounting::seats::Seats;
+use accounting::usage::{Portion, Row};
 use calls::methods::Methods;
 use handover::backlog::Backlog;
 use handover::body::{Body, SEND_MESSAGE_BYTES_MAX};
 use handover::commands::{Command, Dial, Route};
 use handover::ids::{is_dialled, LANES_MAX};
 use handover::lanes::{Lane, Lanes};
+use handover::meta::Slot;
 use handover::queues::{Event, Payload, Queues};
 use incoming::requests::header_map;
 use known::{Known, KnownCalls, Slow, SlowClock};
 use transport::door::{Door, Serves, SocketFile};
+
+/// Smaller replies count as unsent only once they have reached their connection, which spares most calls that work.
+const COUNTED_REPLY_BYTES_MIN: usize = 4 << 10;
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Server {
@@ -63,6 +68,7 @@ pub struct Server {
     known: Mutex<KnownCalls>,
     limits: Limits,
     refusals: Arc<Refusals>,
+    seats: Arc<Seats>,
     /// Unary calls that take longer are reported to Python.
     slow: Option<Duration>,
     /// The source address of outgoing connections. If None, the system chooses.
@@ -80,7 +86,7 @@ impl Server {
     fn hear<'py>(
         &self,
         py: Python<'py>,
-        event: Event,
+        mut event: Event,
         known: &mut KnownCalls,
         told: &mut Vec<Bound<'py, PyTuple>>,
     ) -> PyResult<()> {
@@ -96,11 +102,19 @@ impl Server {
         if !is_news {
             return Ok(());
         }
-        told.push(event_tuple(py, event)?);
+        let meta = event.meta.take();
+        told.push(event_tuple(py, event, meta.as_deref())?);
         if begins {
             let kept = told.last().filter(|_| kind == UNARY && self.slow.is_some());
             let event = kept.map(|tuple| tuple.clone().into_any().unbind());
-            known.enter(Known { id, backlog, plain: kind == HTTP, arrived, event });
+            known.enter(Known {
+                id,
+                backlog,
+                plain: kind == HTTP,
+                arrived,
+                event,
+                meta: meta.filter(|_| kind == UNARY),
+            });
         }
         Ok(())
     }
@@ -164,7 +178,7 @@ impl Server {
             )
         })?;
         let proxies = Proxies::from_environment();
-        Ok(Self { lanes, known: Mutex::default(), limits: limits.clone(), refusals, slow, local, proxies })
+        Ok(Self { lanes, known: Mutex::default(), limits: limits.clone(), refusals, seats, slow, local, proxies })
     }
 
     /// Bytes of gRPC messages received and sent, without their framing.
@@ -186,6 +200,21 @@ impl Server {
     /// The wire's own refusals: reason, count and the latest client's address.
     fn refusals(&self) -> Vec<(String, u64, String)> {
         self.refusals.rows()
+    }
+
+    /// The bytes of requests in progress, and of unsent responses.
+    fn held_bytes(&self) -> (usize, usize) {
+        self.seats.totals.bytes()
+    }
+
+    /// The connections that hold most; the stub names the fields.
+    fn heaviest(&self, most: usize) -> Vec<Row> {
+        self.seats.heaviest(most)
+    }
+
+    /// The names in the certificates of open connections, each with its earliest end.
+    fn certificates(&self) -> Vec<(String, i64)> {
+        self.seats.certificates()
     }
 
     /// Take over a socket that listens.
@@ -241,10 +270,11 @@ impl Server {
         let mut invalid = None;
         let visited = each(replies, |pair| {
             let (call, body) = pair_of(pair)?;
-            if let Some(known) = known.leave(call) {
+            if let Some(mut known) = known.leave(call) {
+                let meta = known.meta.take();
                 clock.look(known);
                 commands.push(match Body::message(&body) {
-                    Ok(body) => Command::Reply { call, body },
+                    Ok(body) => Command::Reply { call, unsent: unsent(meta.as_deref(), body.len()), body },
                     Err(error) => {
                         invalid = Some(error);
                         Command::Finish { call, code: grpc::INTERNAL, message: "internal error: no message".into() }
@@ -257,6 +287,22 @@ impl Server {
         drop(known);
         self.lanes.command_many(commands);
         visited.and(invalid.map_or(Ok(clock.slow), Err))
+    }
+
+    /// Begin the reply to a unary call, whose message has this size. `send_many` adds parts, and `finish_many` ends it.
+    fn reply_in_parts(&self, call: u64, message_bytes: usize) -> PyResult<()> {
+        let bytes = sendable(message_bytes)?;
+        let mut known = self.known();
+        if known.find(call).is_some_and(|found| found.backlog.is_some()) {
+            return Err(PyValueError::new_err("only a unary call is answered in parts, and only once"));
+        }
+        if let Some(found) = known.leave(call) {
+            let backlog = Arc::<Backlog>::default();
+            self.grow(&backlog, MESSAGE_HEADER_BYTES);
+            known.enter(Known { backlog: Some(backlog.clone()), plain: true, ..found });
+            self.lanes.command(Command::ReplyInParts { call, bytes, backlog });
+        }
+        Ok(())
     }
 
     /// Finish calls with `(call, gRPC code, message)` and return the slow unary ones. For a dialled call, code 0 ends
@@ -424,7 +470,7 @@ impl Server {
         let mut known = self.known();
         let id = known.next_dial();
         dial.call = id;
-        known.enter(Known { id, backlog, plain: true, arrived: None, event: None });
+        known.enter(Known { id, backlog, plain: true, ..Known::default() });
         drop(known);
         self.lanes.command(Command::Dial(Box::new(dial)));
         Ok(id)
@@ -480,12 +526,22 @@ impl Server {
 /// Frame a message for a stream. Raises ValueError if it is too large for gRPC.
 fn message(data: &Bound<'_, PyAny>) -> PyResult<Body> {
     let body = Body::message(data)?;
-    let size = body.len() - MESSAGE_HEADER_BYTES;
+    sendable(body.len() - MESSAGE_HEADER_BYTES)?;
+    Ok(body)
+}
+
+fn sendable(size: usize) -> PyResult<u32> {
     if size > SEND_MESSAGE_BYTES_MAX {
         let text = format!("grpc: trying to send message larger than max ({size} vs. {SEND_MESSAGE_BYTES_MAX})");
         return Err(PyValueError::new_err(text));
     }
-    Ok(body)
+    Ok(size as u32)
+}
+
+/// Count a reply as unsent on its call's connection.
+fn unsent(meta: Option<&Slot>, bytes: usize) -> Option<Portion> {
+    let gauge = meta.filter(|_| bytes >= COUNTED_REPLY_BYTES_MIN)?.description.responses()?;
+    Some(Portion::new(gauge, bytes))
 }
 
 /// Visit the items of any iterable. Lists take a fast path without an iterator object.
@@ -501,14 +557,14 @@ fn pair_of<'py>(pair: &Bound<'py, PyAny>) -> PyResult<(u64, Bound<'py, PyAny>)> 
     Ok((pair.get_item(0)?.extract()?, pair.get_item(1)?))
 }
 
-fn event_tuple<'py>(py: Python<'py>, event: Event) -> PyResult<Bound<'py, PyTuple>> {
+fn event_tuple<'py>(py: Python<'py>, event: Event, meta: Option<&Slot>) -> PyResult<Bound<'py, PyTuple>> {
     let payload = match event.payload {
         Payload::None => py.None().into_bound(py),
         Payload::Bytes(bytes) => PyBytes::new(py, &bytes).into_any(),
         Payload::Http(request) => Bound::new(py, HttpRequest::from(*request))?.into_any(),
         Payload::Response(response) => Bound::new(py, HttpResponse::from(*response))?.into_any(),
     };
-    let meta = match event.meta {
+    let meta = match meta {
         None => py.None().into_bound(py),
         Some(slot) => slot.object(py, event.timeout_seconds)?.into_any(),
     };

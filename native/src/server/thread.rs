@@ -119,7 +119,8 @@ fn run_call_command(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Opt
 
 fn carry_out(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Option<Command> {
     match command {
-        Command::Reply { call, body } => wire.reply(call, body),
+        Command::Reply { call, body, unsent } => wire.reply(call, body, unsent),
+        Command::ReplyInParts { call, bytes, backlog } => wire.reply_in_parts(call, bytes, backlog),
         Command::Finish { call, code, .. } if is_dialled(call) => dials.finish(call, code),
         Command::Finish { call, code, message } => wire.finish(call, code, message),
         Command::Send { call, body } if is_dialled(call) => dials.send(call, body),

@@ -4,3 +4,4 @@ pub mod counts;
 pub mod limits;
 pub mod refusals;
 pub mod seats;
+pub mod usage;

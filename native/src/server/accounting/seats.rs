@@ -8,6 +8,8 @@
 //!   memory, and three quarters with its established streams. When the total is exceeded, the connection with most
 //!   pending memory is closed. Established streams count in that choice only if they take nearly all of the total.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
@@ -19,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::limits::Limits;
+use super::usage::{Peer, Row, Totals, Usage};
 use crate::server::clock;
 
 /// A connection keeps its seat for this long without a call, so that a burst of new ones does not displace itself.
@@ -65,6 +68,7 @@ pub struct Seats {
     taken: Mutex<Slab<Arc<Seat>>>,
     held: Held,
     held_max: isize,
+    pub totals: Totals,
     calls_make_way: bool,
     opened: Instant,
 }
@@ -80,6 +84,7 @@ impl Seats {
             taken: Mutex::default(),
             held: Held::default(),
             held_max: limits.held_bytes.try_into().unwrap_or(isize::MAX),
+            totals: Totals::default(),
             calls_make_way: limits.calls_make_way,
             opened: Instant::now(),
         })
@@ -108,6 +113,8 @@ impl Seats {
         let seat = Arc::new(Seat {
             all: self.clone(),
             held: Held::default(),
+            usage: Usage::new(&self.totals),
+            peer: OnceLock::new(),
             admitted: now,
             idle_since: AtomicU64::new(now),
             evicted_for: OnceLock::new(),
@@ -115,6 +122,25 @@ impl Seats {
         });
         let key = self.taken().insert(seat.clone());
         Ticket { seat, key, _permit: permit }
+    }
+
+    /// The rows of the `most` heaviest connections.
+    pub fn heaviest(&self, most: usize) -> Vec<Row> {
+        let taken = self.taken();
+        let mut seats: Vec<_> = taken.iter().filter_map(|(_, seat)| Some((&seat.usage, seat.peer.get()?))).collect();
+        seats.sort_by_cached_key(|(usage, _)| Reverse(usage.weight()));
+        seats.iter().take(most).map(|(usage, peer)| usage.row(peer)).collect()
+    }
+
+    /// The names in the certificates of all connections, each with its earliest end.
+    pub fn certificates(&self) -> Vec<(String, i64)> {
+        let (taken, mut ends) = (self.taken(), BTreeMap::new());
+        for peer in taken.iter().filter_map(|(_, seat)| seat.peer.get()) {
+            if let Some(end) = peer.certificate_end {
+                ends.entry(&peer.common_name).and_modify(|earliest| *earliest = end.min(*earliest)).or_insert(end);
+            }
+        }
+        ends.into_iter().map(|(name, end)| (name.clone(), end)).collect()
     }
 
     fn evict_idlest(&self) {
@@ -144,6 +170,9 @@ impl Seats {
 pub struct Seat {
     all: Arc<Seats>,
     held: Held,
+    pub usage: Usage,
+    /// Set after the handshake.
+    pub peer: OnceLock<Arc<Peer>>,
     admitted: u64,
     idle_since: AtomicU64,
     evicted_for: OnceLock<&'static str>,
@@ -232,6 +261,10 @@ impl Charge {
         let mut charge = Self { seat: seat.clone(), bytes: 0, is_established: AtomicBool::new(false) };
         charge.set(bytes);
         charge
+    }
+
+    pub fn seat(&self) -> &Seat {
+        &self.seat
     }
 
     pub fn bytes(&self) -> usize {

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -11,7 +12,8 @@ use rustc_hash::FxHashMap;
 use super::outflow::OutBody;
 use crate::server::accounting::counts::Counts;
 use crate::server::accounting::seats::Seat;
-use crate::server::handover::meta::{Content, Description, Peer, Slot};
+use crate::server::accounting::usage::Peer;
+use crate::server::handover::meta::{Content, Description, Slot};
 use crate::server::http2::frames::Reason;
 use crate::server::http2::head::Head;
 use crate::server::http2::session::Session;
@@ -43,7 +45,7 @@ pub struct Connection {
 impl Connection {
     pub fn new(peer: Peer, seat: Arc<Seat>) -> Rc<Self> {
         Rc::new(Self {
-            peer: Arc::new(peer),
+            peer: seat.peer.get_or_init(|| Arc::new(peer)).clone(),
             seat,
             slot: RefCell::default(),
             open: RefCell::default(),
@@ -91,6 +93,8 @@ impl Connection {
 
     /// Tell the seat about a transfer: a body that arrives before its call begins, or a response that outlasts it.
     pub fn note_transfer(&self, core: &Core, has_request: bool) {
+        self.seat.usage.received_bytes.store(core.read_bytes, Ordering::Relaxed);
+        self.seat.usage.sent_bytes.store(core.written_bytes, Ordering::Relaxed);
         let moved_bytes = (has_request || core.has_unwritten()).then_some(core.read_bytes + core.written_bytes);
         if self.moved_bytes.replace(moved_bytes) != moved_bytes && self.open_calls() == 0 {
             match moved_bytes {

@@ -33,9 +33,10 @@ use crate::server::accounting::counts::Counts;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::refusals::Refusals;
 use crate::server::accounting::seats::{Charge, Seats};
+use crate::server::accounting::usage::Portion;
 use crate::server::clock;
 use crate::server::handover::backlog::Backlog;
-use crate::server::handover::body::{Body, SEND_MESSAGE_BYTES_MAX};
+use crate::server::handover::body::{message_header, Body, SEND_MESSAGE_BYTES_MAX};
 use crate::server::handover::ids::{served_id, slot_of};
 use crate::server::handover::lanes::Lane;
 use crate::server::handover::meta::{Description, Slot};
@@ -51,6 +52,7 @@ use outflow::Answer;
 
 /// How often a shutdown checks whether any client still waits for a response.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(10);
+const WRONG_SIZE: &str = "internal error: the reply does not have its announced size";
 
 /// Where the answer of a call goes.
 pub enum Sink {
@@ -86,6 +88,10 @@ struct Call {
     read_to_end: bool,
     /// For what Python may keep of the request until it answers.
     charge: Option<Charge>,
+    /// The same, for a unary call.
+    request: Option<Portion>,
+    /// Of a reply in parts: the bytes that Python has yet to send.
+    owed_bytes: Option<usize>,
     description: Option<Arc<Description>>,
 }
 
@@ -228,7 +234,7 @@ impl Wire {
 
     fn is_settled(&self) -> bool {
         let goes_on = |call: &Call| matches!(call.sink, Some(Sink::H1Open(_) | Sink::H2Open));
-        let is_waited_for = |call: &Call| call.is_unary && !goes_on(call);
+        let is_waited_for = |call: &Call| call.is_unary && !goes_on(call) || call.owed_bytes.is_some();
         !self.calls.borrow().iter().any(|(_, call)| is_waited_for(call))
             && self.connections.borrow().iter().all(|(_, connection)| connection.is_settled())
     }
@@ -298,6 +304,8 @@ impl Wire {
             is_unary,
             read_to_end: is_unary,
             charge: None,
+            request: None,
+            owed_bytes: None,
             description,
         });
         id
@@ -308,6 +316,9 @@ impl Wire {
         if let Some(mut call) = self.find(id).filter(|call| !matches!(call.sink, Some(Sink::H2Open))) {
             let seat = call.connection.seat.clone();
             call.charge.get_or_insert_with(|| Charge::new(&seat, 0)).add(bytes);
+            if call.is_unary && call.kind == Kind::Grpc {
+                call.request = Some(Portion::new(&seat.usage.requests, bytes));
+            }
         }
     }
 
@@ -436,7 +447,7 @@ impl Wire {
 
     // Commands.
 
-    pub fn reply(self: &Rc<Self>, id: u64, body: Body) {
+    pub fn reply(self: &Rc<Self>, id: u64, body: Body, unsent: Option<Portion>) {
         let Some(mut call) = self.take(id) else { return };
         if call.kind == Kind::Grpc {
             self.counts.sent(call.method, body.len() - MESSAGE_HEADER_BYTES);
@@ -445,7 +456,12 @@ impl Wire {
         let size = body.len() - MESSAGE_HEADER_BYTES;
         let status = match call.sink {
             Some(Sink::H2) if call.kind == Kind::Grpc && size <= SEND_MESSAGE_BYTES_MAX => {
-                return call.connection.answer(|session| session.reply(call.stream_id, body, &self.queues));
+                return call.connection.answer(|session| {
+                    session.reply(call.stream_id, body, &self.queues);
+                    if unsent.is_some() {
+                        session.account();
+                    }
+                });
             }
             Some(Sink::H2) if call.kind == Kind::Grpc => {
                 let text =
@@ -459,9 +475,27 @@ impl Wire {
         }
     }
 
-    pub fn finish(self: &Rc<Self>, id: u64, code: u32, message: String) {
+    /// Begin the reply to a unary call with the header of its message. `send` adds the parts.
+    pub fn reply_in_parts(&self, id: u64, bytes: u32, backlog: Arc<Backlog>) {
+        let Some(mut call) = self.find(id) else { return };
+        self.counts.sent(call.method, bytes as usize);
+        (call.backlog, call.owed_bytes) = (Some(backlog.clone()), Some(bytes as usize));
+        call.establish(Sink::H2Open);
+        let (connection, stream_id) = (call.connection.clone(), call.stream_id);
+        drop(call);
+        let header = Body::Joined(Bytes::copy_from_slice(&message_header(bytes as usize)));
+        connection.answer(|session| {
+            session.open(stream_id, id, backlog);
+            session.push(stream_id, header, &self.queues);
+        });
+    }
+
+    pub fn finish(self: &Rc<Self>, id: u64, mut code: u32, mut message: String) {
         let Some(mut call) = self.take(id) else { return };
         self.limits.trip(message.as_bytes());
+        if code == grpc::OK && call.owed_bytes.is_some_and(|owed| owed > 0) {
+            (code, message) = (grpc::INTERNAL, WRONG_SIZE.into());
+        }
         self.count_end(&call, code);
         if let Some(sink) = call.sink.take() {
             self.finish_sink(&call, sink, Status { code, message });
@@ -521,7 +555,13 @@ impl Wire {
     /// Send the next message or body part. A gRPC stream sends its headers with its first message.
     pub fn send(self: &Rc<Self>, id: u64, body: Body) {
         let Some(mut call) = self.find(id) else { return };
-        if call.kind == Kind::Grpc {
+        if let Some(owed) = call.owed_bytes {
+            call.owed_bytes = owed.checked_sub(body.len());
+            if call.owed_bytes.is_none() {
+                drop(call);
+                return self.refuse(id, Status::new(grpc::INTERNAL, WRONG_SIZE));
+            }
+        } else if call.kind == Kind::Grpc {
             self.counts.sent(call.method, body.len() - MESSAGE_HEADER_BYTES);
         }
         let (connection, stream_id) = (call.connection.clone(), call.stream_id);

@@ -66,7 +66,7 @@ impl<'a> Application<'a> {
             backlog.add(bytes, self.wire.limits.stream_backlog_bytes);
         }
         self.wire.queues.command(match kind {
-            REPLY => Command::Reply { call, body },
+            REPLY => Command::Reply { call, body, unsent: None },
             FINISH => Command::Finish { call, code: number as u32 % 17, message: "%".repeat(number >> 3) },
             HANG_UP => Command::HangUp { call },
             SEND => Command::Send { call, body },

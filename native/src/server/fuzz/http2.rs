@@ -20,12 +20,12 @@ use crate::fuzz::{Cost, FuzzTarget, Input, END};
 use crate::server::accounting::counts::Counts;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::seats::Seats;
+use crate::server::accounting::usage::Peer;
 use crate::server::calls::connection::Connection;
 use crate::server::calls::methods::Methods;
 use crate::server::calls::Wire;
 use crate::server::handover::commands::Command;
 use crate::server::handover::lanes::Lane;
-use crate::server::handover::meta::Peer;
 use crate::server::handover::queues::Queues;
 use crate::server::http2::frames::{self, ACK, END_HEADERS, END_STREAM, PAYLOAD_BYTES_MAX};
 use crate::server::http2::hpack::Encoder;
@@ -114,7 +114,7 @@ async fn play(mut script: Input<'_>) {
 fn limits(settings: u8) -> Limits {
     let seconds = |seconds| Some(Duration::from_secs(seconds));
     Limits {
-        recv_message_bytes: 8 << 10,
+        recv_message_bytes: if settings & LITTLE_MEMORY != 0 { 64 << 10 } else { 8 << 10 },
         http_body_bytes: 8 << 10,
         answer_bytes: 0,
         concurrent_streams: if settings & FEW_STREAMS != 0 { 2 } else { 0 },
@@ -129,6 +129,7 @@ fn limits(settings: u8) -> Limits {
         connections: 0,
         calls_make_way: false,
         held_bytes: if settings & LITTLE_MEMORY != 0 { 32 << 10 } else { 1 << 20 },
+        request_bytes: if settings & LITTLE_MEMORY != 0 { 16 << 10 } else { 0 },
         http_rules_over_tls: true,
         cut_prefixes: vec!["/cut".into()],
         tripwire: None,
@@ -146,7 +147,7 @@ fn wire(limits: Limits) -> Rc<Wire> {
 
 async fn serve(wire: Rc<Wire>, pipe: DuplexStream, settings: u8) {
     let ticket = wire.seats.admit().await;
-    let peer = Peer { address: "client".into(), common_name: String::new(), is_secure: settings & SECURE != 0 };
+    let peer = Peer { is_secure: settings & SECURE != 0, ..Peer::new("client".into()) };
     let serves = Serves { grpc: settings & NO_GRPC == 0, http: settings & NO_HTTP == 0 };
     let connection = Connection::new(peer, ticket.seat.clone());
     let _presence = wire.enter(&connection);

@@ -191,7 +191,7 @@ fn start(length: usize, framed: bool) -> Vec<u8> {
 }
 
 /// The header of an uncompressed message. A length beyond 32 bits saturates; such a message is never sent.
-fn message_header(length: usize) -> [u8; MESSAGE_HEADER_BYTES] {
+pub fn message_header(length: usize) -> [u8; MESSAGE_HEADER_BYTES] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [0, a, b, c, d]
 }

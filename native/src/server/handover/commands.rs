@@ -9,10 +9,13 @@ use http::{HeaderMap, Method, StatusCode, Uri};
 use super::backlog::Backlog;
 use super::body::Body;
 use crate::dial::{DialTls, Proxy};
+use crate::server::accounting::usage::Portion;
 use crate::server::transport::door::{Arrival, Door};
 
 pub enum Command {
-    Reply { call: u64, body: Body },
+    // `unsent` counts a large body until its session does.
+    Reply { call: u64, body: Body, unsent: Option<Portion> },
+    ReplyInParts { call: u64, bytes: u32, backlog: Arc<Backlog> },
     Finish { call: u64, code: u32, message: String },
     Send { call: u64, body: Body },
     Fanout { calls: Vec<u64>, body: Body },
@@ -32,6 +35,7 @@ impl Command {
     pub fn call(&self) -> u64 {
         match self {
             Self::Reply { call, .. }
+            | Self::ReplyInParts { call, .. }
             | Self::Finish { call, .. }
             | Self::Send { call, .. }
             | Self::HttpReply { call, .. }

@@ -14,6 +14,7 @@ use pyo3::types::PyBytes;
 use crate::grpc::is_grpc;
 use crate::server::accounting::counts::Caller;
 use crate::server::accounting::seats::{Charge, Seat};
+use crate::server::accounting::usage::{Gauge, Peer};
 
 /// The memory that a header takes besides its name and value.
 const HEADER_BYTES: usize = 96;
@@ -23,14 +24,6 @@ const ESTABLISHED_BYTES_MAX: usize = 32 << 10;
 /// Whether a header only concerns the transport of one call. Handlers do not need those.
 fn is_per_call(name: &HeaderName) -> bool {
     name.as_str() == "grpc-timeout" || name == http::header::CONTENT_LENGTH
-}
-
-/// The client of a connection.
-pub struct Peer {
-    pub address: String,
-    /// The name in its verified certificate, or empty.
-    pub common_name: String,
-    pub is_secure: bool,
 }
 
 /// The metadata that calls with equal headers share.
@@ -55,6 +48,11 @@ impl Description {
         if let Some(charge) = self.charge.as_ref().filter(|charge| charge.bytes() <= ESTABLISHED_BYTES_MAX) {
             charge.establish();
         }
+    }
+
+    /// The unsent responses of the connection. A description that Python has made has none.
+    pub fn responses(&self) -> Option<&Arc<Gauge>> {
+        self.charge.as_ref().map(|charge| &charge.seat().usage.responses)
     }
 
     fn find(&self, wanted: &str) -> Option<String> {
@@ -157,7 +155,7 @@ impl Meta {
         mut certificate_names: Vec<String>,
     ) -> PyResult<Self> {
         let common_name = certificate_names.pop().unwrap_or_default();
-        let peer = Arc::new(Peer { address: peer, common_name, is_secure: false });
+        let peer = Arc::new(Peer { common_name, ..Peer::new(peer) });
         let mut kept = Vec::with_capacity(headers.len());
         for (name, value) in headers {
             let bad = |what: &str| PyValueError::new_err(format!("bad {what} of header {name:?}"));
@@ -184,6 +182,21 @@ impl Meta {
     #[getter]
     fn peer(&self) -> &str {
         &self.description.peer.address
+    }
+
+    #[getter]
+    fn connection(&self) -> u64 {
+        self.description.peer.number
+    }
+
+    #[getter]
+    fn unsent_bytes(&self) -> usize {
+        self.description.responses().map_or(0, |gauge| gauge.own())
+    }
+
+    #[getter]
+    fn certificate_expires(&self) -> Option<i64> {
+        self.description.peer.certificate_end
     }
 
     #[getter]

@@ -1,5 +1,6 @@
 //! The HTTP/2 protocol of one connection. It knows nothing of calls; `incoming::driver` feeds it.
 
+mod admission;
 mod answers;
 mod budget;
 pub mod flow;

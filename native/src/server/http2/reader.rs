@@ -36,6 +36,14 @@ impl Reader {
         matches!(self, Self::Parts(_))
     }
 
+    /// The whole size of the unary message that is arriving.
+    pub fn awaited_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Unary { messages, .. } => messages.awaited_bytes(),
+            _ => None,
+        }
+    }
+
     /// The size of the incomplete request or message that the reader holds. A `Slot` has a charge of its own.
     pub fn held_bytes(&self) -> usize {
         match self {

@@ -7,16 +7,18 @@
 //! * Buffered input is bounded: one header block, and at most one incomplete message for each stream. All of it is
 //!   charged to the connection's seat.
 //! * Received bytes return to the connection's window at once, so no stream blocks the others. They return to the
-//!   stream's window when its reader has taken them.
+//!   stream's window when its reader has taken them. `admission` delays both for a connection that holds too much.
 //! * Unproductive frames and rapid resets are charged to a `Budget`.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
+use super::admission::{Admission, NARROW_WINDOW_BYTES};
 use super::budget::Budget;
 use super::flow::Flow;
 use super::frames::{self, Fault, Frame, Reason, ACK, END_HEADERS, END_STREAM};
@@ -26,6 +28,7 @@ use super::pings::Pings;
 use super::reader::Reader;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::seats::{Charge, Seat};
+use crate::server::accounting::usage::Portion;
 use crate::server::transport::io::Core;
 
 /// Our receive windows for one stream and for the connection.
@@ -103,6 +106,15 @@ pub enum Step<'a> {
     Ping,
 }
 
+/// How far a stream's receive window is open.
+#[derive(Clone, Copy, PartialEq)]
+enum Width {
+    Narrow,
+    /// Narrow until its message is admitted.
+    Waiting,
+    Wide,
+}
+
 /// The state of one open stream.
 pub struct Stream {
     /// Consumes the body. Without a reader, body data is dropped.
@@ -112,6 +124,8 @@ pub struct Stream {
     /// The remaining receive window, and the consumed bytes that no WINDOW_UPDATE has returned yet.
     window: u32,
     unreturned: u32,
+    /// What the client was told. `window` is always wide, because a client may send before it has read our SETTINGS.
+    width: Width,
     /// The size of the incomplete message in the reader.
     held_bytes: usize,
     /// The rest of the body according to its `content-length`, if that is checked.
@@ -160,6 +174,9 @@ pub struct Session {
     held_bytes: usize,
     pub seat: Arc<Seat>,
     charge: Charge,
+    responses: Portion,
+    pub admission: Admission,
+    first_width: Width,
     /// The number of streams whose answer has begun and is streamed, and their charge.
     pub established: usize,
     established_charge: Charge,
@@ -200,6 +217,9 @@ impl Session {
             held_bytes: 0,
             seat: seat.clone(),
             charge: Charge::new(seat, 0),
+            responses: Portion::new(&seat.usage.responses, 0),
+            admission: Admission::new(limits.request_bytes, &seat.usage.requests, now),
+            first_width: if limits.request_bytes == 0 { Width::Wide } else { Width::Narrow },
             established: 0,
             established_charge: Charge::new(seat, 0),
             spoke: false,
@@ -223,10 +243,9 @@ impl Session {
     }
 
     fn greet(&mut self, limits: &Limits) {
-        let mut settings = vec![
-            (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW_BYTES),
-            (setting::MAX_HEADER_LIST_SIZE, limits.header_bytes),
-        ];
+        let window = if self.first_width == Width::Wide { STREAM_WINDOW_BYTES } else { NARROW_WINDOW_BYTES };
+        let mut settings =
+            vec![(setting::INITIAL_WINDOW_SIZE, window), (setting::MAX_HEADER_LIST_SIZE, limits.header_bytes)];
         if limits.concurrent_streams > 0 {
             settings.push((setting::MAX_CONCURRENT_STREAMS, limits.concurrent_streams));
         }
@@ -370,6 +389,7 @@ impl Session {
     /// Remove a stream and release its bytes from the totals.
     pub fn forget(&mut self, id: u32) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
+        self.note_arrived(id);
         self.held_bytes -= stream.held_bytes;
         self.unsent_bytes -= stream.flow.as_ref().map_or(0, |flow| flow.unsent_bytes);
         self.established -= usize::from(stream.flow.as_ref().is_some_and(|flow| flow.backlog.is_some()));
@@ -380,6 +400,11 @@ impl Session {
     pub fn read_on(&mut self, id: u32, reader: Reader) -> bool {
         let held = reader.held_bytes();
         if let Some(stream) = self.streams.get_mut(&id) {
+            let large = reader.awaited_bytes().filter(|bytes| *bytes > NARROW_WINDOW_BYTES as usize);
+            if let (Some(bytes), Width::Narrow) = (large, stream.width) {
+                stream.width = Width::Waiting;
+                self.admission.ask(id, bytes);
+            }
             (stream.held_bytes, stream.reader) = (held, Some(reader));
             self.held_bytes += held;
         }
@@ -388,6 +413,36 @@ impl Session {
             return false;
         }
         true
+    }
+
+    /// No more of this stream's message is awaited.
+    pub fn note_arrived(&mut self, id: u32) {
+        self.admission.end(id, self.core.last_read);
+    }
+
+    /// Open the receive windows that are due, as far as `admission` allows.
+    pub fn admit(&mut self) {
+        let is_due = |session: &Self| session.unreturned >= CONNECTION_WINDOW_BYTES / 2;
+        if !is_due(self) && self.admission.is_idle() {
+            return;
+        }
+        let now = Instant::now();
+        if is_due(self) && self.admission.opens_connection(now) {
+            let more = std::mem::take(&mut self.unreturned);
+            self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
+        }
+        while let Some(id) = self.admission.admit(now) {
+            self.widen(id);
+        }
+        self.admission.settle(is_due(self), now);
+        self.seat.usage.waiting.store(self.admission.waiting(), Ordering::Relaxed);
+    }
+
+    fn widen(&mut self, id: u32) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.width = Width::Wide;
+            self.put(frames::WINDOW_UPDATE, 0, id, &(STREAM_WINDOW_BYTES - NARROW_WINDOW_BYTES).to_be_bytes());
+        }
     }
 
     /// Reset the stream later if its body does not have this length.
@@ -403,6 +458,7 @@ impl Session {
         let established = self.established * STREAM_BYTES;
         let pending = self.held_bytes + self.streams.len() * STREAM_BYTES - established + block;
         self.charge.set(pending - pending % CHARGE_STEP_BYTES);
+        self.responses.set(self.unsent_bytes);
         self.established_charge.set(established - established % CHARGE_STEP_BYTES);
     }
 
@@ -428,9 +484,8 @@ impl Session {
         let data = frame.content()?;
         let length = u32::try_from(frame.payload.len()).expect("a frame is short");
         self.unreturned += length;
-        if self.unreturned >= CONNECTION_WINDOW_BYTES / 2 {
-            let more = std::mem::take(&mut self.unreturned);
-            self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
+        if self.unreturned > CONNECTION_WINDOW_BYTES {
+            return Err(Fault(Reason::FlowControl, "more data than the connection's window has room for"));
         }
         let Some(stream) = self.streams.get_mut(&frame.stream) else {
             // This is no offence: the client may have sent it before it learned that the stream was closed. A request
@@ -471,7 +526,9 @@ impl Session {
     pub fn give_back(&mut self, id: u32, bytes: usize) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.is_read) else { return };
         stream.unreturned += u32::try_from(bytes).expect("no more than the window");
-        if stream.unreturned >= STREAM_WINDOW_BYTES / 2 {
+        if stream.width == Width::Narrow && stream.unreturned > NARROW_WINDOW_BYTES / 4 * 3 {
+            self.widen(id);
+        } else if stream.unreturned >= STREAM_WINDOW_BYTES / 2 {
             let more = std::mem::take(&mut stream.unreturned);
             stream.window += more;
             self.put(frames::WINDOW_UPDATE, 0, id, &more.to_be_bytes());
@@ -560,6 +617,7 @@ impl Session {
             is_read: !ended,
             window: STREAM_WINDOW_BYTES,
             unreturned: 0,
+            width: self.first_width,
             held_bytes: 0,
             expected_bytes: None,
             began: self.core.last_read,

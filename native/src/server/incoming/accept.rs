@@ -19,11 +19,11 @@ use tokio_rustls::LazyConfigAcceptor;
 use super::{driver, http1};
 use crate::error_text::words;
 use crate::server::accounting::seats::Seat;
+use crate::server::accounting::usage::Peer;
 use crate::server::calls::connection::Connection;
 use crate::server::calls::Wire;
 use crate::server::handover::commands::Command;
 use crate::server::handover::lanes;
-use crate::server::handover::meta::Peer;
 use crate::server::handover::panics;
 use crate::server::handover::queues::{Event, Payload, REJECTED};
 use crate::server::http2::frames::PREFACE;
@@ -298,7 +298,7 @@ async fn shake_hands(
     tls: Option<Arc<Current>>,
     also_plain: bool,
 ) -> io::Result<(Transport, Peer, Option<Standing>)> {
-    let mut peer = Peer { address: guest.address.clone(), common_name: String::new(), is_secure: false };
+    let mut peer = Peer::new(guest.address.clone());
     let Some(tls) = tls else { return Ok((Transport::Plain(sniffed), peer, None)) };
     guest.speaks_tls = !also_plain;
     let mut head = BytesMut::new();
@@ -320,6 +320,7 @@ async fn shake_hands(
     if let [leaf, ..] = chain {
         let certificate = Certificate::parse(leaf).unwrap_or_default();
         peer.common_name.clone_from(&certificate.common_name);
+        peer.certificate_end = Some(certificate.end);
         guest.certificate = certificate;
     }
     secured.check(chain, ip_of(&guest.address)).await.map_err(io::Error::other)?;

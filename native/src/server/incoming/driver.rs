@@ -118,6 +118,7 @@ impl Driver {
             self.wire.refusals.note(fault.1, &self.connection.peer.address);
             self.session().give_up(fault);
         }
+        self.session().admit();
         over = over.map(|over| over | (self.connection.hung_up.get() || self.write(cx)));
         let mut session = self.session();
         session.account();
@@ -279,6 +280,13 @@ impl Driver {
                 }
                 continue;
             }
+            if self.session().admission.deadline() == Some(deadline) {
+                self.session().admit();
+                if self.write(cx) {
+                    return true;
+                }
+                continue;
+            }
             if self.session().patience().is_some_and(|end| now >= end) {
                 self.wire.refusals.note("answers that nobody takes", &self.connection.peer.address);
                 return true;
@@ -322,7 +330,8 @@ impl Driver {
             Some(sent) => Some(sent + limits.keepalive_timeout),
             None => self.keepalive_interval().map(|interval| last_read + interval),
         };
-        [headers, ping, self.farewell, session.patience(), session.pings.deadline()].into_iter().flatten().min()
+        let others = [self.farewell, session.patience(), session.pings.deadline(), session.admission.deadline()];
+        [headers, ping].into_iter().chain(others).flatten().min()
     }
 
     fn keepalive_interval(&self) -> Option<Duration> {

@@ -247,6 +247,7 @@ impl Reader {
                     }
                     Ok(Some(message)) => {
                         let Self::Unary { opening, .. } = self else { unreachable!("matched above") };
+                        origin.connection.session().note_arrived(origin.stream);
                         opening.announce(origin, UNARY, Payload::Bytes(message), None);
                         return;
                     }
