@@ -18,8 +18,10 @@ from pyetcd.config.flags import Settings
 from pyetcd.config.server_config import (
     DEFAULT_CLIENT_URL,
     DEFAULT_INITIAL_CLUSTER,
+    DEFAULT_MEMORY_BUDGET_BYTES,
     DEFAULT_NAME,
     DEFAULT_PEER_URL,
+    MEMORY_BUDGET_BYTES_MIN,
     NO_URLS,
     AuditConfig,
     DiscoveryConfig,
@@ -92,8 +94,9 @@ def finished(config: ServerConfig) -> ServerConfig:
     return config
 
 
-def with_defaults(config: ServerConfig, default_host: str) -> ServerConfig:
-    """Fill in the defaults that depend on the name and on this machine's address (empty if unknown)."""
+def with_defaults(config: ServerConfig, default_host: str, memory_limit: int | None = None) -> ServerConfig:
+    """Fill in the defaults that depend on the name, on this machine's address (empty if unknown), and on the
+    bytes of memory that the process may use."""
     peers, clients, used = config.initial_advertise_peer_urls, config.advertise_client_urls, False
     if default_host and join_urls(peers) == DEFAULT_PEER_URL and _everywhere(config.listen_peer_urls):
         peers, used = (_at(peers[0], default_host, config.listen_peer_urls[0]),), True
@@ -108,8 +111,13 @@ def with_defaults(config: ServerConfig, default_host: str) -> ServerConfig:
     if data_dir == "":
         data_dir = f"{config.name}.etcd"
         _log.warn("'data-dir' was empty; using default", {"data-dir": data_dir})
+    budget = config.memory_budget_bytes
+    if not budget and memory_limit is not None and memory_limit // 4 < DEFAULT_MEMORY_BUDGET_BYTES:
+        budget = max(memory_limit // 4, MEMORY_BUDGET_BYTES_MIN)
+        _log.info("fitted the memory budget to the cgroup's limit", {"budget": budget, "limit": memory_limit})
     return replace(
         config,
+        memory_budget_bytes=budget,
         initial_advertise_peer_urls=peers,
         advertise_client_urls=clients,
         initial_cluster=cluster,

@@ -11,7 +11,7 @@ import re
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.config.server_config import DEFAULT_NAME, ArchiveConfig, ServerConfig
+from pyetcd.config.server_config import DEFAULT_NAME, MEMORY_BUDGET_BYTES_MIN, ArchiveConfig, ServerConfig
 from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.logs.gotext import GoValueError, parse_duration_ns
 from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
@@ -65,6 +65,9 @@ def validate(config: ServerConfig) -> None:
         )
     _check_tls_versions(config)
     _check_archive(config.archive)
+    if (budget := config.effective_memory_budget_bytes) < MEMORY_BUDGET_BYTES_MIN:
+        least = MEMORY_BUDGET_BYTES_MIN
+        raise ConfigError(f"--memory-budget-bytes must be at least {least} (set to {budget})")
 
 
 def check_start(config: ServerConfig) -> None:

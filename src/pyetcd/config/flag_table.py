@@ -166,6 +166,14 @@ _MEMBER_FLAGS: Final = (
         "0",
         "Buffered writes after which they are committed to the database file.",
     ),
+    (
+        "memory-budget-bytes",
+        _U,
+        "memory_budget_bytes",
+        "0",
+        "Memory for requests and responses in progress; beyond it, the heaviest connections wait. "
+        "0: 256MiB, or a quarter of the cgroup's memory limit if that is less. Not in etcd.",
+    ),
     ("max-txn-ops", _U, "max_txn_ops", "128", "Operations allowed in one branch of a transaction."),
     (
         "max-request-bytes",

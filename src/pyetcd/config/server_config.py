@@ -19,6 +19,8 @@ DEFAULT_PEER_URL: Final = "http://localhost:2380"
 DEFAULT_CLIENT_URL: Final = "http://localhost:2379"
 DEFAULT_INITIAL_CLUSTER: Final = f"{DEFAULT_NAME}={DEFAULT_PEER_URL}"
 DEFAULT_QUOTA_BYTES: Final = 2 * 1024**3
+DEFAULT_MEMORY_BUDGET_BYTES: Final = 256 << 20
+MEMORY_BUDGET_BYTES_MIN: Final = 16 << 20
 GRPC_OVERHEAD_BYTES: Final = 512 * 1024
 DEFAULT_SNAPSHOT_COUNT: Final = 10_000
 DEFAULT_SNAPSHOT_CATCHUP_ENTRIES: Final = 5_000
@@ -177,6 +179,7 @@ class ServerConfig:
     # client requests
     max_txn_ops: int = 128
     max_request_bytes: int = 1_572_864
+    memory_budget_bytes: int = 0
     max_concurrent_streams: int = MAX_UINT32
     grpc_keepalive_min_time_seconds: float = 5.0
     grpc_keepalive_interval_seconds: float = 7200.0
@@ -282,6 +285,12 @@ class ServerConfig:
     def max_receive_bytes(self) -> int:
         """Largest gRPC message taken from a client."""
         return self.max_request_bytes + GRPC_OVERHEAD_BYTES
+
+    @property
+    def effective_memory_budget_bytes(self) -> int:
+        """Memory for requests and responses in progress, one half for each. `assemble.with_defaults` lowers
+        the default to fit the cgroup's limit."""
+        return self.memory_budget_bytes or DEFAULT_MEMORY_BUDGET_BYTES
 
     @property
     def effective_snapshot_count(self) -> int:

@@ -32,6 +32,7 @@ from pyetcd import logs
 from pyetcd.config.assemble import from_settings, with_defaults
 from pyetcd.config.checks import ConfigError, check_start, validate
 from pyetcd.config.flags import FlagError, HelpWanted, parse_arguments
+from pyetcd.config.memory_limit import memory_limit_bytes
 from pyetcd.config.no_effect import warn_of_no_effect
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.embed.daemon_pool import DaemonPool
@@ -181,7 +182,7 @@ def configured(arguments: list[str]) -> ServerConfig:
             logs.setup(logs.level_named(config.logging.level or "info") or "info", "json", [Lines()])
         validate(config)
         warn_of_no_effect(config)
-        config = with_defaults(config, "")
+        config = with_defaults(config, "", memory_limit_bytes())
         look_at_data_dir(OsFiles(), config.data_dir)
         check_start(config)
     except (FlagError, HelpWanted, ConfigError, DataDirLayoutError) as error:

@@ -23,6 +23,7 @@ from pyetcd.config.flags import (
     VariableShadowed,
     add_environment,
 )
+from pyetcd.config.memory_limit import memory_limit_bytes
 from pyetcd.config.no_effect import warn_of_no_effect
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import os_error
@@ -143,7 +144,7 @@ def _run(config: ServerConfig, process: Host | None) -> int:
     from pyetcd.storage.files import OsFiles
 
     host, why_not = default_host()
-    config = with_defaults(config, host)
+    config = with_defaults(config, host, memory_limit_bytes())
     if why_not:
         _log.info("failed to detect default host", {"error": why_not})
     try:
