@@ -293,7 +293,7 @@ class Server:
         An invalid body fails its call, and raises TypeError once the other replies have left.
         """
     def reply_in_parts(self, call: int, message_bytes: int) -> None:
-        """Begin the reply to a unary call, whose message has exactly this size. The call goes on like a stream:
+        """Begin the reply to a unary call, whose message has exactly this size. It goes on like a stream:
         `send_many` adds raw parts, and `finish_many` ends it. A wrong total fails it.
 
         Raise ValueError if gRPC cannot carry so large a message.

@@ -355,7 +355,7 @@ def test_what_followers_forward_goes_out_with_the_next_batch_and_holds_nothing_u
             assert node.last_index == before + 5
             done = consensus._appending[-1][0]
             consensus.flush()
-    assert member.applied[:5] == [b"theirs 0", b"own 0", b"b0", b"c0", b"next 0"]
+    assert member.applied[:5] == [b"own 0", b"theirs 0", b"b0", b"c0", b"next 0"]
     assert len(member.applied) == 25
     assert not member.dropped
     member.close()
@@ -369,15 +369,18 @@ def test_no_more_is_taken_from_followers_than_may_wait(tmp_path: Path) -> None:
     member.lead()
     member.is_full = True
     large = bytes(1 << 20)
-    for _ in range(WAITING_BYTES_MAX // len(large) + 1):
+    for _ in range(WAITING_BYTES_MAX // len(large)):
         consensus.forward(forwarded(large))
         consensus.flush()
     with pytest.raises(ProposalDropped):
         consensus.forward(forwarded(b"one more"))
-    assert consensus.waiting_bytes == WAITING_BYTES_MAX + len(large)
+    assert consensus.waiting_bytes == WAITING_BYTES_MAX
+    consensus.forward(
+        Message(MessageType.MsgProp, to=MEMBER, from_=99, entries=[Entry(0, 0, 0, b"another's")])
+    )
     member.is_full = False
-    consensus.flush()
-    assert consensus.waiting_bytes == 0
+    member.until(lambda: consensus.waiting_bytes == 0)
+    assert member.applied[0] == b"another's"
     consensus.forward(forwarded(b"room again"))
     member.until(lambda: member.applied[-1:] == [b"room again"])
     member.close()

@@ -44,14 +44,18 @@ TINY: Sequence[Limits] = (
     _of("lease.revoker", COMMIT_WINDOW=1),
     _of("member.admin.auto_defrag", FREE_BYTES_MIN=16 << 10),
     _of("member.admin.compactor", REVISION_INTERVAL_SECONDS=1.0, SIZE_RETRY_SECONDS=2.0),
-    _of("member.replication.consensus", WAITING_BYTES_MAX=2000)
-    | _of("member.client_requests.writes", WAITING_BYTES_MAX=2000),
+    _of("member.replication.consensus", WAITING_BYTES_MAX=2000),
+    _of("member.replication.window", WINDOW_BYTES=16_000)
+    | _of("member.replication.fair_queue", LIGHT_BYTES=2000)
+    | _of("member.client_requests.writes", LIGHT_BYTES=2000),
     _of("member.admin.corruption", LATE_SECONDS=2.0),
     _of("member.jobs", MAX_RUNNING=2),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
     _of("member.bootstrap.opening", MAX_MESSAGE_BYTES=200),
+    _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10),
     _of("member.bootstrap.opening", MAX_INFLIGHT_MESSAGES=2),
-    _of("member.client_requests.requests", MAX_WAITING=20, MAX_WAITING_BYTES=50_000),
+    _of("member.client_requests.requests", MAX_WAITING=20, MAX_WAITING_BYTES=50_000)
+    | _of("member.client_requests.writes", MAX_WAITING=20),
     _of("member.replication.retention", CACHE_BYTES_MAX=2000, CACHE_BYTES_KEPT=1500),
     _of("member.replication.retention", COMPACT_EVERY_ENTRIES=2),
     _of("member.replication.retention", PURGE_SECONDS=1.0),

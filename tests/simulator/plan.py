@@ -21,6 +21,7 @@ T = TypeVar("T")
 LOADS = {  # with the share of the runs that have each
     "clients": 0.85,
     "echo": 0.4,
+    "flood": 0.3,
     "model": 0.6,
     "leases": 0.7,
     "upkeep": 0.8,

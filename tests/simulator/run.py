@@ -23,6 +23,7 @@ from simulator.cluster import CLIENTS, START_SECONDS, Cluster
 from simulator.disaster import Disaster
 from simulator.echo import Echo
 from simulator.faults import Fault, Faults
+from simulator.flood import Flood
 from simulator.founding import found_with_trouble
 from simulator.leases import Holder
 from simulator.load import Client, Operation, Watcher
@@ -80,6 +81,7 @@ class Run:
             machine.segment_bytes = drawn.segment_bytes
         self.around = self._outside(CLIENTS, "clients")
         self._prober = self._outside("10.0.1.2", "prober")
+        self._flooder = self._outside("10.0.1.7", "flooder")
         self._misconfigured = Machine(self.world, cluster.network, "10.0.0.9", self._root / "mistakes")
         self.first = 1  # the revision behind which the watchers begin
         self.clients: list[Client] = []
@@ -100,6 +102,7 @@ class Run:
             machine.kill()
         self.around.kill()
         self._prober.kill()
+        self._flooder.kill()
         shutil.rmtree(self._root, ignore_errors=True)
 
     def go(self) -> Report:
@@ -168,6 +171,9 @@ class Run:
             self._await(partial(self.operator.come_and_go, self._seconds / 6), around=around)
         for each in busy:
             self._keep(each.run)
+        if "flood" in loads:
+            busy.append(Flood(self._flooder, cluster, around))
+            self._keep(busy[-1].run, self._flooder)
         self._with_faults(begin, self._seconds)
         for each in (*busy, availability):
             each.is_stopped = True

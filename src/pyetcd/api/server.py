@@ -64,6 +64,7 @@ GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call 
 GOODBYE_INTERVAL_SECONDS = 0.01
 STREAM_BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which a stream counts as slow
 HTTP_BODY_BYTES = 4 << 20  # JSON is a third larger than the message, plus whitespace
+REQUEST_COPIES = 4  # of a write in progress: in the wire, as received, as parsed and as a log entry
 WIRE_THREADS = 3  # at most; then each costs half as much per request as the loop
 HEADER_BYTES = (1 << 20) + 4096  # limit on an HTTP request's headers, as in Go's server
 
@@ -333,6 +334,7 @@ def _limits(config: ServerConfig, connections: int) -> Limits:
         stream_backlog_bytes=STREAM_BACKLOG_BYTES,
         header_bytes=HEADER_BYTES,
         connections=connections,
+        request_bytes=config.effective_memory_budget_bytes // 2 // REQUEST_COPIES,
         http_rules_over_tls=True,
         cut_prefixes=PREFIXES if config.enable_grpc_gateway else (),
     )

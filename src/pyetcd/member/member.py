@@ -222,6 +222,7 @@ class Member:
             phases=phases,
             pacing=Pacing(loop.time),
             loop=loop,
+            is_behind=lambda: self.backend.is_behind,
         )
         self._applier.resume = self.consensus.resume
         self.retention = Retention(

@@ -325,6 +325,11 @@ class Node:
         return self._raft.log.applied
 
     @property
+    def unapplied_bytes(self) -> int:
+        """On a leader: the payload of its proposals that are not applied yet. It may be too low at first."""
+        return self._raft.uncommitted_bytes
+
+    @property
     def restoring_index(self) -> int:
         """The index of a leader's snapshot that has replaced the log and is not stable yet, or 0.
 

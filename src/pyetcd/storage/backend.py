@@ -289,6 +289,11 @@ class Backend:
         self.resume_commits()
 
     @property
+    def is_behind(self) -> bool:
+        """Whether a commit is due and has not begun. The buffer may be `full` soon."""
+        return self._bytes >= COMMIT_BYTES
+
+    @property
     def is_held(self) -> bool:
         """Whether commits are paused."""
         return self._pauses > 0

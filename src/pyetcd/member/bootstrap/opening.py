@@ -91,6 +91,7 @@ from pyetcd.storage.wal import SECRET_BYTES, SEGMENT_BYTES, Marker, Replay, Wal,
 
 MAX_MESSAGE_BYTES = 512 << 10
 MAX_INFLIGHT_MESSAGES = 512
+MAX_INFLIGHT_BYTES = 8 << 20  # for each follower; far below the backlog at which its stream is cut
 
 _log = logs.get("member")
 
@@ -445,6 +446,7 @@ class _Opening:
                 async_storage=True,
                 max_message_bytes=MAX_MESSAGE_BYTES,
                 max_inflight_messages=MAX_INFLIGHT_MESSAGES,
+                max_inflight_bytes=MAX_INFLIGHT_BYTES,
                 check_quorum=True,
                 pre_vote=self.config.pre_vote,
                 gather_reads=True,

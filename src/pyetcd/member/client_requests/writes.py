@@ -2,6 +2,9 @@
 leaves or its time runs out.
 
 The queue goes to raft at the end of the turn (`turn.py`). The answer comes from `apply.py`.
+
+The wire makes heavy gRPC connections wait, so the queue rarely fills. If it does, connections with a backlog
+are refused first, then large requests, and small ones of other connections last (`requests.py`).
 """
 
 from __future__ import annotations
@@ -23,8 +26,10 @@ from pyetcd.member.applying.state import (
 from pyetcd.member.background import Background
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.quota import Quota
-from pyetcd.member.client_requests.requests import Done, Token, Waiter, Waiters
-from pyetcd.member.replication.consensus import WAITING_BYTES_MAX, Consensus
+from pyetcd.member.client_requests.requests import MAX_WAITING, Done, Token, Waiter, Waiters
+from pyetcd.member.replication.consensus import Consensus
+from pyetcd.member.replication.fair_queue import LIGHT_BYTES
+from pyetcd.member.replication.proposals import THIS_MEMBER
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.member.turn import Turn
 from pyetcd.mvcc.answer import Answer
@@ -65,6 +70,7 @@ class Writes:
         self.leads_since = -math.inf  # loop time at which this member last became leader
         self._config = config
         self._max_request_bytes = config.max_request_bytes
+        self._budget_bytes = config.effective_memory_budget_bytes
         self._id = consensus.node.id
         self._node = consensus.node
         self._backend = state.backend
@@ -118,13 +124,22 @@ class Writes:
                 size += 2 + len(caller.encoded)
         if size > self._max_request_bytes:
             self._check_size(kind, payload, caller)
+        connection = THIS_MEMBER if meta is None else meta.connection
+        if self._waiters.bytes > self._budget_bytes // 4 or len(self._waiters) > MAX_WAITING // 2:
+            self._check_share(connection, size)
         tag = self._tags.get(kind)
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
         now = self._clock()
         data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta)
-        self._consensus.propose(data)
+        self._consensus.propose(data, connection)
         return data
+
+    def _check_share(self, connection: int, size: int) -> None:
+        if self._consensus.backlog_bytes(connection) > LIGHT_BYTES:
+            raise errors.TOO_MANY_REQUESTS
+        if size > LIGHT_BYTES and self._waiters.bytes > self._budget_bytes:
+            raise errors.TOO_MANY_REQUESTS
 
     def ended(self, calls: Collection[int]) -> None:
         """Abandon the requests of calls whose clients have gone. Each call ID is its request's `token`."""
@@ -147,8 +162,8 @@ class Writes:
         self._consensus.forward(message)
 
     def _wait_for_backend(self) -> None:
-        """Hold proposals until the database has caught up. Raise TOO_MANY_REQUESTS if no more may wait."""
-        if self._backend.is_held or self._consensus.waiting_bytes > WAITING_BYTES_MAX:
+        """Hold proposals until the database has caught up. Raise TOO_MANY_REQUESTS if that may take long."""
+        if self._backend.is_held:
             raise errors.TOO_MANY_REQUESTS
         if not self._waits_for_backend:
             self._waits_for_backend = True

@@ -4,7 +4,8 @@ applied.
 `raft.Node` runs with asynchronous storage writes (see `pyetcd.raft`). The unit of work is a batch. Proposals
 that arrive while one batch is in flight form the next (`pacing`), so a busier member needs fewer fsyncs per
 write. Appends from other members do not delay them. Proposals also wait while there is no leader or the
-leadership is moving. A leader batches forwarded proposals with its own (`proposals`). Rules that hold here:
+leadership is moving. A leader batches forwarded proposals with its own (`proposals`). What does not
+fit into the pipeline waits too (`window`). Rules that hold here:
 
 * Nothing is applied, and so nothing answered, before it is durable here and committed.
 * Committed entries are applied in order, each once, and wait while `apply` is busy. A long backlog is spread
@@ -16,7 +17,7 @@ leadership is moving. A leader batches forwarded proposals with its own (`propos
 * A leader's snapshot is made durable in this order: its file, its marker, and the hard state that commits its
   index. Only then is raft told, and the snapshot queued with the committed entries to replace the state.
   Nothing else is appended while its file is being written.
-* Proposals wait while `is_full` reports that the database is behind. Callers bound them by `waiting_bytes`.
+* Proposals wait while `is_full` says so. Callers bound their own by `backlog_bytes`.
 * A failed write or an inconsistent log is fatal: `on_failure` is called, and nothing more is proposed or
   applied.
 """
@@ -28,8 +29,9 @@ from collections.abc import Callable, Collection
 from typing import Final, Protocol
 
 from pyetcd.member.replication.pacing import Pacing
-from pyetcd.member.replication.proposals import Proposals
+from pyetcd.member.replication.proposals import THIS_MEMBER, Proposals, follower
 from pyetcd.member.replication.slow_disks import SlowDisks
+from pyetcd.member.replication.window import Window
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.raft import (
     AnyConfChange,
@@ -47,7 +49,7 @@ from pyetcd.raft import (
 from pyetcd.raft.codec import encode_conf_state
 from pyetcd.storage.wal import Wal
 
-WAITING_BYTES_MAX = 64 << 20  # more proposals are refused once this much is queued
+WAITING_BYTES_MAX = 64 << 20  # of one follower's proposals; further ones are dropped
 APPLY_SECONDS: Final = 0.01  # the time that one turn may spend applying a backlog
 TIMED_ENTRIES: Final = 8  # entries applied between two clock reads
 Apply = Callable[[Entry], bool]  # False: the entry needs more turns; call `resume` when it is done
@@ -98,7 +100,9 @@ class Consensus:
         phases: Phases,
         pacing: Pacing,
         loop: Loop,
+        is_behind: Callable[[], bool] = lambda: False,
     ) -> None:
+        """`is_behind` tells whether the database commits more slowly than it is written to."""
         self.node = node
         self._storage = storage
         self._wal = wal
@@ -110,12 +114,15 @@ class Consensus:
         self._on_failure = on_failure
         self._send = send
         self._is_full = is_full
+        self._is_behind = is_behind
         self._snapshots = snapshots
         self._phases = phases
         self._pacing = pacing
         self._loop = loop
         self._disks = SlowDisks(node)
         self._proposals = Proposals(node)
+        self._queue = self._proposals.queue
+        self._window = Window(node)
         self._as_leader: list[tuple[int, bytes]] = []  # (term, data): valid only while we lead in that term
         self._appending: deque[tuple[int, Ready]] = deque()  # by the sequence number that makes it durable
         self._markers: deque[tuple[int, Callable[[], None]]] = deque()  # the same
@@ -123,6 +130,7 @@ class Consensus:
         # Called just before the waiting proposals go out.
         self.on_leader_found: Callable[[], None] = lambda: None
         self._is_led = False
+        self._is_flush_due = False
         self._saving: Ready | None = None  # its snapshot is being written, nothing else is appended
         self._known_commit = node.committed_index  # the commit index handed to the log
         self._waits_for_commit = False  # that index is not durable yet
@@ -136,11 +144,22 @@ class Consensus:
         """The size of the queued proposals."""
         return self._proposals.waiting_bytes
 
+    @property
+    def pipeline_bytes(self) -> int:
+        return self._window.used_bytes
+
+    def backlog_bytes(self, connection: int) -> int:
+        return self._queue.backlog_bytes(connection)
+
+    def waiting_by_connection(self) -> dict[int, int]:
+        """The size of the queued proposals of each client connection. This visits them all."""
+        return {sender: size for sender, size in self._queue.bytes_by_sender().items() if sender > 0}
+
     # Inputs
 
-    def propose(self, data: bytes) -> None:
+    def propose(self, data: bytes, connection: int = THIS_MEMBER) -> None:
         """Queue an entry; it goes out with `flush`, or waits for a leader."""
-        self._proposals.add(data)
+        self._queue.add(connection, data)
 
     def forward(self, message: Message) -> None:
         """Queue another member's validated MsgProp. Raise ProposalDropped if raft refuses it or the queue is
@@ -149,9 +168,10 @@ class Consensus:
         if not self._proposals.takes_forwarded or not entries or any(entry.type for entry in entries):
             self.node.step(message)  # raft forwards or refuses it, and checks each membership change
             return
-        if self.waiting_bytes > WAITING_BYTES_MAX:
+        is_long = self.waiting_bytes >= WAITING_BYTES_MAX
+        if is_long and self._queue.backlog_bytes(follower(message.from_)) > WAITING_BYTES_MAX:
             raise ProposalDropped
-        self._proposals.add_forwarded([entry.data for entry in entries])
+        self._proposals.add_forwarded(message.from_, [entry.data for entry in entries])
 
     def propose_as_leader(self, term: int, data: bytes) -> None:
         """Queue an entry that is dropped unless this member still leads in `term` when it goes out."""
@@ -181,10 +201,8 @@ class Consensus:
                     self.on_leader_found()
             if for_successor := self._proposals.settle():
                 self._propose(for_successor)
-            proposed = bool(self._proposals) and self._may_propose()
-            if proposed:
-                self._phases.proposed()
-                self._propose(self._proposals.take())
+            proposed = self._propose_batch()
+            applied_before = self.applied_index
             self._take_readys()
             if not self.node.lead and not self._appending and self._is_alone():
                 self.node.campaign()
@@ -193,8 +211,28 @@ class Consensus:
                 last = self.node.last_index
                 awaited = self.node.is_leader and last > self.node.committed_index
                 self._pacing.sent(self._appending[-1][0], last if awaited else 0)
+            if (proposed or self.applied_index > applied_before) and self._may_propose():
+                self._flush_soon()  # the window may have room, and no event need follow
         except (OSError, InvariantBroken) as error:
             self._fail(error)
+
+    def _flush_soon(self) -> None:
+        if not self._is_flush_due:
+            self._is_flush_due = True
+            self._loop.call_soon(self._flush_due)
+
+    def _flush_due(self) -> None:
+        self._is_flush_due = False
+        self.flush()
+
+    def _propose_batch(self) -> bool:
+        if not self._may_propose():
+            return False
+        batch = self._window.take(self._queue, self._is_behind())
+        if batch:
+            self._phases.proposed()
+            self._propose(batch)
+        return bool(batch)
 
     def _propose(self, proposals: list[bytes]) -> None:
         try:
@@ -205,7 +243,8 @@ class Consensus:
     def _may_propose(self) -> bool:
         node = self.node
         return (
-            self._pacing.is_open(self._oldest_append())
+            len(self._queue) > 0
+            and self._pacing.is_open(self._oldest_append())
             and bool(node.lead)
             and not node.transferee
             and not self._is_full()
@@ -245,6 +284,7 @@ class Consensus:
         except (OSError, InvariantBroken) as error:
             self._fail(error)
         self._proposals.tick()
+        self._window.tick()
         self.flush()
         self._write_held()
 
@@ -332,6 +372,7 @@ class Consensus:
     def _take(self, ready: Ready) -> None:
         if ready.soft_state is not None:
             self._pacing.leadership_changed()
+            self._window.leadership_changed()
             self._on_leadership()
         ready.hold_vote_requests()
         if ready.messages:
@@ -396,6 +437,7 @@ class Consensus:
                 self._busy = True
                 self._snapshots.install(item)
             else:
+                self._window.applied(item.data)
                 self._busy = not self._apply(item)
                 if len(committed) % TIMED_ENTRIES == 1:
                     has_time = self._loop.time() < until

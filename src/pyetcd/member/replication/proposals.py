@@ -7,6 +7,8 @@ A proposal forwarded by a follower waits only while this member leads. The follo
 time another member leads, the client may have timed out and written a newer value, which the stale proposal
 must not overwrite. The exception is a leadership transfer, which takes only a moment: the successor gets the
 forwarded proposals, including those that arrive during its election.
+
+The senders that take turns in `queue` are the clients' connections, the followers, and this member itself.
 """
 
 from __future__ import annotations
@@ -14,9 +16,16 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from pyetcd.member.replication.fair_queue import FairQueue
 from pyetcd.raft import NONE, Node
 
 SUCCESSION_TICKS: Final = 5  # ticks without a leader, after which a transfer counts as failed
+THIS_MEMBER: Final = 0  # as a sender. Connections are positive.
+
+
+def follower(member_id: int) -> int:
+    """Return the sender of a member's forwarded proposals."""
+    return -1 - member_id
 
 
 class Proposals:
@@ -24,38 +33,33 @@ class Proposals:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._own: list[bytes] = []
-        self._withdrawn: set[bytes] = set()  # still to be removed from `_own`
-        self._forwarded: list[bytes] = []
-        self._term = 0  # the term in which `_forwarded` reached us as leader
+        self.queue = FairQueue()
+        self._withdrawn: set[bytes] = set()  # still to be removed from the queue
+        self._has_forwarded = False  # the queue may hold forwarded proposals
+        self._term = 0  # the term in which those reached us as leader
         self._successor = NONE  # the target of a leadership transfer
         self._ticks = 0  # since this member stopped leading
-        self._bytes = 0
 
     @property
     def waiting_bytes(self) -> int:
         self._forget_withdrawn()
-        return self._bytes
-
-    def add(self, data: bytes) -> None:
-        """Queue a proposal from a client of this member."""
-        self._own.append(data)
-        self._bytes += len(data)
+        return self.queue.size_bytes
 
     @property
     def takes_forwarded(self) -> bool:
         """This member leads, or its successor is being elected."""
         return self._node.is_leader or self._awaits_successor()
 
-    def add_forwarded(self, payloads: Sequence[bytes]) -> None:
+    def add_forwarded(self, member_id: int, payloads: Sequence[bytes]) -> None:
         """Queue a follower's proposals. Call it only while `takes_forwarded` is true."""
         self.settle()
-        self._forwarded += payloads
-        self._bytes += sum(map(len, payloads))
+        self._has_forwarded = True
+        for data in payloads:
+            self.queue.add(follower(member_id), data)
 
     def withdraw(self, proposals: Collection[bytes]) -> None:
         """Mark proposals whose callers have gone. One pass per turn removes them all."""
-        if self._own:
+        if self.queue:
             self._withdrawn.update(proposals)
 
     def tick(self) -> None:
@@ -80,26 +84,14 @@ class Proposals:
         if self._awaits_successor():
             return []
         successor, self._successor = self._successor, NONE
-        forwarded = self._drop_forwarded() if self._forwarded else []
+        forwarded = self._drop_forwarded() if self._has_forwarded else []
         return forwarded if successor != NONE and node.lead == successor else []
 
     def _drop_forwarded(self) -> list[bytes]:
-        forwarded, self._forwarded = self._forwarded, []
-        self._bytes -= sum(map(len, forwarded))
-        return forwarded
-
-    def __bool__(self) -> bool:
-        return bool(self._own or self._forwarded)
-
-    def take(self) -> list[bytes]:
-        """Remove and return all queued proposals."""
-        taken = self._forwarded + self._own
-        self._forwarded, self._own, self._bytes = [], [], 0
-        return taken
+        self._has_forwarded = False
+        return self.queue.remove(lambda sender, data: sender < 0)
 
     def _forget_withdrawn(self) -> None:
-        withdrawn = self._withdrawn
-        if withdrawn:
-            kept = [data for data in self._own if data not in withdrawn]
-            self._bytes += sum(map(len, kept)) - sum(map(len, self._own))
-            self._own, self._withdrawn = kept, set()
+        if self._withdrawn:
+            withdrawn, self._withdrawn = self._withdrawn, set()
+            self.queue.remove(lambda sender, data: sender >= 0 and data in withdrawn)

@@ -32,7 +32,8 @@ class Batch:
 class Spent(NamedTuple):
     """The seconds spent in each phase, in order.
 
-    `queue` is the wait to be proposed. `raft` is replication, including the trip to and from the leader.
+    `queue` is the wait for the next batch. `raft` is the wait for a later one, which a heavy connection may
+    have, and replication, including the trip to and from the leader.
     `fsync` is the write to this member's log. `apply` runs from the commit on, including waits for other
     work.
     """
@@ -59,7 +60,7 @@ class Phases:
         self._committed: deque[tuple[int, float]] = deque(maxlen=BATCHES_MAX)
 
     def proposed(self) -> None:
-        """Record that all queued requests have been proposed."""
+        """Record that a batch has been proposed."""
         self._proposed.append(self._clock())
 
     def appended(self, entries: Sequence[Entry]) -> None:
