@@ -151,6 +151,32 @@ def test_the_cache_is_bounded_by_bytes_too(tmp_path: Path, monkeypatch: pytest.M
     asyncio.run(work())
 
 
+@pytest.mark.parametrize(("database_bytes", "budget_bytes"), [(30_000, 1 << 30), (1 << 30, 15_000)])
+def test_the_cache_grows_for_the_receiver_of_a_snapshot(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, database_bytes: int, budget_bytes: int
+) -> None:
+    """By the snapshot's size, and by twice the budget at most."""
+    monkeypatch.setattr(retention, "CACHE_BYTES_MAX", 20_000)
+    monkeypatch.setattr(retention, "CACHE_BYTES_KEPT", 15_000)
+
+    async def work() -> None:
+        settings = {
+            "snapshot_count": 1000,
+            "snapshot_catchup_entries": 1,
+            "memory_budget_bytes": budget_bytes,
+        }
+        async with serving(config(tmp_path, **settings), UnsyncedFiles()) as member:
+            member.retention._in_flight = lambda: database_bytes
+            sizes = []
+            for _ in range(60):
+                await put(member, b"a", bytes(1000))
+                sizes.append(member.consensus._storage.size_bytes)
+            assert 48_000 < max(sizes) <= 50_000
+            assert sizes[-1] < 20_000
+
+    asyncio.run(work())
+
+
 def test_a_cluster_version_that_goes_down_asks_for_a_snapshot_at_once(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(config(tmp_path, snapshot_count=1000), UnsyncedFiles()) as member:

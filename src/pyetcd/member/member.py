@@ -237,7 +237,7 @@ class Member:
             executor=opened.executor,
             loop=loop,
             spawn=self.background.spawn,
-            in_flight=lambda: self._outgoing.in_flight,
+            in_flight=lambda: self.backend.size_bytes if self._outgoing.in_flight else 0,
             on_failure=on_failure,
         )
 

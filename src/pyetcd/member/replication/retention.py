@@ -2,7 +2,10 @@
 
 In memory, entries older than the last `--snapshot-catchup-entries` are dropped after every 100 applied
 entries, or sooner if the cache exceeds `CACHE_BYTES_MAX`. A member that lags further behind is sent a
-snapshot. On disk, a snapshot is taken after every `--snapshot-count` applied entries. It records that the
+snapshot. It will need the entries after that, so the cache may grow meanwhile: by the snapshot's size, beyond
+which another snapshot is cheaper, and by twice the memory budget at most.
+
+On disk, a snapshot is taken after every `--snapshot-count` applied entries. It records that the
 database has everything up to some index, so a start needs only the log after it, and older segments may be
 removed.
 
@@ -102,7 +105,7 @@ class Retention:
         in_flight: Callable[[], int],
         on_failure: Callable[[BaseException], None],
     ) -> None:
-        """`in_flight` counts the snapshots being sent, whose receivers will need the entries after them."""
+        """`in_flight` returns the size of a snapshot that is being sent, or 0."""
         self._config = config
         self._local_id = local_id
         self._storage = storage
@@ -149,7 +152,7 @@ class Retention:
         if due and not self._saving:
             self._begin(index)
             self._compact(index)
-        elif index > storage.snapshot().index + COMPACT_EVERY_ENTRIES or storage.size_bytes > CACHE_BYTES_MAX:
+        elif index > storage.snapshot().index + COMPACT_EVERY_ENTRIES or self._is_overfull():
             self._compact(index)
 
     def tick(self) -> None:
@@ -198,6 +201,10 @@ class Retention:
             self._storage.create_snapshot(index, conf_state_of(self._cluster.list()), b"")
         return self._storage.snapshot()
 
+    def _is_overfull(self) -> bool:
+        excess = self._storage.size_bytes - CACHE_BYTES_MAX
+        return excess > 0 and excess > min(self._in_flight(), 2 * self._config.effective_memory_budget_bytes)
+
     def _compact(self, index: int) -> None:
         """Forget entries up to `index` at most. A snapshot takes their place for whoever still needs them."""
         self._note(index)
@@ -205,7 +212,7 @@ class Retention:
         keep_from = index + 1 - self._catchup
         if storage.size_bytes > CACHE_BYTES_MAX:
             keep_from = min(max(keep_from, storage.first_index_within(CACHE_BYTES_KEPT)), index + 1)
-        if keep_from > storage.first_index() and self._in_flight() and storage.size_bytes <= CACHE_BYTES_MAX:
+        if keep_from > storage.first_index() and self._in_flight() and not self._is_overfull():
             _log.info("skip compaction since there is an inflight snapshot")
         elif keep_from > storage.first_index():
             storage.compact(keep_from - 1)
