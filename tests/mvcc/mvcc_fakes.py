@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Generator, Sequence
 
+from pyetcd.storage.overlay import leading
 from pyetcd.storage.write_buffer import Rows
 
 
@@ -36,14 +37,15 @@ class MemoryBackend:
         return [self._bucket(bucket)[0].get(key) for key in keys]
 
     def scan(
-        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0
+        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0, bytes_max: int = 0
     ) -> list[tuple[bytes, bytes]]:
         values, order = self._bucket(bucket)
         low = bisect_left(order, start)
         high = len(order) if end is None else bisect_left(order, end)
         if limit:
             high = min(high, low + limit)
-        return [(key, values[key]) for key in order[low:high]]
+        rows = [(key, values[key]) for key in order[low:high]]
+        return leading(rows, bytes_max) if bytes_max else rows
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         values, order = self._bucket(bucket)

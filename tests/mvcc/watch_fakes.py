@@ -176,6 +176,9 @@ class ListHistory:
             return None
         return self.before(change)
 
+    def beyond_one_slice(self, changes: Iterable[Change]) -> Change | None:
+        return None
+
     def has_previous(self, changes: Iterable[Change]) -> bool:
         if not self.waits or not list(changes):
             return True

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Executor
 from typing import TYPE_CHECKING
 
@@ -205,9 +205,13 @@ class ClientServer:
             streams,
             lambda call, request, meta: self._http.handle(call, request, meta),
             admission,
-            on_ended=member.writes.ended,
+            on_ended=self._calls_ended,
             deferring=lambda: member.token_waits.defer if member.auth.enabled else None,
         )
+
+    def _calls_ended(self, calls: Collection[int]) -> None:
+        self._member.writes.ended(calls)
+        self._member.jobs.abandon(calls)
 
     def _plain_http(self, registry: Registry, metrics: MemberMetrics) -> HttpRoutes:
         member, server, outbox, loop = self._member, self._server, self._outbox, self._loop

@@ -24,7 +24,7 @@ class Background:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def start_job(self, job: Job[None]) -> None:
-        self._jobs.start(job, lambda result: None, self._job_failed)
+        self._jobs.start(job, lambda result: None, self._job_failed, goes_first=True)
 
     def _job_failed(self, error: Exception) -> None:
         if not isinstance(error, EtcdError):  # an EtcdError aborts jobs whose database was replaced

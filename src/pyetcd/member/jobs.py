@@ -4,7 +4,9 @@ A `Job` (see `mvcc`) is a generator that yields about every 2 ms or sooner. Each
 slice per turn of the loop, so requests are still served however many jobs there are. Rules that hold here:
 
 * At most `MAX_RUNNING` jobs run at once, and the others queue. A turn spends about `TURN_SECONDS` on jobs.
-* A job that holds up the log never queues behind clients' jobs. It gets a slice in every turn.
+* A job that the log or the cluster waits for never queues behind clients' jobs. It gets a slice in every
+  turn.
+* A job ends with the call that it answers.
 * A job ends exactly once: its result or its error goes to the callbacks it was started with.
 * A job that yielded because it needs a page from the disk sleeps until the page has been read.
 """
@@ -13,12 +15,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Collection, Generator
 from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
 from pyetcd._native import FAILURES
 from pyetcd.former_names import renamed
+from pyetcd.proto import errors
 
 Result = TypeVar("Result")
 Job = Generator[None, None, Result]
@@ -28,7 +31,7 @@ TURN_SECONDS = 0.003
 
 
 class _Running(Generic[Result]):
-    __slots__ = ("cancelled", "done", "failed", "goes_first", "job")
+    __slots__ = ("call", "cancelled", "done", "failed", "goes_first", "job")
 
     def __init__(
         self,
@@ -36,7 +39,9 @@ class _Running(Generic[Result]):
         done: Callable[[Result], None],
         failed: Callable[[Exception], None],
         goes_first: bool,
+        call: object,
     ) -> None:
+        self.call = call
         self.job = job
         self.done = done
         self.failed = failed
@@ -78,10 +83,11 @@ class Jobs:
         failed: Callable[[Exception], None],
         *,
         goes_first: bool = False,
+        call: object = None,
     ) -> JobHandle:
         """Run `job` in slices, then call `done(result)` or `failed(error)`, unless it was cancelled. Set
-        `goes_first` for a job that holds up the log."""
-        running = _Running(job, done, failed, goes_first)
+        `goes_first` for a job that the log or the cluster waits for, and `call` for one that answers it."""
+        running = _Running(job, done, failed, goes_first, call)
         if goes_first:
             self._first.append(running)
         else:
@@ -89,7 +95,7 @@ class Jobs:
         self._schedule()
         return JobHandle(running)
 
-    async def run(self, job: Job[Result]) -> Result:
+    async def run(self, job: Job[Result], *, goes_first: bool = False) -> Result:
         """Run `job` and await its result."""
         future: asyncio.Future[Result] = self._loop.create_future()
 
@@ -101,7 +107,7 @@ class Jobs:
             if not future.done():
                 future.set_exception(error)
 
-        handle = self.start(job, done, failed)
+        handle = self.start(job, done, failed, goes_first=goes_first)
         try:
             return await future
         except asyncio.CancelledError:
@@ -159,6 +165,18 @@ class Jobs:
 
     def _all(self) -> list[_Running[Any]]:
         return [*self._first, *self._running, *self._waiting, *self._resting]
+
+    def abandon(self, calls: Collection[object]) -> None:
+        """End the jobs of calls whose clients have gone, with CANCELED."""
+        gone = [running for running in self._all() if running.call in calls and not running.cancelled]
+        for running in gone:
+            running.cancelled = True
+            running.job.close()
+            self._resting.pop(running, None)
+        if gone:
+            self._waiting = deque(running for running in self._waiting if not running.cancelled)
+        for running in gone:
+            running.failed(errors.CANCELED())
 
     def abort(self, error: Exception) -> None:
         """End all jobs with `error`."""

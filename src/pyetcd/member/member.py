@@ -427,7 +427,7 @@ class Member:
         """Make the read that etcd's health checks make: a keys-only read of an empty range."""
         begun = self._loop.time()
         work = self.store.range(_HEALTH)
-        answer = work if isinstance(work, Answer) else await self.jobs.run(work)
+        answer = work if isinstance(work, Answer) else await self.jobs.run(work, goes_first=True)
         self.times.read(_HEALTH, asked, begun, answer, None)
 
     # Members

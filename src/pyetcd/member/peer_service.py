@@ -75,7 +75,7 @@ class PeerService:
             raise errors.LEASE_NOT_FOUND
         remaining = int(lessor.remaining_seconds(lease))  # before the wait, which may end the leadership
         if keys:
-            await self._member.jobs.run(self._member.store.settle())
+            await self._member.jobs.run(self._member.store.settle(), goes_first=True)
         return LeaseLife(remaining, lease.ttl_seconds, list(lease.keys) if keys else ())
 
     async def release_place(self, place: Release) -> None:

@@ -41,6 +41,7 @@ from pyetcd.mvcc.hash import Hasher, Hashes, KeyValueHash, any_alive, reborn_key
 from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.record import key_of
 from pyetcd.mvcc.revision import TOMBSTONE, bound_of, bucket_key, parse_bucket_key, revision_of
+from pyetcd.mvcc.scans import one_slice
 from pyetcd.mvcc.seams import Watchers
 from pyetcd.proto import errors
 from pyetcd.storage import schema
@@ -204,16 +205,16 @@ class Compactor:
             while not reader.has_after(at, limit):
                 await asyncio.sleep(self._config.sleep_seconds)
             began = loop.time()
-            rows = backend.scan(schema.KEY, at, end, limit)
+            rows, after = one_slice(backend, schema.KEY, at, end, limit)
             hasher.add(rows)
             self.times.keys_removed += self._remove_obsolete(rows, revision)
             paused += loop.time() - began
-            if len(rows) < limit:
+            if after is None:
                 _note(self.times.pauses, paused)
                 backend.put(schema.META, schema.FINISHED_COMPACT, bucket_key(revision_of(revision)))
                 return hasher.result()
-            at = rows[-1][0] + b"\0"
-            left_in_batch -= limit
+            at = after
+            left_in_batch -= len(rows)
             if left_in_batch:
                 await asyncio.sleep(0)
             else:
@@ -235,6 +236,7 @@ class Compactor:
                 index.survived(key, number, record)
             else:
                 backend.delete(schema.KEY, bucket)
+                index.large.remove(number, record)
                 removed += 1
         return removed
 
@@ -252,17 +254,11 @@ class Compactor:
 
     def _deletes_any(self, revision: int) -> Job[bool]:
         """Return whether exactly this revision deleted a key."""
-        at, end = bucket_key(revision_of(revision)), bucket_key(revision_of(revision + 1))
-        while True:
-            while not self._reader.has_after(at, SLICE_RECORDS):
-                yield
-            rows = self._reader.backend.scan(schema.KEY, at, end, SLICE_RECORDS)
+        for rows in self._reader.history(revision, revision, SLICE_RECORDS):
             if any(parse_bucket_key(bucket) & TOMBSTONE for bucket, _ in rows):
                 return True
-            if len(rows) < SLICE_RECORDS:
-                return False
-            at = rows[-1][0] + b"\0"
             yield
+        return False
 
 
 def _tell_failure(task: asyncio.Task[None]) -> None:

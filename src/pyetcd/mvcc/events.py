@@ -11,6 +11,7 @@ from pyetcd.mvcc.change import UNKNOWN, Change
 from pyetcd.mvcc.deletion import Deletions
 from pyetcd.mvcc.record import deleted_kv, key_of
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bucket_key, main_of, parse_bucket_key, revision_of
+from pyetcd.mvcc.scans import one_slice
 from pyetcd.mvcc.seams import StoreBackend
 from pyetcd.storage import schema
 
@@ -28,7 +29,7 @@ class EventReader:
         """Every change of the revisions before this one has been returned."""
 
     def read(self, current: int, limit: int) -> list[Change]:
-        """Return up to `limit` changes of revisions up to `current` (0.9 us each).
+        """Return up to `limit` changes of revisions up to `current` (0.9 us each), or fewer large ones.
 
         The list is empty if nothing can be read yet. The last revision may be incomplete. In that case
         `next_revision` is that revision, and the next call returns its other changes.
@@ -41,7 +42,7 @@ class EventReader:
         paging = self._backend.paging
         if paging is not None and not paging.has_after(schema.KEY, bucket_key(self._next), limit):
             return []
-        rows = self._backend.scan(schema.KEY, bucket_key(self._next), bucket_key(end), limit)
+        rows, after = one_slice(self._backend, schema.KEY, bucket_key(self._next), bucket_key(end), limit)
         changes: list[Change] = []
         number = 0
         for bucket, record in rows:
@@ -51,7 +52,7 @@ class EventReader:
                 changes.append(Change(main, True, key_of(record), deleted_kv(record, main), UNKNOWN))
             else:
                 changes.append(Change(main, False, key_of(record), record, UNKNOWN))
-        if len(rows) < limit:
+        if after is None:
             self._next = end
             self.next_revision = last + 1
         else:

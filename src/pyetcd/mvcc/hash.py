@@ -20,6 +20,7 @@ and the storage version in `meta`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from typing import NamedTuple, Protocol
 
@@ -31,11 +32,10 @@ from pyetcd.mvcc.revision import (
     SHIFT,
     TOMBSTONE,
     bound_of,
-    bucket_key,
     main_of,
     parse_bucket_key,
-    revision_of,
 )
+from pyetcd.mvcc.scans import slices
 from pyetcd.storage import schema
 
 SLICE_RECORDS = 1000
@@ -100,7 +100,7 @@ class Hasher:
 
 def any_alive(reader: Reader, revision: int, reborn: frozenset[bytes] = frozenset()) -> Job[bool]:
     """Does any key but `reborn` exist at `revision`?"""
-    for keys, _ in reader.rows(b"", None, bound_of(revision), len(reborn) + 1):
+    for keys, _ in reader.rows(b"", None, bound_of(revision), len(reborn) + 1, pages_in=False):
         if not reborn.issuperset(keys):
             return True
         yield
@@ -111,20 +111,14 @@ def reborn_keys(reader: Reader, revision: int) -> Job[frozenset[bytes]]:
     """The keys `revision` deleted and wrote again."""
     deleted: set[bytes] = set()
     reborn: set[bytes] = set()
-    at, end = bucket_key(revision_of(max(revision, 0))), bucket_key(revision_of(max(revision, 0) + 1))
-    while True:
-        while not reader.has_after(at, SLICE_RECORDS):
-            yield
-        rows = reader.backend.scan(schema.KEY, at, end, SLICE_RECORDS)
+    for rows in reader.history(max(revision, 0), max(revision, 0), SLICE_RECORDS):
         for bucket, record in rows:
             if parse_bucket_key(bucket) & TOMBSTONE:
                 deleted.add(key_of(record))
             elif deleted and (key := key_of(record)) in deleted:
                 reborn.add(key)
-        if len(rows) < SLICE_RECORDS:
-            return frozenset(reborn)
-        at = rows[-1][0] + b"\0"
         yield
+    return frozenset(reborn)
 
 
 def hash_kv(reader: Reader, compact_revision: int, revision: int) -> Job[KeyValueHash]:
@@ -140,16 +134,10 @@ def hash_kv(reader: Reader, compact_revision: int, revision: int) -> Job[KeyValu
             hasher = Hasher(reader, compact_revision, revision, revision, reborn)
         else:
             hasher = Hasher(reader, compact_revision, revision, compact_revision, certain=False)
-        at, end = bucket_key(0), bucket_key(revision_of(max(revision, 0) + 1))
-        while True:
-            while not reader.has_after(at, SLICE_RECORDS):
-                yield
-            rows = reader.backend.scan(schema.KEY, at, end, SLICE_RECORDS)
+        for rows in reader.history(0, max(revision, 0), SLICE_RECORDS):
             hasher.add(rows)
-            if len(rows) < SLICE_RECORDS:
-                return hasher.result()
-            at = rows[-1][0] + b"\0"
             yield
+        return hasher.result()
 
 
 class Hashes:
@@ -176,7 +164,7 @@ class HashSource(Protocol):
 
     def buckets(self) -> Iterable[bytes]: ...
     def scan(
-        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0
+        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0, bytes_max: int = 0
     ) -> list[tuple[bytes, bytes]]: ...
 
 
@@ -191,20 +179,13 @@ def hash_database(
     revision = 1
     for bucket in sorted(database.buckets()):
         crc = crc32c(bucket, crc)
-        at = b""
-        while True:
-            while not has_after(bucket, at, SLICE_RECORDS):
-                yield
-            rows = database.scan(bucket, at, None, SLICE_RECORDS)
+        for rows in slices(database, bucket, b"", None, SLICE_RECORDS, partial(has_after, bucket)):
             counted = (
                 [row for row in rows if row[0] not in schema.NOT_HASHED] if bucket == schema.META else rows
             )
             crc = crc32c(b"".join(chain.from_iterable(counted)), crc)
             if rows and bucket == schema.KEY:
                 revision = max(revision, main_of(parse_bucket_key(rows[-1][0])))
-            if len(rows) < SLICE_RECORDS:
-                break
-            at = rows[-1][0] + b"\0"
             yield
     for name, value in database.scan(schema.META, b""):  # the last revision may survive only in `meta`
         if name in (schema.SCHEDULED_COMPACT, schema.FINISHED_COMPACT):

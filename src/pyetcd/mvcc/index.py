@@ -9,6 +9,7 @@ The index stores little. Sizes are bytes per key at a million keys, without the 
   last revision of a dead key is its tombstone.
 * `dead` holds the keys that have only history, in order.
 * `births_and_deaths` corrects counts at older revisions.
+* `large` holds the sizes of large records.
 
 Rules that hold here:
 
@@ -30,6 +31,7 @@ from pyetcd._native import sharded_values
 from pyetcd.containers.key_list import Block, KeyList
 from pyetcd.containers.shards import Shards, part_of
 from pyetcd.mvcc.births_and_deaths import BirthsAndDeaths
+from pyetcd.mvcc.large_records import LargeRecords
 from pyetcd.mvcc.origins import UNKNOWN, Origins
 from pyetcd.mvcc.past import WIDTH, Past, first, latest, place_of, push
 from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
@@ -38,12 +40,13 @@ from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 class KeyIndex:
     """The index of one store. Its callers, not its methods, check for pending deletions."""
 
-    __slots__ = ("births_and_deaths", "dead", "history", "keys", "live", "origins", "top")
+    __slots__ = ("births_and_deaths", "dead", "history", "keys", "large", "live", "origins", "top")
 
     def __init__(self, top: int = 0) -> None:
         self.live: Shards[bytes, int] = Shards()
         self.history: Shards[bytes, Past] = Shards()
         self.origins = Origins()
+        self.large = LargeRecords()
         self.keys = KeyList()
         self.dead = KeyList()
         self.births_and_deaths = BirthsAndDeaths(top)
@@ -227,14 +230,20 @@ class KeyIndex:
 
     def drop(self) -> Generator[None, None, None]:
         """Return a job that empties the index in slices. The index must have no readers left."""
-        return _dropped(self.keys, self.dead, self.live, self.history, self.origins)
+        return _dropped(self.keys, self.dead, self.live, self.history, self.origins, self.large)
 
 
 def _dropped(
-    keys: KeyList, dead: KeyList, live: Shards[bytes, int], history: Shards[bytes, Past], origins: Origins
+    keys: KeyList,
+    dead: KeyList,
+    live: Shards[bytes, int],
+    history: Shards[bytes, Past],
+    origins: Origins,
+    large: LargeRecords,
 ) -> Generator[None, None, None]:
     yield from keys.drop()
     yield from dead.drop()
     yield from live.drop()
     yield from history.drop()
     yield from origins.listed.drop()
+    yield from large.drop()

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import Final, TypeAlias
 
-from pyetcd.mvcc.answer import Answer, Job, Work
+from pyetcd.mvcc.answer import Answer, Job, Work, started
 from pyetcd.mvcc.reader import MAX_ROWS, SLICE_KEYS, Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.revision import main_of, whole_main
@@ -27,7 +27,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import varint, view
 
-AT_ONCE_SLICES = 4  # 1,024 keys, about 3 ms
+AT_ONCE_SLICES = 4  # 1,024 keys or 2 MiB, about 3 ms
 TOP_ROWS = 1024  # up to this limit only the best rows so far are held while sorting
 MAX_INT64: Final = (1 << 63) - 1
 
@@ -101,6 +101,30 @@ class Ranges:
         if not request.range_end:
             return self._single(request, bound)
         return run_at_once(self._range(request, bound))
+
+    def body_later(self, request: RangeRequest, bound: int) -> Job[Parts]:
+        """Like `body`, but read nothing in this step."""
+        return started(self._later(request, bound))
+
+    def _later(self, request: RangeRequest, bound: int) -> Job[Parts]:
+        reader = self._reader
+        with reader.pins.at(whole_main(bound), "a range"):
+            yield
+            yield  # the operation before this one may have filled the slice
+            if request.range_end:
+                return (yield from self._range(request, bound))
+            while (revision := reader.revision_of(request.key, bound)) and not reader.has([revision]):
+                yield
+            return self._single(request, bound)
+
+    def _add_all(self, request: RangeRequest, revisions: list[int], parts: Parts) -> Job[None]:
+        """Add up to `SLICE_KEYS` records of any size to a response."""
+        for at, some in enumerate(self._reader.index.large.sliced(revisions)):
+            if at:
+                yield
+            while not self._reader.has(some):
+                yield
+            parts += kvs(request, self._reader.records(some))
 
     def _single(self, request: RangeRequest, bound: int) -> Parts:
         revision = self._reader.revision_of(request.key, bound)
@@ -176,10 +200,8 @@ class Ranges:
         total = index.keys.count(start, end)
         keys = index.keys.slice_last(start, end, min(limit, total))
         keys.reverse()
-        revisions = index.now(keys)
-        while not self._reader.has(revisions):
-            yield
-        parts = kvs(request, self._reader.records(revisions)) if keys else []
+        parts: Parts = []
+        yield from self._add_all(request, index.now(keys), parts)
         if limit < total:
             parts.append(MORE)
         if total:
@@ -196,7 +218,9 @@ class Ranges:
         descending = request.sort_order == DESCEND
         rows: TopRows[Row] | SortedRows[Row]
         rows = TopRows(limit, descending) if 0 < limit <= TOP_ROWS else SortedRows(descending)
-        for keys, revisions in reader.rows(start, end, bound, limit + 1 if cut_early else MAX_ROWS):
+        wanted = limit + 1 if cut_early else MAX_ROWS
+        reads_records = filtered or request.sort_target not in (KEY, MOD)
+        for keys, revisions in reader.rows(start, end, bound, wanted, pages_in=reads_records):
             if keys:
                 rows.add(self._sort_rows(request, keys, revisions, filtered))
             yield
@@ -206,9 +230,7 @@ class Ranges:
         while left:
             revisions = [revision for _, revision in rows.take(min(left, SLICE_KEYS))]
             left -= len(revisions)
-            while not reader.has(revisions):
-                yield
-            parts += kvs(request, reader.records(revisions))
+            yield from self._add_all(request, revisions, parts)
             yield
         while isinstance(rows, SortedRows) and rows.drop():
             yield

@@ -6,24 +6,32 @@ Rules that hold here:
   and the index knows each key's state at the bound.
 * A running read pins its main revision. A compaction above that revision waits before it removes anything.
 * A read itself settles any pending deletion after its bound.
+* A slice is bounded in keys and in bytes (see `large_records`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.deletion import Deletions
 from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.pins import Pins
+from pyetcd.mvcc.record import without_value
 from pyetcd.mvcc.record_cache import RecordCache
-from pyetcd.mvcc.revision import bucket_key, bucket_keys, main_of
+from pyetcd.mvcc.revision import bucket_key, bucket_keys, main_of, revision_of
+from pyetcd.mvcc.scans import slices
 from pyetcd.mvcc.seams import StoreBackend
 from pyetcd.storage import schema
+from pyetcd.storage.write_buffer import Row
 
 SLICE_KEYS = 256  # keys whose records are read in one slice: about 1 ms
 COUNT_KEYS = 2048  # keys that are only counted in one slice
 COUNTS_KEPT = 1024
+COUNTED_KEY_BYTES: Final = 4096  # a range with longer ends is counted anew each time
+KEY_COST_BYTES: Final = 512  # finding a key takes about as long as reading this much
+STRIPPED_BYTES: Final = 8192  # a keys-only read drops a larger value at once
 MAX_ROWS = 1 << 63
 
 
@@ -32,7 +40,10 @@ class MissingRecord(Exception):
 
 
 class Reader:
-    """Reads of one store."""
+    """Reads of one store.
+
+    `cost_bytes` only grows. Its difference across a step measures the work of that step.
+    """
 
     def __init__(
         self,
@@ -49,6 +60,7 @@ class Reader:
         self.compact_revision = compact_revision  # nothing before it can be read; -1: never compacted
         self.kept_revision = compact_revision  # no compaction beyond it has begun to remove records
         self.pins = Pins()
+        self.cost_bytes = 0
         self._counts: dict[tuple[int, bytes, bytes | None], int] = {}
 
     # Single keys
@@ -68,6 +80,7 @@ class Reader:
             if record is None:
                 raise MissingRecord(f"no record of revision {main_of(revision)}")
             cache.put(revision, record)
+        self.cost_bytes += len(record)
         return record
 
     def record_at(self, key: bytes, bound: int) -> bytes | None:
@@ -91,8 +104,26 @@ class Reader:
 
     # Many keys
 
+    def history(self, first: int, last: int, limit: int) -> Iterator[list[Row]]:
+        """Yield the stored rows of the main revisions `first` to `last`, as `scans.slices` does."""
+        start, end = bucket_key(revision_of(first)), bucket_key(revision_of(last + 1))
+        return slices(self.backend, schema.KEY, start, end, limit, self.has_after)
+
+    def read(self, revisions: list[int]) -> Iterator[list[bytes]]:
+        """Yield the records of up to `SLICE_KEYS` puts in slices. One is empty while they are paged in."""
+        for some in self.index.large.sliced(revisions):
+            while not self.has(some):
+                yield []
+            yield self.records(some)
+
     def records(self, revisions: list[int]) -> list[bytes]:
         """Return the records of many puts, in the same order, without adding them to the cache."""
+        records = self._records(revisions)
+        for record in records:
+            self.cost_bytes += len(record)
+        return records
+
+    def _records(self, revisions: list[int]) -> list[bytes]:
         found = self.cache.get_many(revisions)
         missing = [at for at, record in enumerate(found) if record is None]
         if not missing:
@@ -109,12 +140,15 @@ class Reader:
         return found  # type: ignore[return-value]
 
     def without_values(self, keys: list[bytes], revisions: list[int]) -> Job[list[bytes]]:
-        """Like `records`, for a keys-only read. Those that the index can answer for have no value."""
+        """Like `records`, for a keys-only read. Small records may still have their values."""
         found = self.index.without_values(keys, revisions)
         missing = [revisions[at] for at, record in enumerate(found) if record is None]
-        while missing and not self.has(missing):
-            yield
-        read = iter(self.records(missing))
+        records: list[bytes] = []
+        for some in self.read(missing):
+            records += [without_value(record) if len(record) > STRIPPED_BYTES else record for record in some]
+            if len(records) < len(missing):
+                yield
+        read = iter(records)
         return [next(read) if record is None else record for record in found]
 
     def known_count(self, start: bytes, end: bytes | None, bound: int) -> int | None:
@@ -130,6 +164,8 @@ class Reader:
 
     def keep_count(self, start: bytes, end: bytes | None, bound: int, count: int) -> None:
         """Cache a count at a bound, where it never changes. This makes a listing's next page cheap."""
+        if len(start) + len(end or b"") > COUNTED_KEY_BYTES:
+            return
         counts = self._counts
         if len(counts) >= COUNTS_KEPT:
             for old in list(counts)[: COUNTS_KEPT // 2]:
@@ -151,6 +187,7 @@ class Reader:
             yield from self.deletions.settle_after(bound)
             keys, _, at = self.index.walk(at, end, bound, COUNT_KEYS)
             count += len(keys)
+            self.cost_bytes += KEY_COST_BYTES * len(keys)
             yield
         self.keep_count(start, end, bound, count)
         return count
@@ -160,8 +197,8 @@ class Reader:
     ) -> Iterator[tuple[list[bytes], list[int]]]:
         """Yield the first `limit` keys of [start, end) at `bound`, with their revision numbers, in slices.
 
-        A slice may be empty. With `pages_in`, its records can be read without waiting for the disk. The
-        consumer may allow writes between two slices.
+        A slice may be empty. With `pages_in`, its records can be read in one step, without waiting for the
+        disk. The consumer may allow writes between two slices.
         """
         index, deletions = self.index, self.deletions
         at: bytes | None = start
@@ -176,6 +213,13 @@ class Reader:
             if len(keys) > limit:
                 del keys[limit:], revisions[limit:]
             limit -= len(keys)
-            while pages_in and not self.has(revisions):
-                yield [], []
-            yield keys, revisions
+            self.cost_bytes += KEY_COST_BYTES * len(keys)
+            if not pages_in or not keys:
+                yield keys, revisions
+                continue
+            first = 0
+            for some in index.large.sliced(revisions):
+                while not self.has(some):
+                    yield [], []
+                yield keys[first : first + len(some)], some
+                first += len(some)

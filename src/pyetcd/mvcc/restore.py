@@ -33,6 +33,7 @@ from pyetcd.mvcc.revision import (
     parse_bucket_keys,
     revision_of,
 )
+from pyetcd.mvcc.scans import slices
 from pyetcd.mvcc.seams import Paging, StoreBackend
 from pyetcd.proto.splice import view
 from pyetcd.storage import schema
@@ -57,16 +58,13 @@ def restore(backend: StoreBackend, paging: Paging | None = None) -> Job[Restored
     """Read the whole `key` bucket. Pass the database's `paging` if the loop must not wait for the disk."""
     index = KeyIndex()
     leases: Shards[bytes, int] = Shards()
-    at = bucket_key(revision_of(1))
     number = 0
-    while True:
-        while paging is not None and not paging.has_after(schema.KEY, at, CHUNK):
-            yield
-        rows = backend.scan(schema.KEY, at, None, CHUNK)
+
+    def has_after(start: bytes, rows: int) -> bool:
+        return paging is None or paging.has_after(schema.KEY, start, rows)
+
+    for rows in slices(backend, schema.KEY, bucket_key(revision_of(1)), None, CHUNK, has_after):
         number = _take(rows, index, leases) or number
-        if len(rows) < CHUNK:
-            break
-        at = rows[-1][0] + b"\0"
         yield
     compacted = _revision_in(backend, schema.FINISHED_COMPACT)
     scheduled = _revision_in(backend, schema.SCHEDULED_COMPACT)
@@ -114,6 +112,7 @@ def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes
                 del live[key]
         else:
             live[key] = number
+            index.large.add(number, record)
             # Could the record end in a lease field (tag 0x30 and a varint)? The record may also be empty:
             # `etcdutl snapshot restore --bump-revision` writes one to raise the revision.
             if record and (record[-2] >= 0x80 or record[-2] == 0x30):

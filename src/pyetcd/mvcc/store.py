@@ -22,6 +22,7 @@ from pyetcd.mvcc.events import EventReader
 from pyetcd.mvcc.existing import Existing
 from pyetcd.mvcc.hash import Hashes, KeyValueHash, hash_kv
 from pyetcd.mvcc.index import KeyIndex
+from pyetcd.mvcc.large_records import SLICE_BYTES
 from pyetcd.mvcc.needs import needs
 from pyetcd.mvcc.ranges import Ranges, as_answer, has_filters, resolve
 from pyetcd.mvcc.reader import Reader
@@ -266,6 +267,17 @@ class Store:
             return True
         return self._reader.has([previous for change in changes if (previous := self._previous(change))])
 
+    def beyond_one_slice(self, changes: Iterable[Change]) -> Change | None:
+        """Return the first change whose previous record no longer fits into a slice with those before it."""
+        large = self._index.large
+        if large.count:
+            size = 0
+            for change in changes:
+                if size >= SLICE_BYTES:
+                    return change
+                size += large.size_of(self._previous(change))
+        return None
+
     def _previous(self, change: Change) -> int:
         """The revision number of what `change` replaced, or 0."""
         before = change.revision - 1
@@ -305,7 +317,7 @@ class Store:
 
     def delete_range(self, request: DeleteRangeRequest) -> Work:
         """Apply a deletion; the keys are gone at once, the answer may take longer when it lists them."""
-        body = self._transactions.delete_body(request)
+        body = self._transactions.delete(request)
         if request.prev_kv:
             self._transactions.transactions += 1
         self._writer.end()

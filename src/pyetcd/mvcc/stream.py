@@ -25,6 +25,7 @@ from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import varint
 
 FIRST_LIMIT = 10
+MESSAGE_BYTES_MAX = 16 << 20  # a message ends early at this size, where large values follow small ones
 
 
 class StreamMessage(NamedTuple):
@@ -65,23 +66,29 @@ def range_stream(reader: Reader, request: RangeRequest, current: int, target_byt
                 raise errors.COMPACTED
             if not rows.read_slice() or len(rows.revisions) > SLICE_KEYS:
                 yield None
-        last_key, revisions = rows.take(limit)
-        more = bool(rows.revisions)
         parts = []
         found: list[bytes] = []
-        for at in range(0, len(revisions), SLICE_KEYS):
-            if at:
+        taken = size = 0
+        wanted = min(limit, len(rows.revisions))
+        while taken < wanted and (size < MESSAGE_BYTES_MAX or request.limit < 0):
+            if taken:
                 yield None
-            wanted = revisions[at : at + SLICE_KEYS]
-            while revision >= reader.compact_revision and not reader.has(wanted):
+            some = rows.revisions[taken : min(taken + SLICE_KEYS, wanted)]
+            del some[reader.index.large.slice_end(some, 0) :]
+            while revision >= reader.compact_revision and not reader.has(some):
                 yield None
             if revision < reader.compact_revision:
                 raise errors.COMPACTED
-            records = reader.records(wanted)
+            records = reader.records(some)
             if request.sort_target == KEY:
-                parts += kvs(request, records)
+                records = kvs(request, records)
+                parts += records
             else:
                 found += records
+            size += sum(map(len, records))
+            taken += len(some)
+        last_key, revisions = rows.take(taken)
+        more = bool(rows.revisions)
         if found:
             order = [
                 sort_key(request.sort_target, b"", revision, record)
@@ -102,7 +109,7 @@ def range_stream(reader: Reader, request: RangeRequest, current: int, target_byt
             return
         yield StreamMessage(0, parts, size)
         response_bytes = size + len(varint(current)) + len(varint(len(revisions) + 1)) + 6
-        limit = min(_next_limit(limit, response_bytes, target_bytes), total_limit - sent)
+        limit = min(_next_limit(len(revisions), response_bytes, target_bytes), total_limit - sent)
 
 
 class _Rows:
@@ -111,7 +118,7 @@ class _Rows:
     __slots__ = ("_exhausted", "_keys", "_rows", "revisions")
 
     def __init__(self, reader: Reader, start: bytes, end: bytes | None, bound: int, limit: int) -> None:
-        self._rows = reader.rows(start, end, bound, limit)
+        self._rows = reader.rows(start, end, bound, limit, pages_in=False)
         self._keys: list[bytes] = []
         self.revisions: list[int] = []
         self._exhausted = False

@@ -49,6 +49,7 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.proto.splice import varint, view
 
 AT_ONCE_SLICES = 4
+STEP_BYTES = 1 << 20  # once a step has read this much, further conditions and ranges follow in later ones
 
 
 class Path:
@@ -79,6 +80,7 @@ class Transactions:
         # as a separate one.
         self.transactions = 0
         self.range_operations = 0
+        self._step_began = 0  # the reader's `cost_bytes` when the current step began
         self._header_revision = 0
         self._header_bytes = b""
 
@@ -91,6 +93,7 @@ class Transactions:
 
         If `answered` is false, no client is waiting and the ranges are skipped.
         """
+        self._step_began = self._reader.cost_bytes
         steps = self._write_steps(request, answered)
         applied = _at_once(steps)
         return Unfinished(steps) if applied is None else applied
@@ -157,6 +160,7 @@ class Transactions:
 
     def read(self, request: TxnRequest) -> Work:
         """Answer a read-only transaction, all of it at the current revision."""
+        self._step_began = self._reader.cost_bytes
         job = self._read_steps(request)
         answer = _at_once(job)
         return job if answer is None else answer
@@ -175,6 +179,11 @@ class Transactions:
             work = answer_of(revision, pieces)
             return work if isinstance(work, Answer) else (yield from work)
 
+    @property
+    def _is_step_full(self) -> bool:
+        """After a pause this also counts the reads of others, which only causes further pauses."""
+        return self._reader.cost_bytes - self._step_began >= STEP_BYTES
+
     # Compare
 
     def _path(self, request: TxnRequest, bound: int) -> Job[Path]:
@@ -185,6 +194,8 @@ class Transactions:
             if compare.range_end:
                 succeeded = yield from self._range_holds(compare, bound)
             else:
+                if self._is_step_full:
+                    yield
                 succeeded = self._holds(compare, bound)
             if not succeeded:
                 break
@@ -291,7 +302,10 @@ class Transactions:
         else:
             seen, bound = read_at, bound_of(read_at)
         revision = resolve(request.revision, seen, self._reader.compact_revision)
-        return self._ranges.body(request, bound if revision == seen else bound_of(revision))
+        if revision != seen:
+            bound = bound_of(revision)
+        ranges = self._ranges
+        return ranges.body_later(request, bound) if self._is_step_full else ranges.body(request, bound)
 
     def put(self, request: PutRequest) -> Parts:
         """Check and write a put with flags, and return the PutResponse without its header.
@@ -347,7 +361,14 @@ class Transactions:
             return [b"\x10" + varint(count)] if count else []
         previous = started(self._previous(key, end, before))
         count = writer.delete_range(key, end)
-        return previous if count > AT_ONCE_KEYS else run_at_once(previous)  # it may have to wait for pages
+        if count > AT_ONCE_KEYS or self._is_step_full:
+            return previous
+        return run_at_once(previous)  # it may have to wait for pages
+
+    def delete(self, request: DeleteRangeRequest) -> Body:
+        """Like `delete_body`, for a deletion outside a transaction."""
+        self._step_began = self._reader.cost_bytes
+        return self.delete_body(request)
 
     def _previous(self, start: bytes, end: bytes | None, bound: int) -> Job[Parts]:
         """Encode the response to a deletion with prev_kv: the key count and the records at `bound`."""

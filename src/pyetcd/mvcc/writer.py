@@ -87,6 +87,7 @@ class Writer:
         self._index.put(key, number, old, lease)
         self._backend.append(bucket_key(number), record)
         self._cache.put(number, record)
+        self._index.large.add(number, record)
         if old_lease != lease:
             if old_lease:
                 self._leases.detach(old_lease, key)

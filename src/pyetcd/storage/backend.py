@@ -36,8 +36,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyetcd.storage.bolt import Commit, Database, Pin
 from pyetcd.storage.bolt.page import MAX_KEY_SIZE, MAX_VALUE_SIZE
 from pyetcd.storage.bolt.rewrite import APPEND_FILL, SPLIT_FILL
+from pyetcd.storage.bolt.tree import value_bytes
 from pyetcd.storage.files import Files
-from pyetcd.storage.overlay import layers_of, read_many, read_one, scan_some
+from pyetcd.storage.overlay import layers_of, leading, read_many, read_one, scan_some
 from pyetcd.storage.write_buffer import KEY_BUCKET, Changes, Row, Rows, WriteBuffer
 
 if TYPE_CHECKING:
@@ -251,14 +252,21 @@ class Backend:
         layers = layers_of(self._active, self._frozen, bucket)
         return read_many(self._database, layers, self._rows, bucket, keys)
 
-    def scan(self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0) -> list[Row]:
-        """Return the rows in [start, end), in order. An `end` of None or a `limit` of 0 is unbounded."""
+    def scan(
+        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0, bytes_max: int = 0
+    ) -> list[Row]:
+        """Return the rows in [start, end), in order, until there are `limit` or the values reach `bytes_max`.
+
+        An `end` of None, or a `limit` or `bytes_max` of 0, is unbounded.
+        """
         buffers = [self._active] if self._frozen is None else [self._frozen, self._active]
-        rows, at = scan_some(self._database, buffers, bucket, start, end, limit)
-        while at is not None and len(rows) < limit:
-            more, at = scan_some(self._database, buffers, bucket, at, end, limit - len(rows))
+        rows, at = scan_some(self._database, buffers, bucket, start, end, limit, bytes_max)
+        while at is not None and not (0 < limit <= len(rows) or 0 < bytes_max <= value_bytes(rows)):
+            wanted = limit and limit - len(rows)
+            more, at = scan_some(self._database, buffers, bucket, at, end, wanted, bytes_max)
             rows += more
-        return rows[:limit] if limit else rows
+        rows = rows[:limit] if limit else rows
+        return leading(rows, bytes_max) if bytes_max else rows
 
     def pin(self) -> Pinned:
         """Open a read transaction on the committed state. Await `commit()` first to see recent writes."""

@@ -41,8 +41,8 @@ CHANGES_MAX = 100_000  # the pin moves sooner after this many changes
 LAST_STEP_CHANGES = 2_000  # few enough for the last step, some tens of milliseconds
 # Rounds beyond those that the size needs. If copying has not caught up by then, the last step takes longer.
 ROUNDS_MAX = 20
-BATCH_ITEMS = 500  # with BATCH_BYTES, the most to read and merge in one step of 0.5 ms
-BATCH_BYTES = 256 << 10
+BATCH_ITEMS = 500  # with BATCH_BYTES, the most to read and merge in one step of about 1 ms
+BATCH_BYTES = 1 << 20
 
 _log = logs.get("storage")
 

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import TypeAlias
 
 from pyetcd.storage.bolt import Database
+from pyetcd.storage.bolt.tree import value_bytes
 from pyetcd.storage.write_buffer import KEY_BUCKET, Row, Rows, WriteBuffer
 
 Layer: TypeAlias = dict[bytes, bytes] | dict[bytes, bytes | None]
@@ -77,15 +78,18 @@ def scan_some(
     start: bytes,
     end: bytes | None,
     wanted: int,
+    bytes_max: int = 0,
 ) -> tuple[list[Row], bytes | None]:
     """Return the first rows of [start, end), and the key to continue from (None at the end).
 
     `buffers` are ordered oldest first. The scan stops where any layer has supplied `wanted` rows (0 means no
-    limit), so its cost follows the result even when 200,000 changes are buffered.
+    limit), or the database `bytes_max` of values. So its cost follows the result even when 200,000 changes
+    are buffered.
     """
     found = database.state.buckets.get(bucket)
-    rows = [] if found is None else database.pages.scan(found, start, end, wanted)
-    upto = rows[-1][0] + b"\0" if wanted and len(rows) >= wanted else end
+    rows = [] if found is None else database.pages.scan(found, start, end, wanted, bytes_max)
+    is_cut = 0 < wanted <= len(rows) or 0 < bytes_max <= value_bytes(rows)
+    upto = rows[-1][0] + b"\0" if is_cut else end
     one_more = wanted and wanted + 1
     if bucket == KEY_BUCKET:
         for buffer in buffers:
@@ -107,6 +111,16 @@ def scan_some(
     if upto is None or upto == end:
         return rows, None
     return rows[: bisect_left(rows, (upto,))], upto
+
+
+def leading(rows: list[Row], bytes_max: int) -> list[Row]:
+    """Return the rows up to the one with which the values reach `bytes_max`."""
+    size = 0
+    for at, row in enumerate(rows):
+        size += len(row[1])
+        if size >= bytes_max:
+            return rows[: at + 1]
+    return rows
 
 
 def _in_rows(appended: list[Rows], key: bytes) -> bytes | None:

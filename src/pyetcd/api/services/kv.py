@@ -86,7 +86,7 @@ class Read:
         if isinstance(work, Answer):
             self._succeed(work)
         else:
-            member.jobs.start(work, self._after_job, self._fail)
+            member.jobs.start(work, self._after_job, self._fail, call=self._call)
 
     def _check_permission(self) -> None:
         member, request = self._member, self._request

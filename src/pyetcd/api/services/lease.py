@@ -195,6 +195,7 @@ class Leases:
             work,
             lambda answer: self._finish(call, answer, None),
             lambda error: self._outbox.fail(call, error),
+            call=call,
         )
 
     # Streams

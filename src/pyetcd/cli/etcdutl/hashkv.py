@@ -92,9 +92,9 @@ class _ReadOnly:
         return [self._pin.get(bucket, key) for key in keys]
 
     def scan(
-        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0
+        self, bucket: bytes, start: bytes, end: bytes | None = None, limit: int = 0, bytes_max: int = 0
     ) -> list[tuple[bytes, bytes]]:
-        return self._pin.scan(bucket, start, end, limit)
+        return self._pin.scan(bucket, start, end, limit, bytes_max)
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         raise AssertionError("hashkv does not write")

@@ -278,7 +278,7 @@ def bump_revision(backend: Backend, amount: int) -> None:
     latest = 0
     at = b""
     while True:
-        rows = backend.scan(schema.KEY, at, None, 10_000)
+        rows = backend.scan(schema.KEY, at, None, 10_000, 16 << 20)
         if not rows:
             break
         latest = schema.parse_revision_key(rows[-1][0])[0]

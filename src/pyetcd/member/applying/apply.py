@@ -178,6 +178,7 @@ class Applier:
                 result,
                 lambda answer: self._done(running, answer, None),
                 lambda error: self._done(running, None, error),
+                call=running.waiter.token,
             )
         return True
 

@@ -183,9 +183,9 @@ class Installer:
                     _log.info("applySnapshot: opened snapshot backend")
                     _log.info("restoring mvcc store")
                     paging = None if self.paging is None else self.paging.of(fresh.database)
-                    restored = await self._jobs.run(restore(fresh, paging))
+                    restored = await self._jobs.run(restore(fresh, paging), goes_first=True)
                     reading = self._lessor.read(fresh, restored.leases, restored.index.keys)
-                    leases = await self._jobs.run(reading)
+                    leases = await self._jobs.run(reading, goes_first=True)
                 except BaseException:
                     fresh.discard()
                     raise

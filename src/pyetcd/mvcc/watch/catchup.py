@@ -30,7 +30,7 @@ from pyetcd.mvcc.watch.send import Sender, Stall
 
 SLICE_CHANGES = 512  # read and matched in one turn: about 1 ms
 SLICES_PER_FLUSH = 8
-ROUND_BYTES = 4 << 20  # a round flushes when it has buffered this much
+ROUND_BYTES = 1 << 20  # a round flushes at this size; what a full stream cannot take is read again
 ROUND_WATCHERS = 1024
 ROUNDS = 8
 NEAR_REVISIONS = 10_000  # a watcher joins a running round that is at most this far behind it
@@ -44,7 +44,7 @@ class Round:
     """One pass over history.
 
     `unheard` holds changes that were read but not published, because their previous records are still being
-    paged in.
+    paged in, or did not fit into the slice.
     """
 
     __slots__ = ("audience", "events", "slices", "unheard")
@@ -199,13 +199,15 @@ class CatchUp:
             return True
         current = self._history.revision
         changes = each.unheard or each.events.read(current, SLICE_CHANGES)
-        if not self._history.has_previous(audience.wanted_with_previous(changes)):
+        beyond = self._history.beyond_one_slice(audience.wanted_with_previous(changes))
+        end = len(changes) if beyond is None else changes.index(beyond)
+        if not self._history.has_previous(audience.wanted_with_previous(changes[:end])):
             each.unheard = changes
             return False
-        each.unheard = []
+        changes, each.unheard = changes[:end], changes[end:]
         audience.publish(changes)
         each.slices += 1
-        position = each.events.next_revision
+        position = each.next_revision
         if position > current:
             self._finish(each, current)
         elif audience.pending_bytes >= ROUND_BYTES or each.slices % SLICES_PER_FLUSH == 0:

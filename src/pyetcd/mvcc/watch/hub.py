@@ -239,7 +239,11 @@ class WatchHub:
         if not self.watchers:
             self._revision = revision
             return
-        if not self._history.has_previous(live.wanted_with_previous(changes)):
+        history = self._history
+        is_long = (
+            len(changes) > 1 and history.beyond_one_slice(live.wanted_with_previous(changes)) is not None
+        )
+        if is_long or not history.has_previous(live.wanted_with_previous(changes)):
             self.on_bulk(revision, [Span(change.key, change.key) for change in changes])
             return
         self._revision = revision
@@ -255,8 +259,8 @@ class WatchHub:
     def on_bulk(self, revision: int, spans: Sequence[Span]) -> None:
         """Make the watchers of `spans` read a new revision from the backend.
 
-        The revision either has very many changes (see `change.OnBulk`) or needs previous records that are not
-        in memory.
+        The revision either has very many changes (see `change.OnBulk`) or needs previous records that are
+        large or not in memory.
         """
         self._revision = revision
         if self._next_future <= revision:

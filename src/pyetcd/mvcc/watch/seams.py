@@ -37,6 +37,9 @@ class History(Protocol):
     def previous_record(self, change: Change) -> bytes | None:
         """The KeyValue a changed key had before; None when it had none, or when that is compacted."""
 
+    def beyond_one_slice(self, changes: Iterable[Change]) -> Change | None:
+        """Return the first change whose previous record no longer fits into a slice with those before it."""
+
     def has_previous(self, changes: Iterable[Change]) -> bool:
         """Return whether the previous records are in memory. If they are not, start paging them in."""
 

@@ -10,7 +10,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 
 from pyetcd._native import sorted_bytes
-from pyetcd.storage.bolt.tree import MAX_DEPTH, Bucket, Pages
+from pyetcd.storage.bolt.tree import MAX_DEPTH, SCAN_BYTES, Bucket, Pages
 
 
 def absent(pages: Pages, bucket: Bucket, keys: Iterable[bytes]) -> list[int]:
@@ -51,18 +51,26 @@ def _below(pages: Pages, level: list[int], ends: list[int], keys: list[bytes]) -
 
 
 def absent_after(pages: Pages, bucket: Bucket, start: bytes, leaves: int) -> list[int]:
-    """Return the next absent pages that a scan of `leaves` leaves needs, starting at `start`."""
+    """Return the next absent pages that one slice of a scan needs: up to `leaves` leaves from `start` on."""
     at: bytes | None = start
-    while at is not None and leaves > 0:
+    tail_pages = 2 * SCAN_BYTES // pages.page_size + 1  # keys and padding take room too
+    while at is not None and leaves > 0 and tail_pages > 0:
         missing = absent(pages, bucket, (at,))
         if missing or bucket.inline is not None:
             return missing
         siblings, at = _siblings(pages, bucket.root, at)
         siblings = siblings[:leaves]
-        missing = pages.map.absent(siblings, pages.page_size) or _absent_tails(pages, siblings)
+        missing = pages.map.absent(siblings, pages.page_size)
         if missing:
             return missing
+        tails: list[int] = []
+        for sibling in siblings[1:]:  # `absent` has seen to the first
+            if len(tails) < tail_pages:
+                tails += pages.map.tails((sibling,), pages.page_size)
+        if tails and (missing := pages.map.absent(tails, pages.page_size)):
+            return missing
         leaves -= len(siblings)
+        tail_pages -= len(tails)
     return []
 
 

@@ -231,6 +231,7 @@ class Database:
             assert self._sums is not None
             self._sums.write(commit.sum_writes, self.sync)
         try:
+            self._grow_file(commit.state.size_bytes)  # its last pages may be free and unwritten
             if self.sync:
                 self._files.fdatasync(self._fd)
             new = commit.state.meta
@@ -323,7 +324,14 @@ class Commit:
             self._noted.append((page_id, len(data) // size))
 
     def free(self, page_id: int, pages: int) -> None:
-        self._free.free(page_id, pages)
+        if page_id not in self._written:
+            self._free.free(page_id, pages)
+            return
+        # No state has these pages, so this commit can use them again. Otherwise each portion that is appended
+        # would leave a copy of the last leaf behind.
+        self._written.remove(page_id)
+        self.unwritten_bytes -= len(self._new.pop(page_id, b""))
+        self._free.take_back(page_id, pages)
 
     # Building
 
@@ -471,12 +479,12 @@ class Pin:
         return None if found is None else self.pages.get(found, key)
 
     def scan(
-        self, bucket: bytes, start: bytes = b"", end: bytes | None = None, limit: int = 0
+        self, bucket: bytes, start: bytes = b"", end: bytes | None = None, limit: int = 0, bytes_max: int = 0
     ) -> list[tuple[bytes, bytes]]:
         """As `Backend.scan`."""
         assert not self._closed, "a closed pin cannot be read"
         found = self.state.buckets.get(bucket)
-        return [] if found is None else self.pages.scan(found, start, end, limit)
+        return [] if found is None else self.pages.scan(found, start, end, limit, bytes_max)
 
     def leaves(self, bucket: bytes, start: bytes = b"") -> Iterator[tuple[Sequence[bytes], Sequence[bytes]]]:
         """Yield a bucket's keys and values leaf by leaf, starting at the leaf of `start`."""

@@ -74,6 +74,11 @@ class FreePages:
         """Record that the current transaction no longer needs this run."""
         self._freed.append((start, pages))
 
+    def take_back(self, start: int, pages: int) -> None:
+        """Free a run at once, which the current transaction itself has allocated."""
+        self._born.pop(start, None)
+        self._release([(start, pages)])
+
     def committed(self, txid: int) -> None:
         """Release the pages freed by a transaction that is now durable, as far as readers allow."""
         freed, self._freed = self._freed, []

@@ -311,6 +311,8 @@ def _write_split(sink: PageSink, draft: Draft, fill: float) -> Generator[None, N
         stop = count
         if ends[count] - ends[first] + page.HEADER_SIZE > page_size or count - first > page.MAX_COUNT:
             stop = max(bisect_right(ends, ends[first] + threshold, first + 1) - 1, first + least)
+            while stop < count and _is_wasteful(ends[stop] - ends[first] + page.HEADER_SIZE, page_size, fill):
+                stop += 1
             if count - stop < least:
                 stop = count
             stop = min(stop, first + page.MAX_COUNT)
@@ -320,6 +322,11 @@ def _write_split(sink: PageSink, draft: Draft, fill: float) -> Generator[None, N
         first = stop
         if first >= count:
             return entries
+
+
+def _is_wasteful(size: int, page_size: int, fill: float) -> bool:
+    """Whether a node of several pages fills less than `fill` of them. A value of 5 KB alone takes 8 KiB."""
+    return page_size < size < fill * -(-size // page_size) * page_size
 
 
 def _ends(sizes: list[int]) -> list[int]:

@@ -29,6 +29,7 @@ from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 NO_LEAF: Final = "no leaf is found below this page"
 MAX_DEPTH: Final = 64  # the depth of a binary tree with 2**64 pages
 BRANCH_CACHE_PAGES: Final = 2048  # decoded, about 8 KB each at 17-byte keys
+SCAN_BYTES = 512 << 10  # of values in one slice of a long scan, plus one leaf: about 0.3 ms
 
 _KIND_AT: Final = 8  # offset of the low byte of a page's type
 _BRANCH_BYTE: Final = bytes((page.BRANCH,))
@@ -89,10 +90,12 @@ class Pages:
             end = offset + (overflow + 1) * size
             if end > len(self.map):
                 raise self.corrupt(page_id, "its overflow pages reach beyond the end of the file")
-            rest = self.map[offset + size : end]
-            for at in range(overflow):
-                self.prove(page_id + 1 + at, rest[at * size : (at + 1) * size])
-            data += rest
+            data = self.map[offset:end]
+            sums, parts = self.sums, memoryview(data)
+            if sums is not None:
+                for at in range(overflow + 1):
+                    if sums[page_id + at] != crc32c(parts[at * size : (at + 1) * size]):
+                        raise self.corrupt(page_id + at, CHANGED)
         return kind, count, data, overflow
 
     def prove(self, page_id: int, data: bytes) -> None:
@@ -167,9 +170,15 @@ class Pages:
 
     # Scans
 
-    def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
-        """Return the rows in [start, end), in order. An `end` of None or a `limit` of 0 is unbounded."""
+    def scan(
+        self, bucket: Bucket, start: bytes, end: bytes | None, limit: int, bytes_max: int = 0
+    ) -> list[tuple[bytes, bytes]]:
+        """Return the rows in [start, end), in order, up to the leaf in which the values reach `bytes_max`.
+
+        An `end` of None, or a `limit` or `bytes_max` of 0, is unbounded.
+        """
         found: list[tuple[bytes, bytes]] = []
+        size = 0
         for keys, values in self.leaves(bucket, start):
             first = bisect_left(keys, start) if keys and keys[0] < start else 0
             last = len(keys)
@@ -180,7 +189,9 @@ class Pages:
             if limit and len(found) + last - first >= limit:
                 last, done = first + limit - len(found), True
             found += zip(keys[first:last], values[first:last], strict=True)
-            if done:
+            for at in range(first, last):
+                size += len(values[at])
+            if done or 0 < bytes_max <= size:
                 break
         return found
 
@@ -225,6 +236,13 @@ class Pages:
                 return keys[-1] if keys else None
             page_id = branch[1][-1]
         raise self.corrupt(bucket.root, NO_LEAF)
+
+
+def value_bytes(rows: list[tuple[bytes, bytes]]) -> int:
+    size = 0
+    for row in rows:
+        size += len(row[1])
+    return size
 
 
 def _inline_get(leaf: Leaf, key: bytes) -> bytes | None:
