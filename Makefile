@@ -105,6 +105,7 @@ man: current  ## write the man pages into dist/man
 
 bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go)
 	$(PY) -m bench $(ARGS)
+	$(if $(ARGS),,$(PY) -m bench.kubernetes)
 	$(if $(ARGS),,$(PY) -m bench.clients)
 	$(if $(ARGS),,$(MAKE) bench-tarball)
 

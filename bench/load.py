@@ -47,6 +47,7 @@ class Sample:
     busiest_seconds: dict[str, float] = field(default_factory=dict)  # by thread name
     kernel_seconds: float = 0.0  # the system time within `cpu_seconds`
     load_seconds: float = 0.0  # the load generator's own CPU time
+    parts: dict[str, Sample] = field(default_factory=dict)  # of a mixed workload, by kind of call
 
     @property
     def throughput(self) -> float:
@@ -113,4 +114,5 @@ def parse_result(line: str, cpu: float) -> Sample:
         errors=int(seen["errors"]),
         extra=float(seen.get("extra", 0.0)),
         max_us=float(seen.get("max_us", 0.0)),
+        parts={part["workload"]: parse_result(json.dumps(part), 0.0) for part in seen.get("parts", ())},
     )

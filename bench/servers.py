@@ -135,8 +135,10 @@ class Server:
         process.kill()
         process.wait()
 
-    def discard(self) -> None:
-        """Stop it and remove its data."""
+    def discard(self, *, at_once: bool = False) -> None:
+        """Stop it, or kill it if `at_once`, and remove its data."""
+        if at_once and self._process is not None:
+            self.kill()
         self.stop()
         shutil.rmtree(self._directory, ignore_errors=True)
 

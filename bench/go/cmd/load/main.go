@@ -7,6 +7,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -34,19 +36,22 @@ var (
 	size     = flag.Int("value-bytes", 256, "size of a value")
 	watchers = flag.Int("watchers", 100, "watchers on one key")
 	user     = flag.String("user", "", "who logs in, as name:password; empty: nobody")
+	scale    = flag.Float64("scale", 1, "of the rates of Kubernetes at 5,000 nodes")
+	certs    = flag.String("tls", "", "folder with ca.pem, bench.pem and bench.key; empty: no TLS")
 )
 
 // Result is what a run prints: operations, seconds, and latencies in microseconds.
 type Result struct {
-	Workload string  `json:"workload"`
-	Clients  int     `json:"clients"`
-	Ops      int64   `json:"ops"`
-	Seconds  float64 `json:"seconds"`
-	P50      float64 `json:"p50_us"`
-	P99      float64 `json:"p99_us"`
-	Max      float64 `json:"max_us"`
-	Errors   int64   `json:"errors"`
-	Extra    float64 `json:"extra,omitempty"`
+	Workload string   `json:"workload"`
+	Clients  int      `json:"clients"`
+	Ops      int64    `json:"ops"`
+	Seconds  float64  `json:"seconds"`
+	P50      float64  `json:"p50_us"`
+	P99      float64  `json:"p99_us"`
+	Max      float64  `json:"max_us"`
+	Errors   int64    `json:"errors"`
+	Extra    float64  `json:"extra,omitempty"`
+	Parts    []Result `json:"parts,omitempty"`
 }
 
 func main() {
@@ -135,6 +140,14 @@ func main() {
 		result = expire(ctx, pool)
 	case "stream":
 		result = stream(ctx, pool)
+	case "kubernetes":
+		result = kubernetes(ctx, pool)
+	case "greedy-lists":
+		result = greedyLists(ctx, pool[0])
+	case "greedy-puts":
+		result = greedyPuts(ctx, pool[0])
+	case "greedy-watches":
+		result = greedyWatches(ctx, pool[0])
 	default:
 		fail(fmt.Errorf("unknown workload %q", *workload))
 	}
@@ -151,6 +164,19 @@ func fail(err error) {
 	os.Exit(1)
 }
 
+func mutualTLS() *tls.Config {
+	if *certs == "" {
+		return nil
+	}
+	own, err := tls.LoadX509KeyPair(*certs+"/bench.pem", *certs+"/bench.key")
+	check(err)
+	authority, err := os.ReadFile(*certs + "/ca.pem")
+	check(err)
+	trusted := x509.NewCertPool()
+	trusted.AppendCertsFromPEM(authority)
+	return &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: trusted}
+}
+
 func dial() []*clientv3.Client {
 	n := *conns
 	if n == 0 {
@@ -162,7 +188,7 @@ func dial() []*clientv3.Client {
 		name, password, _ := strings.Cut(*user, ":")
 		c, err := clientv3.New(clientv3.Config{
 			Endpoints: []string{members[i%len(members)]}, DialTimeout: 10 * time.Second, Logger: zap.NewNop(),
-			MaxCallRecvMsgSize: 1 << 30, Username: name, Password: password,
+			MaxCallRecvMsgSize: 1 << 30, Username: name, Password: password, TLS: mutualTLS(),
 		})
 		if err != nil {
 			fail(err)
