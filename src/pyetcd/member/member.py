@@ -222,6 +222,7 @@ class Member:
             phases=phases,
             pacing=Pacing(loop.time),
             loop=loop,
+            is_behind=lambda: self.backend.is_behind,
         )
         self._applier.resume = self.consensus.resume
         self.retention = Retention(
@@ -237,7 +238,7 @@ class Member:
             executor=opened.executor,
             loop=loop,
             spawn=self.background.spawn,
-            in_flight=lambda: self._outgoing.in_flight,
+            in_flight=lambda: self.backend.size_bytes if self._outgoing.in_flight else 0,
             on_failure=on_failure,
         )
 
