@@ -309,7 +309,18 @@ def test_real_etcds_families_are_all_there_and_of_the_same_type(pair: Pair) -> N
     missing = {family for family in go.types() - ours.types() if V2_STORE not in str(family)}
     assert missing == set()
     extra = {name for name in ours.names() - go.names() if not name.startswith("etcd_grpc_proxy_")}
-    assert extra <= {"pyetcd_internal_errors_total", "pyetcd_loop_lag_seconds", "pyetcd_wire_refusals_total"}
+    assert extra <= {
+        "pyetcd_internal_errors_total",
+        "pyetcd_loop_lag_seconds",
+        "pyetcd_wire_refusals_total",
+        "pyetcd_wire_held_bytes",
+        "pyetcd_connection_queued_write_bytes",
+        "pyetcd_connection_received_bytes_total",
+        "pyetcd_connection_request_bytes",
+        "pyetcd_connection_response_bytes",
+        "pyetcd_connection_sent_bytes_total",
+        "pyetcd_connection_waiting_requests",
+    }
 
 
 def test_series_have_the_same_labels(pair: Pair) -> None:

@@ -29,6 +29,7 @@ REAL_FAMILIES = pairs_of_etcd("families")
 # A single member does not export these.
 OF_CLUSTERS = {name for name in REAL_FAMILIES if name.startswith("etcd_network_")}
 OF_REFUSALS = {"pyetcd_wire_refusals_total"}  # appears after the first refusal
+OF_CERTIFICATES = {"pyetcd_certificate_expiry_timestamp_seconds"}  # appears with a client that has one
 NOT_THIS_METHOD = 501  # the gateway's status for a GET of a known path
 WITHOUT_OBJECT = {"v2-deprecation"}  # etcd ignores it too; it has its own warning
 
@@ -156,4 +157,4 @@ def test_every_metric_family_of_etcd_is_listed_with_its_type_and_there(member: E
     found = {line.split()[2]: line.split()[3] for line in lines if line.startswith("# TYPE ")}
     listed = {name: row.cells["type"] for name, row in rows.items()}
     assert found.items() <= listed.items()
-    assert set(listed) - set(found) <= OF_CLUSTERS | OF_REFUSALS
+    assert set(listed) - set(found) <= OF_CLUSTERS | OF_REFUSALS | OF_CERTIFICATES

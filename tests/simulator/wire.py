@@ -264,6 +264,15 @@ class Server:
     def refusals(self) -> list[tuple[str, int, str]]:
         return []
 
+    def held_bytes(self) -> tuple[int, int]:
+        return 0, 0
+
+    def heaviest(self, most: int) -> list[tuple[int, str, int, int, int, int, int]]:
+        return []
+
+    def certificates(self) -> list[tuple[str, int]]:
+        return []
+
     def say_goodbye(self) -> None:
         """Do nothing: simulated clients fail over by themselves."""
 

@@ -40,6 +40,7 @@ from pyetcd.api.services.lease import Leases
 from pyetcd.api.services.maintenance import Maintenance
 from pyetcd.api.services.watch import Watch
 from pyetcd.api.telemetry.call_observers import CallObservers
+from pyetcd.api.telemetry.connection_metrics import export_connections
 from pyetcd.api.telemetry.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
 from pyetcd.api.telemetry.refusals import Refusals
 from pyetcd.api.telemetry.wire_metrics import bind_wire
@@ -264,6 +265,7 @@ class ClientServer:
             extensive=self._member.config.metrics == "extensive",
         )
         bind_wire(metrics, lambda: counts.with_bytes(server.message_bytes()), self.hub)
+        export_connections(registry, server, self._member.consensus.waiting_by_connection)
 
     def listen(self, entrances: Entrances) -> None:
         """Accept connections. Client requests wait until `serve`, but the metrics port responds at once."""
