@@ -4,6 +4,8 @@ client; pyetcd beside real etcd. Prints Markdown tables. Every case starts a new
 python -m bench.kubernetes                                     every case, with one member and three
 python -m bench.kubernetes --cases quiet,puts --members 3      some cases
 python -m bench.kubernetes --servers pyetcd --pyetcd OTHER/bin only pyetcd, from another build
+python -m bench.kubernetes --cases lists-alone,watches-alone --pods 1000 --pod-bytes 100000
+                                                               the CPU that large values cost
 """
 
 from __future__ import annotations
@@ -28,12 +30,12 @@ from bench.rounds import progress
 from bench.servers import GO, KINDS, QUOTA_BYTES, SNAPSHOT_COUNT, Server, ServerFailed, free_ports
 from tests.interop.authority import Authority
 
-POD_BYTES = 10_000
+PUT_BYTES = 100_000
 MIB = 1 << 20
 SAMPLE_SECONDS = 0.05
 QUIET, ALONE = "quiet", "-alone"
-# By name: the requests in flight, and the size of a value. Lists and watches read all pods.
-GREEDY = {"lists": (8, POD_BYTES), "puts": (256, 100_000), "watches": (50, POD_BYTES)}
+# The requests in flight of each greedy client. Lists and watches read all pods.
+GREEDY = {"lists": 8, "puts": 256, "watches": 50}
 CASES = (QUIET, *GREEDY, *(name + ALONE for name in GREEDY))
 
 
@@ -136,7 +138,12 @@ def measure(
     cluster: TlsCluster, programs: Programs, case: str, options: argparse.Namespace, tls: Path
 ) -> Outcome:
     def load(workload: str, **own: float) -> Sample:
-        common = {"tls": str(tls), "keys": options.pods, "seconds": options.seconds, "value_bytes": POD_BYTES}
+        common = {
+            "tls": str(tls),
+            "keys": options.pods,
+            "seconds": options.seconds,
+            "value_bytes": options.pod_bytes,
+        }
         return run(programs, cluster, workload, **common | own)
 
     load("fill", clients=4)
@@ -149,7 +156,7 @@ def measure(
             ordinary = threads.submit(load, "kubernetes", conns=3, scale=options.scale)
         if case != QUIET:
             name = case.removesuffix(ALONE)
-            clients, value_bytes = GREEDY[name]
+            clients, value_bytes = GREEDY[name], PUT_BYTES if name == "puts" else options.pod_bytes
             time.sleep(0.3)  # the ordinary load first lists its keys
             greedy = threads.submit(load, f"greedy-{name}", conns=1, clients=clients, value_bytes=value_bytes)
         while wait([one for one in (ordinary, greedy) if one], SAMPLE_SECONDS).not_done:
@@ -191,6 +198,7 @@ def main() -> int:
     machine = describe(programs.go_version)
     print(
         f"{options.scale:g} times the rates of 5,000 nodes, on {options.pods:,} of their 150,000 pods, "
+        f"of {options.pod_bytes:,} bytes each, "
         f"for {options.seconds:g} s with mutual TLS. Latencies count from the moment a call was due, and a "
         f"call fails after 5 s. CPU is that of all members. {machine.cpu}, {machine.cores} cores.\n\n{HEAD}"
     )
@@ -222,7 +230,8 @@ def _parser() -> argparse.ArgumentParser:
         parser.add_argument(flag, type=_some_of(known), default=known, help=f"some of {','.join(known)}")
     parser.add_argument("--seconds", type=float, default=10.0, help="of one case (default 10)")
     parser.add_argument("--scale", type=float, default=0.5, help="of the rates of 5,000 nodes (default 0.5)")
-    parser.add_argument("--pods", type=int, default=10_000, help="of 10 KB each (default 10000)")
+    parser.add_argument("--pods", type=int, default=10_000, help="in the store (default 10000)")
+    parser.add_argument("--pod-bytes", type=int, default=10_000, help="of one pod (default 10000)")
     parser.add_argument("--pyetcd", type=Path, metavar="FOLDER", help="with the `etcd` of another build")
     return parser
 

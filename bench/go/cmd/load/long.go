@@ -52,8 +52,9 @@ func fanout(ctx context.Context, pool []*clientv3.Client) Result {
 	return r
 }
 
-// fill puts every key of the key space once, with transactions of 100 puts.
+// fill puts every key of the key space once, with transactions of at most 100 puts and 1 MiB.
 func fill(ctx context.Context, pool []*clientv3.Client) Result {
+	batch := int64(max(1, min(100, (1<<20)/max(1, *size))))
 	var next atomic.Int64
 	say("begin")
 	begin := time.Now()
@@ -63,12 +64,12 @@ func fill(ctx context.Context, pool []*clientv3.Client) Result {
 		go func() {
 			defer group.Done()
 			for {
-				from := (next.Add(1) - 1) * 100
+				from := (next.Add(1) - 1) * batch
 				if from >= int64(*keys) {
 					return
 				}
 				var ops []clientv3.Op
-				for n := from; n < min(from+100, int64(*keys)); n++ {
+				for n := from; n < min(from+batch, int64(*keys)); n++ {
 					ops = append(ops, clientv3.OpPut(key(n), value()))
 				}
 				if _, err := pool[i%len(pool)].Txn(ctx).Then(ops...).Commit(); err != nil {
