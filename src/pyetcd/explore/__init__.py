@@ -13,6 +13,7 @@ from pyetcd.explore.importing import FORMATS, IMPORT_BYTES_MAX, Imported, parse_
 from pyetcd.explore.keys import Count, Entry, Page, count_keys, list_keys, search
 from pyetcd.explore.overview import MemberState, Monitor, Overview
 from pyetcd.explore.past import Revision, history
+from pyetcd.explore.reverting import RevisionGone, prepare_revert, with_expired, write_revert
 from pyetcd.explore.spans import Span
 from pyetcd.explore.usage import Space, Usage, space
 from pyetcd.explore.values import Decoded, decode, diff, encode, is_kubernetes, key_text, parse_key
@@ -41,6 +42,7 @@ __all__ = [
     "Refused",
     "RevertPlan",
     "Revision",
+    "RevisionGone",
     "Rights",
     "Space",
     "Span",
@@ -66,10 +68,13 @@ __all__ = [
     "parse_import",
     "parse_key",
     "plan_revert",
+    "prepare_revert",
     "readable",
     "rights",
     "save",
     "search",
     "space",
+    "with_expired",
     "write",
+    "write_revert",
 ]

@@ -1,11 +1,12 @@
 """`revert`: shows how a prefix differs from an earlier revision, and puts the old values back.
 
-The plan is complete before the first write. A revert that stops halfway can be run again.
+`explore/reverting.py` has the rules.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
@@ -15,21 +16,21 @@ from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.interrupts import Interrupts
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.errors import Compacted, EtcdError, FutureRevision
+from pyetcd.client.errors import EtcdError
 from pyetcd.client.results import KeyValue
-from pyetcd.explore import Change, Refused, RevertPlan, Span, Written, key_text
+from pyetcd.explore import Change, Refused, RevertPlan, RevisionGone, Span, Written, key_text
 
 
 def revert(call: Invocation) -> None:
     prefix, revision = _arguments(call)
     with connected(call) as (client, printer):
         plan = _plan(call, client, prefix, revision)
-        changes, expired = plan.changes, plan.expired
         if call.on("restore-expired"):
-            changes, expired = sorted(changes + expired, key=lambda change: change.key), []
+            plan = explore.with_expired(plan)
+        changes, expired = plan.changes, plan.expired
         if not isinstance(printer, JsonPrinter):
             _show(changes, expired, call.on("diff"))
-        written = _write(client, [] if call.on("dry-run") else changes, plan.revision)
+        written = Written(0, [], 0) if call.on("dry-run") else _write(client, plan)
     if isinstance(printer, JsonPrinter):
         printer.show(
             {
@@ -64,16 +65,15 @@ def _arguments(call: Invocation) -> tuple[bytes, int]:
 
 
 def _plan(call: Invocation, client: Client, prefix: bytes, revision: int) -> RevertPlan:
-    if not call.text("timeline"):
-        try:
-            return explore.finish(with_bar(explore.plan_revert(client, prefix, revision)))
-        except Compacted:
-            problem = "has been compacted; name an archive with --from"
-        except FutureRevision:
-            problem = f"is in the future; the cluster is at {explore.count_keys(client, prefix).revision}"
-        if not call.text("from"):
-            raise Exit(ERROR, f"revision {revision} {problem}")
-    return explore.finish(with_bar(explore.plan_revert(client, prefix, _archived(call, prefix, revision))))
+    archived = partial(_archived, call)
+    if call.text("timeline"):
+        work = explore.plan_revert(client, prefix, archived(prefix, revision))
+    else:
+        work = explore.prepare_revert(client, prefix, revision, archived if call.text("from") else None)
+    try:
+        return explore.finish(with_bar(work))
+    except RevisionGone as error:
+        raise Exit(ERROR, f"{error}; name an archive with --from") from None
 
 
 def _archived(call: Invocation, prefix: bytes, revision: int) -> Iterator[KeyValue]:
@@ -102,18 +102,18 @@ def _show(changes: list[Change], expired: list[Change], with_diff: bool) -> None
     flush()
 
 
-def _write(client: Client, changes: list[Change], from_revision: int) -> Written:
+def _write(client: Client, plan: RevertPlan) -> Written:
     """A signal takes effect between two transactions, so that the reported count is exact."""
     interrupts = Interrupts()
     written = Written(0, [], 0)
     try:
-        for step in with_bar(explore.write(client, changes, allow_kubernetes=True)):
+        for step in with_bar(explore.write_revert(client, plan)):
             written = step.result
             if interrupts.came and step.done < step.total:
                 raise Refused("interrupted")
     except (EtcdError, Refused) as error:
-        state = f"Stopped after {written.count} of {keys_counted(len(changes))}"
-        raise Exit(ERROR, f"{error}\n{state}. Run it again to finish. {_undo(from_revision)}") from None
+        state = f"Stopped after {written.count} of {keys_counted(len(plan.changes))}"
+        raise Exit(ERROR, f"{error}\n{state}. Run it again to finish. {_undo(plan.revision)}") from None
     return written
 
 

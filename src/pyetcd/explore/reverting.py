@@ -1,0 +1,57 @@
+"""Puts a prefix back to an earlier revision, for `etcdctl revert` and the browser.
+
+    plan = finish(prepare_revert(client, prefix, revision))
+    written = finish(write_revert(client, plan))
+
+The plan is complete before the first write. Every write is guarded, so a key that someone has written since
+the plan is skipped. A revert that stops halfway can be run again. A revert to `plan.revision` undoes it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TypeAlias
+
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import Compacted, FutureRevision
+from pyetcd.client.results import KeyValue
+from pyetcd.explore.changes import RevertPlan, Written, plan_revert, write
+from pyetcd.explore.keys import count_keys
+from pyetcd.explore.work import Refused, Work
+
+Archived: TypeAlias = Callable[[bytes, int], Iterable[KeyValue]]
+"""Returns the keys under a prefix as of a revision, in order."""
+
+
+class RevisionGone(Refused):
+    """The revision is compacted, so only an archive can have it."""
+
+
+def prepare_revert(
+    client: Client, prefix: bytes, revision: int, archived: Archived | None = None
+) -> Work[RevertPlan]:
+    """Plan a revert, from `archived` if the cluster lacks the revision. Raises Refused.
+
+    Only the last step's plan is whole.
+    """
+    try:
+        yield from plan_revert(client, prefix, revision)
+        return
+    except Compacted:
+        refusal: Refused = RevisionGone(f"revision {revision} has been compacted")
+    except FutureRevision:
+        newest = count_keys(client, prefix).revision
+        refusal = Refused(f"revision {revision} is in the future; the cluster is at {newest}")
+    if archived is None:
+        raise refusal
+    yield from plan_revert(client, prefix, archived(prefix, revision))
+
+
+def with_expired(plan: RevertPlan) -> RevertPlan:
+    """Return a plan that also restores the keys whose leases have ended. They will have no lease."""
+    return RevertPlan(sorted(plan.changes + plan.expired, key=lambda change: change.key), [], plan.revision)
+
+
+def write_revert(client: Client, plan: RevertPlan) -> Work[Written]:
+    """Write a plan's changes. Kubernetes' objects are allowed, because they get back their own bytes."""
+    return write(client, plan.changes, allow_kubernetes=True)
