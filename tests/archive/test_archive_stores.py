@@ -22,7 +22,7 @@ from ports import free_port
 from servers import Etcd
 
 from pyetcd.archive import objects
-from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken
+from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken, Unreadable
 from pyetcd.archive.objects import Objects, read_key
 from pyetcd.archive.stores import Directory, ObjectStore, open_store
 
@@ -154,7 +154,7 @@ def test_a_wrong_key_or_version_is_named_and_is_no_damage(
     monkeypatch.setattr(objects, "VERSION", 1 + (written == read))
     with pytest.raises(ArchiveError, match=cause) as raised:
         Objects(Directory(str(tmp_path)), read).read("name")
-    assert raised.type is ArchiveError
+    assert raised.type is Unreadable
 
 
 def test_a_key_file_is_read_as_people_save_it(tmp_path: Path) -> None:

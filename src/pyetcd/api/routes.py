@@ -114,6 +114,7 @@ TABLE: Final = (
 
 _PROBED: Final = Port.CLIENT | Port.METRICS
 ARCHIVE_REPORT: Final = "/health?verbose"  # only its field `archive`; the rest is `/health`
+ARCHIVE_BASE: Final = "/pyetcd/archive/base"
 
 PATHS: Final = (
     HttpPath("/health", _PROBED, Need.NOBODY),
@@ -129,6 +130,7 @@ PATHS: Final = (
     HttpPath("/debug/requests", Port.CLIENT, Need.ROOT),  # shows every user's keys
     HttpPath("/debug/events", Port.CLIENT, Need.ROOT),
     HttpPath("/config/local/log", Port.CLIENT, Need.ROOT),
+    HttpPath(ARCHIVE_BASE, Port.CLIENT, Need.ROOT),
     HttpPath("/raft", Port.PEER, Need.PEER),
     HttpPath("/raft/probing", Port.PEER, Need.PEER),
     HttpPath("/raft/snapshot", Port.PEER, Need.PEER),

@@ -249,6 +249,7 @@ class ClientServer:
             recent=self._observers.recent,
             ignores_names=lambda: member.auth.enabled and config.client_tls.client_cert_auth,
             failures=outbox.failures,
+            archive=member.archive,
         )
 
     def _count_calls(self, registry: Registry, metrics: MemberMetrics) -> None:

@@ -6,6 +6,7 @@ specifies the format.
 
 * Storage: `stores` and `s3` hold bytes, `objects` protects them, and `layout` gives them names and meaning.
 * In a member: `backlog` keeps applied entries, `tips` finds the archive's end, `archiver` continues it,
-  `bases` copies the database, and `status` reports.
-* In the tools: `catalog` finds moments, `replay` rebuilds them, and `expiry` removes old objects.
+  `logins` leaves tokens out, `bases` copies the database, `inspection` reads it back, and `status` reports.
+* In the tools: `catalog` finds moments, `fetching` reads ahead, `replay` rebuilds, `history` lists changes.
+* In both: `lineage` tells clusters apart, and `expiry` removes old objects.
 """

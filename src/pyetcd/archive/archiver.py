@@ -9,10 +9,14 @@ Safety does not depend on who leads, or on clocks:
 * A base is completed only after the timeline's log has reached it.
 * A segment claims that nothing else happened up to some time only after a linearizable read.
 * Entries from before a restart have lost their times. They begin a run, and no run covers the time before.
+* A member begins no timeline in a place whose other timelines have another key.
+* The writer keeps reading the newest base and the segments after it. If they do not lead to the tip, its next
+  segment names no base. That makes every member report it, and calls for a new base.
 
 The choice of the writer merely avoids duplicate work. The preferred member takes over at once. Any other does
 when the tip has stood still for a while, for example under a leader that does not archive. A member that
-would leave a gap waits longest, because another may still have the entries.
+would leave a gap, or has restarted since the tip, waits longest: another may still have the entries and
+their times.
 """
 
 from __future__ import annotations
@@ -29,12 +33,14 @@ from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
 from pyetcd.archive.bases import BaseCopy
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.calls import aside
-from pyetcd.archive.errors import Taken
+from pyetcd.archive.errors import ArchiveError, Damaged, Taken
 from pyetcd.archive.expiry import expire_cluster
-from pyetcd.archive.layout import Base, SegmentHeader, Timeline
+from pyetcd.archive.inspection import Inspection
+from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.status import ArchiveStatus
-from pyetcd.archive.tips import Tip, find_tips, follow
+from pyetcd.archive.tips import Tip, check_key, find_tips, follow
+from pyetcd.cluster.datadir import restored_from
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
@@ -62,6 +68,7 @@ class Archiver:
         self._executor = opened.executor
         self._config = member.config.archive
         self._objects = objects
+        self._restored_from = restored_from(opened.files, opened.place)
         self._unix = unix
         self._started_ms = int(unix() * 1000)
         self._clock = asyncio.get_running_loop().time
@@ -72,6 +79,7 @@ class Archiver:
         self._wake = asyncio.Event()
         self._recorder = Recorder(self._backlog, unix, self._wake.set)
         self.applied = self._recorder.applied
+        self._has_written = False
         self._is_stopping = False
         self._is_copying = False
         self._is_expiring = False
@@ -79,6 +87,12 @@ class Archiver:
         self._completed: Base | None = None  # the next segment tells the other members of it
         self._base_retry_at = 0.0
         self._base_retry_seconds = self._config.interval_seconds
+        self._requests = 0  # for a base
+        self._requests_served = 0
+        self._inspection: Inspection | None = None
+        self._inspect_at = 0.0
+        self._is_broken = False  # the chain that `_inspection` concerns
+        self._repair_seconds = 0.0  # a store that spoils everything gets new bases ever more rarely
         self._hash: Sequence[int] = ()  # for the next segment
         self._hashed_revision = 0
         self._hashed_at = self._clock()
@@ -90,7 +104,14 @@ class Archiver:
         return self._backlog.needs_log(index)
 
     def report(self) -> dict[str, object]:
-        return self._status.report()
+        is_pending = self._requests > self._requests_served or self._has_base_under_way
+        return {**self._status.report(), "base_pending": is_pending}
+
+    def request_base(self) -> None:
+        """Make a base on this member, which takes over the writing for that."""
+        self._requests += 1
+        self._base_retry_at = 0.0
+        self._wake.set()
 
     async def run(self) -> None:
         interval, recorder = self._config.interval_seconds, self._recorder
@@ -151,9 +172,11 @@ class Archiver:
         elif self._may_continue(tip.segment):
             await self._continue(tip, current_ms)
         await self._complete_base()
-        if current_ms and self._tip is not None and self._tip.segment.member == self._id:
-            await self._start_base(self._tip)
-            self._start_hash()
+        if self._tip is not None and self._tip.segment.member == self._id:
+            self._start_inspection(self._tip)
+            if current_ms:
+                await self._start_base(self._tip)
+                self._start_hash()
 
     async def _catch_up(self) -> int:
         """Return a time before which all acknowledged writes are applied here, or 0 without a quorum."""
@@ -198,23 +221,33 @@ class Archiver:
         return (bool(self._preferred_term) and not in_doubt) or self._has_waited(GAP_INTERVALS)
 
     def _may_continue(self, last: SegmentHeader) -> bool:
+        if self._is_stopping or self._backlog.size_bytes > self._config.max_pending_bytes // 2:
+            return True
+        is_asked = self._requests > self._requests_served and self._may_copy
+        if is_asked or self._completed or self._base_ms(last) != last.base_ms:
+            return True  # only a writer makes a base, or tells the others about one
+        has_restarted = not self._has_written and last.end.unix_ms < self._started_ms
+        if has_restarted and self._member.store.revision > last.end.revision:
+            return self._has_waited(GAP_INTERVALS)
         return (
             last.member == self._id
             or self._preferred_term > last.term
             or self._has_waited(TAKE_OVER_INTERVALS)
-            or self._backlog.size_bytes > self._config.max_pending_bytes // 2
-            or self._is_stopping
         )
 
     # Segments
 
     async def _begin(self, timeline: Timeline, before: Tip | None, now_ms: int) -> None:
         """Start a timeline, or resume one after a gap, with an empty segment that calls for a base."""
+        if before is None:
+            await aside(check_key, self._objects)
+            now_ms = await self._catch_up()
         newest = self._backlog.newest
-        if newest is None:
+        if newest is None or not now_ms:
             return
         moment, fingerprint = newest._replace(unix_ms=now_ms), self._fingerprint(newest)
-        number, origin = (before.free, before.segment.origin) if before else (1, f"{fingerprint}-{now_ms}")
+        number = before.free if before else 1
+        origin = before.segment.origin if before else str(Origin(fingerprint, now_ms, self._restored_from))
         await self._write(timeline, SegmentHeader(number, origin, number, moment, moment, fingerprint, 0), ())
         fields = {"timeline": timeline.name, "revision": moment.revision}
         if before is None:
@@ -263,6 +296,7 @@ class Archiver:
     ) -> Tip:
         segment = segment._replace(member=self._id, term=self._preferred_term, hash=self._hash)
         await aside(timeline.write_segment, segment, batches)
+        self._has_written = True
         if self._hash is segment.hash:
             self._hash = ()
         tip = Tip(timeline, segment, segment.number + 1)
@@ -275,13 +309,20 @@ class Archiver:
         base = self._completed
         if base is not None and base.origin == last.origin and base.segment >= last.run:
             return base.moment.unix_ms
-        return last.base_ms
+        return 0 if self._is_broken and self._inspection and self._inspection.concerns(last) else last.base_ms
+
+    @property
+    def _has_base_under_way(self) -> bool:
+        return self._is_copying or self._uploaded is not None or self._completed is not None
+
+    @property
+    def _may_copy(self) -> bool:
+        return not self._has_base_under_way and self._clock() >= self._base_retry_at
 
     async def _start_base(self, tip: Tip) -> None:
-        if self._is_copying or self._uploaded or self._completed or self._clock() < self._base_retry_at:
-            return
-        base_ms = tip.segment.base_ms
-        if base_ms and abs(self._unix() - base_ms / 1000) < self._config.base_interval_seconds:
+        base_ms, requests = tip.segment.base_ms, self._requests
+        is_due = not base_ms or abs(self._unix() - base_ms / 1000) >= self._config.base_interval_seconds
+        if not self._may_copy or not (is_due or requests > self._requests_served):
             return
         await self._member.backend.commit()
         self._backlog.record()
@@ -292,9 +333,9 @@ class Archiver:
             return
         moment = moment._replace(unix_ms=max(moment.unix_ms, tip.segment.end.unix_ms))
         self._is_copying = True
-        self._member.background.spawn(self._upload(copy, moment))
+        self._member.background.spawn(self._upload(copy, moment, requests))
 
-    async def _upload(self, copy: BaseCopy, moment: Moment) -> None:
+    async def _upload(self, copy: BaseCopy, moment: Moment, requests: int) -> None:
         try:
             self._uploaded = await copy.upload(moment)
         except Exception as error:
@@ -303,6 +344,7 @@ class Archiver:
             self._base_retry_seconds = min(2 * self._base_retry_seconds, BASE_RETRY_SECONDS_MAX)
             await copy.discard()
         else:
+            self._requests_served = requests
             self._base_retry_seconds = self._config.interval_seconds
             self._wake.set()
         finally:
@@ -322,17 +364,54 @@ class Archiver:
             _log.info("archived a base", {"name": base.name, "revision": base.moment.revision})
             if self._config.retention_seconds and not self._is_expiring and not self._is_stopping:
                 self._is_expiring = True
-                self._member.background.spawn(self._expire())
+                self._member.background.spawn(self._expire(tip.timeline))
 
-    async def _expire(self) -> None:
+    async def _expire(self, own: Timeline) -> None:
         try:
-            await aside(expire_cluster, self._objects, self._member.cluster_id, self._config, self._unix())
+            await aside(expire_cluster, self._objects, own.cluster_id, self._config, self._unix(), own.name)
         except Exception as error:
             self._status.failed("expiry", error)
         else:
             self._status.succeeded("expiry")
         finally:
             self._is_expiring = False
+
+    # Reading back
+
+    def _start_inspection(self, tip: Tip) -> None:
+        if not tip.segment.base_ms or self._is_stopping or self._clock() < self._inspect_at:
+            return
+        if self._inspection is None or not self._inspection.concerns(tip.segment):
+            self._inspection, self._is_broken = Inspection(tip), False
+        if not self._is_broken:
+            self._inspect_at = math.inf
+            self._member.background.spawn(self._inspect(self._inspection, tip))
+
+    async def _inspect(self, inspection: Inspection, tip: Tip) -> None:
+        due = self._clock() + self._config.interval_seconds / 2  # once a round, unless rounds come early
+        try:
+            await aside(inspection.step, tip)
+        except Damaged as error:
+            # After a newer base, the objects may simply have expired.
+            if self._tip and inspection.concerns(self._tip.segment) and not self._completed:
+                self._repair(error)
+        except Exception as error:
+            self._status.failed("inspection", error)
+        else:
+            self._status.inspected()
+            if inspection.passes:
+                self._repair_seconds = 0.0
+        finally:
+            self._inspect_at = due
+
+    def _repair(self, damage: Damaged) -> None:
+        self._is_broken = True
+        self._status.failed("base", ArchiveError(f"the archive needs a new base, because {damage}"))
+        self._base_retry_at = self._clock() + self._repair_seconds
+        self._repair_seconds = min(
+            2 * self._repair_seconds or self._config.interval_seconds, BASE_RETRY_SECONDS_MAX
+        )
+        self._wake.set()
 
     # Hashes, for `etcdutl archive verify --restore`
 

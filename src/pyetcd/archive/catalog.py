@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
-from pyetcd.archive.errors import ArchiveError, Damaged, Missing
-from pyetcd.archive.layout import Base, SegmentHeader, Timeline, part_names, segment_numbers, timelines
+from pyetcd.archive.errors import ArchiveError, Damaged, Unreadable
+from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline, segment_numbers, timelines
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.times import shown
 from pyetcd.former_names import renamed
@@ -76,40 +77,47 @@ class Catalog:
         self._headers: dict[int, SegmentHeader] = {}
         for name in sorted(name for name in self.base_sizes if name.endswith(".base")):
             try:
-                base = timeline.base(name)
-                if missing := set(part_names(base)).difference(self.base_sizes):
-                    raise Missing(f"{min(missing)} is missing")
-                self.bases.append(base)
+                self.bases.append(timeline.complete_base(name, self.base_sizes))
             except Damaged as error:
                 self.damage.append(str(error))
 
+    @property
+    def sizes(self) -> dict[str, int]:
+        return self.base_sizes | self.log_sizes
+
+    def segment_bytes(self, number: int) -> int:
+        return self.log_sizes[self.timeline.segment_name(number)]
+
+    def origin(self) -> Origin:
+        runs = self.runs()
+        return Origin.parse(self.header(runs[-1].numbers[-1]).origin if runs else "")
+
+    @contextmanager
+    def noting_damage(self, what: Base | int) -> Iterator[None]:
+        """Drop a base, or the segment with a number, if the block raises Damaged."""
+        try:
+            yield
+        except Damaged as error:
+            if isinstance(what, Base):
+                self.bases.remove(what)
+            else:
+                self.numbers.remove(what)
+            self.damage.append(str(error))
+            raise
+
     def header(self, number: int) -> SegmentHeader:
         if number not in self._headers:
-            try:
+            with self.noting_damage(number):
                 self._headers[number] = self.timeline.header(number)
-            except Damaged as error:
-                self._lose(number, error)
-                raise
         return self._headers[number]
 
     def segment(self, number: int) -> tuple[SegmentHeader, list[AppliedEntries]]:
-        try:
+        with self.noting_damage(number):
             return self.timeline.segment(number)
-        except Damaged as error:
-            self._lose(number, error)
-            raise
-
-    def _lose(self, number: int, error: Damaged) -> None:
-        self.numbers.remove(number)
-        self.damage.append(str(error))
 
     def database(self, base: Base) -> Iterator[bytes]:
-        try:
+        with self.noting_damage(base):
             yield from self.timeline.database(base)
-        except Damaged as error:
-            self.bases.remove(base)
-            self.damage.append(str(error))
-            raise
 
     def is_sound(self, base: Base) -> bool:
         try:
@@ -159,13 +167,31 @@ class Catalog:
         return windows
 
 
-def read_catalogs(objects: Objects, only: str = "") -> list[Catalog]:
-    """Return the catalogs of all timelines, or of the one that `only` names."""
+def read_catalogs(objects: Objects, only: str = "", unreadable: list[str] | None = None) -> list[Catalog]:
+    """Return the catalogs of all timelines, or of the one that `only` names.
+
+    With a list for their errors, it leaves out the timelines that need another key or a later release.
+    """
     found = timelines(objects)
-    catalogs = [Catalog(timeline) for timeline in found if only in ("", timeline.name)]
-    if found and not catalogs:
-        names = ", ".join(timeline.name for timeline in found)
+    names = ", ".join(timeline.name for timeline in found)
+    chosen = [timeline for timeline in found if only in ("", timeline.name)]
+    if found and not chosen:
         raise ArchiveError(f'the archive has no timeline "{only}", only {names}')
+    catalogs: list[Catalog] = []
+    errors: list[str] = []
+    for timeline in chosen:
+        try:
+            catalog = Catalog(timeline)
+            catalog.runs()
+            catalogs.append(catalog)
+        except Unreadable as error:
+            errors.append(str(error))
+    if errors and not catalogs:
+        raise Unreadable(errors[0])
+    if unreadable is not None:
+        unreadable += errors
+    elif errors:
+        raise Unreadable(f"{errors[0]}; or choose another timeline with --timeline: {names}")
     catalogs = [catalog for catalog in catalogs if catalog.log_sizes or catalog.base_sizes]
     if not catalogs:
         raise ArchiveError("there is no archive in this place; give the value of the members' --archive")

@@ -13,5 +13,9 @@ class Missing(Damaged):
     """An object does not exist."""
 
 
+class Unreadable(ArchiveError):
+    """A sound object needs another key, or a later release."""
+
+
 class Taken(ArchiveError):
     """An object was not written, because its name exists."""

@@ -1,8 +1,9 @@
 """Removes the objects that no promised moment needs.
 
 The oldest promised moment needs the last base before it, and the segments after that base. The base is read
-in full before anything older is removed. A timeline that has ended keeps its last base until a later timeline
-of its cluster covers the whole retention. So a member that starts empty by mistake removes nothing.
+in full before anything older is removed. A retired timeline (see `lineage`) stays whole until its successor
+has run for the retention that the retired one recorded. So a member that starts empty by mistake removes
+nothing, and no cluster's setting shortens what another has promised.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Sequence
 
 from pyetcd.archive.catalog import Catalog
 from pyetcd.archive.layout import Base, number_in, timelines
+from pyetcd.archive.lineage import clusters, retired_by
 from pyetcd.archive.objects import Objects
 from pyetcd.config.server_config import ArchiveConfig
 
@@ -22,21 +24,55 @@ def promised_seconds(catalogs: Sequence[Catalog]) -> float:
 
 
 def expired(catalogs: Sequence[Catalog], now: float, seconds: float, bases_min: int = 1) -> dict[str, int]:
-    """Return the sizes of the objects that the last `seconds` do not need, by name, in order of removal."""
-    cutoff_ms = int((now - seconds) * 1000)
+    """Return the sizes of the objects that the last `seconds` do not need, by name, in order of removal.
+
+    With 0 seconds, each timeline keeps what it has promised.
+    """
     found: dict[str, int] = {}
-    covered: set[int] = set()  # IDs of clusters
-    for catalog in reversed(catalogs):
-        sizes = catalog.base_sizes | catalog.log_sizes
-        has_ended = all(run.end.unix_ms < cutoff_ms for run in catalog.runs())
-        if has_ended and catalog.timeline.cluster_id in covered:
-            found |= sizes
-        elif base := _oldest_needed(catalog, cutoff_ms, int(now * 1000), bases_min):
-            found |= {name: size for name, size in sizes.items() if number_in(name) < base.segment}
-            if not has_ended:
-                covered.add(catalog.timeline.cluster_id)
-    # Descriptions go first, so that an interruption leaves no base without its parts or its segments.
-    return dict(sorted(found.items(), key=lambda item: (not item[0].endswith(".base"), item[0])))
+    for heir, retired in clusters(catalogs).items():
+        for catalog in (heir, *retired):
+            kept_seconds = seconds or promised_seconds([catalog])
+            if catalog is not heir and _has_run(heir, now, kept_seconds, bases_min):
+                found |= catalog.sizes
+            else:
+                found |= _outdated(catalog, now, kept_seconds, bases_min)
+    return _in_order(found)
+
+
+def expire_cluster(
+    objects: Objects, cluster_id: int, config: ArchiveConfig, now: float, timeline: str = ""
+) -> None:
+    """Apply a member's retention to its `timeline`, by default the cluster's last, and remove retired ones.
+
+    This also counts bases, so a clock that jumps ahead cannot shorten a retention.
+    """
+
+    def bases_within(seconds: float) -> int:
+        return int(seconds / max(config.base_interval_seconds, config.interval_seconds)) + 1
+
+    everyones, own_seconds = timelines(objects), config.retention_seconds
+    named = [each for each in everyones if each.cluster_id == cluster_id and timeline in ("", each.name)]
+    if not named:
+        return
+    own = Catalog(named[-1])
+    found = _outdated(own, now, own_seconds, bases_within(own_seconds))
+    for catalog in retired_by(own, everyones):
+        seconds = promised_seconds([catalog]) if catalog.bases else own_seconds
+        if _has_run(own, now, seconds, bases_within(min(seconds, own_seconds))):
+            found |= catalog.sizes
+    for name in _in_order(found):
+        objects.store.delete(name)
+
+
+def _has_run(heir: Catalog, now: float, seconds: float, bases_min: int) -> bool:
+    """Return whether a timeline began at least `seconds` ago, and can be restored."""
+    is_old = seconds > 0 and heir.origin().unix_ms <= (now - seconds) * 1000
+    return is_old and len(heir.bases) >= bases_min and heir.is_sound(heir.bases[-1])
+
+
+def _outdated(catalog: Catalog, now: float, seconds: float, bases_min: int) -> dict[str, int]:
+    base = seconds and _oldest_needed(catalog, int((now - seconds) * 1000), int(now * 1000), bases_min)
+    return {name: size for name, size in catalog.sizes.items() if base and number_in(name) < base.segment}
 
 
 def _oldest_needed(catalog: Catalog, cutoff_ms: int, now_ms: int, bases_min: int) -> Base | None:
@@ -49,9 +85,6 @@ def _oldest_needed(catalog: Catalog, cutoff_ms: int, now_ms: int, bases_min: int
     return next(filter(catalog.is_sound, reversed(old)), None)
 
 
-def expire_cluster(objects: Objects, cluster_id: int, config: ArchiveConfig, now: float) -> None:
-    """Apply a member's retention. It also counts bases, so a clock that jumps ahead cannot shorten it."""
-    catalogs = [Catalog(timeline) for timeline in timelines(objects) if timeline.cluster_id == cluster_id]
-    bases_min = int(config.retention_seconds / max(config.base_interval_seconds, config.interval_seconds)) + 1
-    for name in expired(catalogs, now, config.retention_seconds, bases_min):
-        objects.store.delete(name)
+def _in_order(sizes: dict[str, int]) -> dict[str, int]:
+    """Descriptions go first, so that an interruption leaves no base without its parts or its segments."""
+    return dict(sorted(sizes.items(), key=lambda item: (not item[0].endswith(".base"), item[0])))

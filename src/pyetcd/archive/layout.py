@@ -2,6 +2,9 @@
 
 Only entries with a request matter, because a restore replaces the membership. All others are stored as empty,
 and every moment names an entry with a request.
+
+Readers ignore header fields that they do not know. Earlier releases do not, so a new field would keep the
+members that are not upgraded yet from archiving.
 """
 
 from __future__ import annotations
@@ -10,10 +13,12 @@ import json
 import re
 import struct
 import zlib
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Container, Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
+from pyetcd.archive.errors import Missing, Unreadable
+from pyetcd.archive.logins import without_logins
 from pyetcd.archive.objects import Objects
 from pyetcd.former_names import renamed
 
@@ -26,11 +31,27 @@ _OBJECT_NAME: Final = re.compile(
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
 
 
+class Origin(NamedTuple):
+    """How a timeline began. Its text tells timelines apart if a name is used again."""
+
+    fingerprint: str  # of the timeline's first entry
+    unix_ms: int
+    restored_from: str = ""  # a timeline's name
+
+    def __str__(self) -> str:
+        return f"{self.fingerprint}-{self.unix_ms}/{self.restored_from}".rstrip("/")
+
+    @classmethod
+    def parse(cls, text: str) -> Origin:
+        match = re.fullmatch(r"(\w+)-(\d+)(?:/(.*))?", text)
+        return cls(match[1], int(match[2]), match[3] or "") if match else cls(text, 0)
+
+
 class SegmentHeader(NamedTuple):
     """The header of a segment, which holds the entries after `start` up to `end`. There may be none."""
 
     number: int
-    origin: str  # the timeline's first fingerprint; it tells timelines apart if a name is used again
+    origin: str  # the text of an `Origin`
     run: int  # the number of the segment since which no entry is missing and the times are unbroken
     start: Moment
     end: Moment
@@ -95,17 +116,19 @@ class Timeline:
 
     def write_segment(self, segment: SegmentHeader, batches: Iterable[AppliedEntries]) -> None:
         parts: list[bytes] = []
-        for each in batches:
+        for each in map(without_logins, batches):
             head = _BATCH.pack(each.entry, each.revision, each.unix_ms, len(each.lengths), len(each.data))
             parts += (head + each.lengths, each.data)
         header = json.dumps(segment._asdict()).encode()
         self._objects.create(self.segment_name(segment.number), header, *parts)
 
     def header(self, number: int) -> SegmentHeader:
-        return _segment(self._objects.read(self.segment_name(number), with_body=False)[0])
+        name = self.segment_name(number)
+        return _segment(name, self._objects.read(name, with_body=False)[0])
 
     def segment(self, number: int) -> tuple[SegmentHeader, list[AppliedEntries]]:
-        header, body = self._objects.read(self.segment_name(number))
+        name = self.segment_name(number)
+        header, body = self._objects.read(name)
         batches, at = [], 0
         while at < len(body):
             entry, revision, unix_ms, lengths_bytes, data_bytes = _BATCH.unpack_from(body, at)
@@ -113,7 +136,7 @@ class Timeline:
             at = middle + data_bytes
             lengths = body[middle - lengths_bytes : middle]
             batches.append(AppliedEntries(entry, revision, unix_ms, lengths, body[middle:at]))
-        return _segment(header), batches
+        return _segment(name, header), batches
 
     def write_part(self, name: str, data: bytes) -> None:
         self._objects.create(name, b"", zlib.compress(data, 1))
@@ -122,13 +145,25 @@ class Timeline:
         self._objects.create(f"{base.name}.base", json.dumps(base._asdict()).encode())
 
     def base(self, name: str) -> Base:
-        base = Base(**json.loads(self._objects.read(name)[0]))
-        return base._replace(moment=Moment(*base.moment))
+        base = Base(**_fields(name, self._objects.read(name)[0], Base))
+        return base._replace(moment=Moment(*base.moment[:3]))
+
+    def complete_base(self, name: str, stored: Container[str]) -> Base:
+        """Read a base's description, and raise Missing unless all its parts are among the `stored` names."""
+        base = self.base(name)
+        for part in part_names(base):
+            if part not in stored:
+                raise Missing(f"{part} is missing")
+        return base
+
+    def part(self, name: str) -> bytes:
+        """Return a part of a base, still compressed."""
+        return self._objects.read(name)[1]
 
     def database(self, base: Base) -> Iterator[bytes]:
         """Yield a base's database file in pieces."""
         for name in part_names(base):
-            yield zlib.decompress(self._objects.read(name)[1])
+            yield zlib.decompress(self.part(name))
 
 
 def timelines(objects: Objects) -> list[Timeline]:
@@ -153,9 +188,17 @@ def part_names(base: Base) -> list[str]:
     return [f"{base.name}.{at // PART_BYTES:06d}.part" for at in range(0, base.size, PART_BYTES)]
 
 
-def _segment(header: bytes) -> SegmentHeader:
-    read = SegmentHeader(**json.loads(header))
-    return read._replace(start=Moment(*read.start), end=Moment(*read.end), hash=tuple(read.hash))
+def _segment(name: str, header: bytes) -> SegmentHeader:
+    read = SegmentHeader(**_fields(name, header, SegmentHeader))
+    return read._replace(start=Moment(*read.start[:3]), end=Moment(*read.end[:3]), hash=tuple(read.hash[:3]))
+
+
+def _fields(name: str, header: bytes, kind: type[SegmentHeader | Base]) -> dict[str, Any]:
+    try:
+        found = {**kind._field_defaults, **json.loads(header)}
+        return {field: found[field] for field in kind._fields}
+    except (ValueError, TypeError, KeyError) as error:
+        raise Unreadable(f"{name} has a header that this release cannot read: {error!r}") from None
 
 
 __getattr__ = renamed(globals(), Segment="SegmentHeader")

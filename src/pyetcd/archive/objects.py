@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import GCM
 
 from pyetcd._native import crc32c
-from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.errors import ArchiveError, Damaged, Unreadable
 from pyetcd.archive.stores import ObjectStore, open_store
 
 MAGIC: Final = b"pyetcdar"
@@ -69,7 +69,7 @@ def _checksum(*pieces: bytes) -> bytes:
 
 
 class Objects:
-    """Reads raise Damaged for damage, and a plain ArchiveError for a wrong key or an unknown version."""
+    """Reads raise Damaged for damage, and Unreadable for a wrong key or an unknown version."""
 
     def __init__(self, store: ObjectStore, key: bytes = b"") -> None:
         self.store = store
@@ -102,7 +102,10 @@ class Objects:
         if magic != MAGIC or data[_PREAMBLE.size : start] != _checksum(preamble):
             raise Damaged(f"{name} is damaged: it does not begin like an object of an archive")
         if version != VERSION:
-            raise ArchiveError(f"{name} has format version {version}; this program reads version {VERSION}")
+            raise Unreadable(
+                f"{name} has format version {version}; this program reads version {VERSION}, "
+                "so use the release that wrote it, or a later one"
+            )
         self._check_key(name, key_id)
         middle, end = start + header_bytes, start + header_bytes + body_bytes
         if size != end:
@@ -127,7 +130,7 @@ class Objects:
         if key_id == self._key_id:
             return
         if not self._key:
-            raise ArchiveError(f"{name} is encrypted: give its key with --archive-key-file")
+            raise Unreadable(f"{name} is encrypted: give its key with --archive-key-file")
         if key_id == _NO_KEY:
-            raise ArchiveError(f"{name} is not encrypted, but --archive-key-file is set")
-        raise ArchiveError(f"wrong key: {name} needs the key {key_id.hex()}, not {self._key_id.hex()}")
+            raise Unreadable(f"{name} is not encrypted, but --archive-key-file is set")
+        raise Unreadable(f"wrong key: {name} needs the key {key_id.hex()}, not {self._key_id.hex()}")

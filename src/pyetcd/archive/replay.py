@@ -8,17 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.archive.batches import AppliedEntries
+from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.catalog import Catalog, RestorePoint, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.fetching import Advance, Fetch, Segment
 from pyetcd.archive.layout import Base
+from pyetcd.archive.lineage import require_one_cluster
 from pyetcd.archive.objects import open_objects
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cluster.membership import Membership
@@ -38,6 +40,7 @@ from pyetcd.storage.files import OsFiles
 
 Result = TypeVar("Result")
 
+COMMIT_BYTES: Final = 1 << 20  # of entries
 _REMOVALS: Final = {
     InternalRaftRequest.AUTH_USER_DELETE_FIELD_NUMBER: "user delete",
     InternalRaftRequest.AUTH_USER_REVOKE_ROLE_FIELD_NUMBER: "user revoke-role",
@@ -57,6 +60,7 @@ class Wish(NamedTuple):
     unix_ms: int | None = None
     compares_hashes: bool = False
     undoes_removals: bool = False
+    applied: Callable[[Backend, Moment], None] | None = None  # is called after each batch
 
 
 class _Parts(NamedTuple):
@@ -102,25 +106,29 @@ class ArchiveReplay:
         self.store = self._state.store
         self._wish = wish
 
-    async def run(self) -> None:
+    async def run(self, segments: Iterable[Segment] | None = None) -> None:
         """Reach the target. The store may end one entry later, but that entry is never committed."""
-        window, base = self.target.window, self._base
+        base, wish = self._base, self._wish
+        if segments is None:
+            segments = Fetch(self.target, base, _unwatched, with_empty=wish.compares_hashes).segments()
         self.store.resume_compaction()
         self._check_revision(base.moment.revision)
-        for number in (number for run in window.runs for number in run.numbers if number > base.segment):
-            if self.reached.entry >= self.target.entry and not self._wish.compares_hashes:
-                return
-            segment, batches = window.catalog.segment(number)
+        uncommitted_bytes = 0
+        for segment, batches in segments:
             if segment.origin != base.origin or segment.start.entry > self.reached.entry:
-                name = window.catalog.timeline.segment_name(number)
+                name = self.target.window.catalog.timeline.segment_name(segment.number)
                 raise ArchiveError(f"{name} does not continue the segment before it")
             for batch in batches:
                 if batch.end.entry > self.reached.entry and not await self._apply_batch(batch):
                     return
-            if batches:
+                uncommitted_bytes += len(batch.data)
+            compares = wish.compares_hashes and segment.hash
+            if compares or uncommitted_bytes >= COMMIT_BYTES:
                 await self._commit()
-            if self._wish.compares_hashes and segment.hash:
+                uncommitted_bytes = 0
+            if compares:
                 self._compare(*segment.hash)
+        await self._commit()
 
     async def _apply_batch(self, batch: AppliedEntries) -> bool:
         """Return False if the target lies before the batch's end."""
@@ -128,6 +136,7 @@ class ArchiveReplay:
         may_end = batch.end.revision > target.revision
         for index, data in enumerate(batch.entries_after(first - 1), first):
             if index > target.entry:
+                await self._commit()
                 return False
             is_there = self.store.revision == target.revision
             kind = _kind(data) if is_there and self._wish.undoes_removals else 0
@@ -143,6 +152,8 @@ class ArchiveReplay:
                 self.reached = batch.end._replace(entry=index, revision=self.store.revision)
         self.reached = batch.end
         self._check_revision(batch.end.revision)
+        if self._wish.applied:
+            self._wish.applied(self._backend, batch.end)
         return True
 
     def _apply(self, index: int, data: bytes) -> bool:
@@ -180,35 +191,62 @@ class ArchiveReplay:
                 self.compared.append(revision)
 
 
+def _unwatched(done_bytes: int, total_bytes: int) -> None:
+    """The `Advance` of a caller that shows no progress."""
+
+
 def rebuild(
-    catalogs: Sequence[Catalog], wish: Wish, path: str, look: Callable[[ArchiveReplay], Result]
+    catalogs: Sequence[Catalog],
+    wish: Wish,
+    path: str,
+    look: Callable[[ArchiveReplay], Result],
+    advance: Advance = _unwatched,
 ) -> Result:
     """Write the wished database to `path`, and return what `look` finds in it. Raises ArchiveError."""
     while True:
-        try:
-            target = find(catalogs, wish.revision, wish.unix_ms)
-            return asyncio.run(_rebuild(target, wish, path, look))
-        except Damaged:
-            continue  # the catalog has dropped the object
-        except (BackendFailed, DatabaseError, OSError) as error:
-            raise ArchiveError(f"cannot rebuild the database in {path}: {error}") from None
+        target = find(catalogs, wish.revision, wish.unix_ms)
+        # A base with the wished revision may already have the removals.
+        base = target.base(target.revision - 1 if wish.undoes_removals else target.revision)
+        with suppress(Damaged), _database_errors(path):  # the catalog drops a damaged object
+            return asyncio.run(_rebuild(base, target, wish, path, look, advance))
+
+
+def replay_from(
+    base: Base, target: RestorePoint, path: str, applied: Callable[[Backend, Moment], None]
+) -> None:
+    """Call `applied` after each batch between a base and the target. Raises Damaged and ArchiveError."""
+    with _database_errors(path):
+        asyncio.run(_rebuild(base, target, Wish(applied=applied), path, lambda replay: None, _unwatched))
+
+
+@contextmanager
+def _database_errors(path: str) -> Iterator[None]:
+    try:
+        yield
+    except BrokenPipeError:  # of the caller's output
+        raise
+    except (BackendFailed, DatabaseError, OSError) as error:
+        raise ArchiveError(f"cannot rebuild the database in {path}: {error}") from None
 
 
 async def _rebuild(
-    target: RestorePoint, wish: Wish, path: str, look: Callable[[ArchiveReplay], Result]
+    base: Base,
+    target: RestorePoint,
+    wish: Wish,
+    path: str,
+    look: Callable[[ArchiveReplay], Result],
+    advance: Advance,
 ) -> Result:
-    # A base with the wished revision may already have the removals.
-    base = target.base(target.revision - 1 if wish.undoes_removals else target.revision)
-    files = OsFiles()
+    fetch, files = Fetch(target, base, advance, with_empty=wish.compares_hashes), OsFiles()
     fd = files.open(path, create=True, truncate=True)
     try:
-        for data in target.window.catalog.database(base):
+        for data in fetch.database():
             files.pwrite(fd, data, files.size(fd))
         backend = Backend.open(files, path, None, checksums=False, sync=False)
         try:
             replay = ArchiveReplay(backend, target, base, wish)
             try:
-                await replay.run()
+                await replay.run(fetch.segments())
                 result = look(replay)
             finally:
                 await replay.store.close()
@@ -228,7 +266,14 @@ def scratch_database() -> Iterator[str]:
 
 
 def read_range(
-    place: str, key: bytes, range_end: bytes, revision: int, *, key_file: str = "", timeline: str = ""
+    place: str,
+    key: bytes,
+    range_end: bytes,
+    revision: int,
+    *,
+    key_file: str = "",
+    timeline: str = "",
+    advance: Advance = _unwatched,
 ) -> list[bytes]:
     """Return a range's encoded KeyValue records as of `revision`, in key order. Raises ArchiveError."""
 
@@ -237,8 +282,10 @@ def read_range(
         answer = work if isinstance(work, Answer) else finish(work)
         return [each.SerializeToString() for each in RangeResponse.FromString(b"".join(answer.body)).kvs]
 
+    catalogs = read_catalogs(open_objects(place, key_file), timeline)
+    require_one_cluster(catalogs)
     with scratch_database() as path:
-        return rebuild(read_catalogs(open_objects(place, key_file), timeline), Wish(revision), path, read)
+        return rebuild(catalogs, Wish(revision), path, read, advance)
 
 
 __getattr__ = renamed(globals(), Replay="ArchiveReplay")

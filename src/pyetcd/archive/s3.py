@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import timedelta
@@ -18,25 +19,29 @@ from obstore.exceptions import AlreadyExistsError, BaseError
 from obstore.store import S3Store
 
 from pyetcd.archive.errors import ArchiveError, Missing, Taken
+from pyetcd.archive.s3_errors import cause_of
 from pyetcd.former_names import renamed
 
 if TYPE_CHECKING:
-    from obstore.store import S3Config
+    from obstore.store import ClientConfig, S3Config
 
 REQUEST_TIMEOUT: Final = timedelta(minutes=2)
-RETRIES: Final = 2
+RETRIES: Final = 2  # after a lost connection, a timeout, a 429 or a 5xx
+CONFLICT_PAUSES_SECONDS: Final = (0.05, 0.2, 0.8)
 _PLACE: Final = re.compile(r"s3://([\w.-]+)(/[^?]*)?(?:\?(.*))?", re.ASCII)
 _ENDPOINT: Final = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?(/[\w./-]*)?", re.ASCII)
 
 
 def _settings(query: str) -> S3Config:
     options, variables = dict(parse_qsl(query, keep_blank_values=True)), os.environ
-    config: S3Config = {}
+    # Buckets with Object Lock require a checksum. Not all servers can delete in bulk.
+    config: S3Config = {"checksum_algorithm": "SHA256", "disable_bulk_delete": True}
     default_endpoint = variables.get("AWS_ENDPOINT_URL_S3") or variables.get("AWS_ENDPOINT_URL")
     if endpoint := options.pop("endpoint", default_endpoint):
         if not _ENDPOINT.fullmatch(endpoint):
             raise ArchiveError("the S3 endpoint must have the form https://HOST[:PORT] or http://HOST[:PORT]")
-        config["endpoint"] = endpoint
+        # The library prefers the second setting, and would take it from the environment.
+        config["endpoint"] = config["aws_endpoint_url_s3"] = endpoint
     if region := options.pop("region", ""):
         if not re.fullmatch(r"[\w.-]+", region, re.ASCII):
             raise ArchiveError("an S3 region is a name such as eu-west-1")
@@ -55,6 +60,23 @@ def _settings(query: str) -> S3Config:
     return config
 
 
+def _client_options(config: S3Config) -> ClientConfig:
+    is_plain = config.get("endpoint", "").startswith("http:")
+    options: ClientConfig = {"allow_http": is_plain, "timeout": REQUEST_TIMEOUT}
+    if is_plain and "access_key_id" in config:
+        # No request uses TLS, but otherwise the library insists on the system's root certificates.
+        options["allow_invalid_certificates"] = True
+    elif path := os.environ.get("AWS_CA_BUNDLE"):
+        try:
+            with open(path, "rb") as file:
+                options["root_certificate"] = bundle = file.read()
+        except OSError as error:
+            raise ArchiveError(f"cannot read AWS_CA_BUNDLE {path}: {error.strerror}") from None
+        if b"-----BEGIN CERTIFICATE-----" not in bundle:
+            raise ArchiveError(f"AWS_CA_BUNDLE {path} holds no certificate in PEM")
+    return options
+
+
 class S3Bucket:
     """Creates objects with `If-None-Match: *`, and refuses a server that ignores this condition."""
 
@@ -65,13 +87,13 @@ class S3Bucket:
         config = _settings(match[3] or "")
         self._place = place.partition("?")[0].rstrip("/")
         self._overwrites: bool | None = None  # unknown before the first write
-        is_plain = config.get("endpoint", "").startswith("http:")
+        self._server = f" at {config['endpoint']}" if "endpoint" in config else ""
         with self._access("open", ""):
             self._store = S3Store(
                 match[1],
                 prefix=(match[2] or "").strip("/") or None,
                 config=config,
-                client_options={"allow_http": is_plain, "timeout": REQUEST_TIMEOUT},
+                client_options=_client_options(config),
                 retry_config={"max_retries": RETRIES},
             )
 
@@ -79,15 +101,11 @@ class S3Bucket:
     def _access(self, verb: str, name: str) -> Iterator[None]:
         try:
             yield
-        except AlreadyExistsError:
-            raise Taken(f"{name} exists") from None
         except (BaseError, OSError, ValueError) as error:
-            # The server's full answer may quote the access key, and members publish their last error.
-            code = re.search(r"<Code>(\w+)</Code>", str(error))
-            reason = code[1] if code else str(error).partition("\n")[0]
+            reason = cause_of(error)
             if isinstance(error, FileNotFoundError) and reason != "NoSuchBucket":
                 raise Missing(f"{name} is missing") from None
-            raise ArchiveError(f"cannot {verb} {self._place}/{name}: {reason}") from None
+            raise ArchiveError(f"cannot {verb} {self._place}/{name}{self._server}: {reason}") from None
 
     def create(self, name: str, parts: Sequence[bytes]) -> None:
         data = b"".join(parts)
@@ -103,19 +121,36 @@ class S3Bucket:
             raise ArchiveError(f"the server of {self._place} lacks conditional writes (If-None-Match)")
 
     def _put(self, name: str, data: bytes) -> None:
+        """The library takes both 412 and 409 for "exists", but 409 means "not stored, try again"."""
         with self._access("write", name):
-            self._store.put(name, data, mode="create", use_multipart=False)
+            for pause in (*CONFLICT_PAUSES_SECONDS, None):
+                try:
+                    self._store.put(name, data, mode="create", use_multipart=False)
+                    return
+                except AlreadyExistsError as error:
+                    if "status code: 409" not in str(error) or self._exists(name):
+                        raise Taken(f"{name} exists") from None
+                    if pause is None:
+                        raise
+                    time.sleep(pause)
+
+    def _exists(self, name: str) -> bool:
+        with suppress(Missing):
+            self.read(name, 1)
+            return True
+        return False
 
     def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
         with self._access("read", name):
             try:
                 answer = self._store.get(name, options={"range": (0, limit)} if limit else {})
             except BaseError as error:
-                if "InvalidRange" in str(error):  # an empty object has no first byte
-                    return b"", 0
-                raise
+                # An empty object has no first byte, and some servers answer a long range with the whole.
+                if not re.search("status code: 416|NotPartial", str(error)):
+                    raise
+                answer = self._store.get(name)
             size = answer.meta["size"]
-            return bytes(answer.bytes()), size
+            return bytes(answer.bytes())[:limit], size
 
     def folders(self) -> list[str]:
         with self._access("list", ""):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import Final
 
@@ -24,7 +25,7 @@ _log = logs.get("archive")
 
 
 class ArchiveStatus:
-    """Failures are kept by activity (log, base or expiry), so one's success does not hide another's."""
+    """Failures are kept by activity (log, base, inspection, expiry), so one's success hides no other's."""
 
     def __init__(
         self,
@@ -37,12 +38,15 @@ class ArchiveStatus:
         self.gaps = 0
         self._member = member
         self._config = member.config.archive
+        place = self._config.place
+        self._place = place if "://" in place else os.path.abspath(place)
         self._backlog = backlog
         self._clock = clock
         self._unix = unix
         self._tip: Tip | None = None
         self._end = _NOTHING
         self._base_ms = 0
+        self._was_inspected = False
         self._started = unix()
         self._moved_at = clock()
         self._failing: dict[str, float] = {}  # when each failing activity was last logged
@@ -54,7 +58,7 @@ class ArchiveStatus:
     def _register(self, registry: Registry) -> None:
         families: dict[str, tuple[str, Callable[[], float]]] = {
             "is_writer": ("1 if this member wrote the newest segment.", lambda: int(self._is_writer())),
-            "healthy": ("1 if the archive has a base and nothing fails.", lambda: int(self._is_healthy())),
+            "healthy": ("1 if the archive restores and nothing fails.", lambda: int(self._is_healthy())),
             "revision": ("The newest archived revision.", lambda: self._end.revision),
             "behind_revisions": ("Revisions that are applied but not archived.", self._behind_revisions),
             "behind_seconds": ("Age of the newest archived moment.", self._behind_seconds),
@@ -76,6 +80,11 @@ class ArchiveStatus:
         self._tip, self._end, self._base_ms = tip, tip.segment.end if tip else _NOTHING, base_ms
         if not self._is_writer():
             self._failing.pop("expiry", None)
+            self._failing.pop("inspection", None)
+
+    def inspected(self) -> None:
+        self._was_inspected = True
+        self.succeeded("inspection")
 
     def failed(self, activity: str, error: Exception) -> None:
         is_foreseen = isinstance(error, ArchiveError)
@@ -95,6 +104,7 @@ class ArchiveStatus:
         return {
             "state": self._state(),
             "healthy": self._is_healthy(),
+            "place": self._place,
             "timeline": self._tip.timeline.name if self._tip else "",
             "writer": self._tip.segment.member if self._tip else "",
             "revision": self._end.revision,
@@ -102,6 +112,7 @@ class ArchiveStatus:
             "behind_revisions": self._behind_revisions(),
             "behind_seconds": self._behind_seconds(),
             "pending_bytes": self._backlog.size_bytes,
+            "last_base": shown(self._base_ms) if self._base_ms else "",
             "next_base": shown(self._next_base_ms()),
             "gaps": self.gaps,
             "last_error": self._last_error,
@@ -114,7 +125,7 @@ class ArchiveStatus:
         patience = STALLED_INTERVALS * self._config.interval_seconds + STALLED_SECONDS
         if self._clock() > self._moved_at + patience:
             return "stalled"
-        if not self._base_ms:
+        if not self._base_ms or (self._is_writer() and not self._was_inspected):
             return "starting"
         return "archiving" if self._is_writer() else "standby"
 

@@ -37,6 +37,21 @@ def find_tips(objects: Objects, cluster_id: int) -> tuple[list[Tip], Timeline]:
     return tips, Timeline(objects, timeline_name(cluster_id, serial + 1))
 
 
+def check_key(objects: Objects) -> None:
+    """Raise Unreadable unless every timeline in the place has the key of `objects`, or like them has none."""
+    for timeline in timelines(objects):
+        for sizes in (timeline.base_sizes, timeline.log_sizes):  # the first list is much shorter
+            if any(_is_sound(objects, name) for name in sizes() if not name.endswith(".tmp")):
+                break
+
+
+def _is_sound(objects: Objects, name: str) -> bool:
+    with suppress(Damaged):
+        objects.read(name, with_body=False)
+        return True
+    return False
+
+
 def follow(tip: Tip) -> Tip | None:
     """Return the timeline's present tip without listing it, or None if that takes `find_tips`."""
     timeline, segment, free = tip

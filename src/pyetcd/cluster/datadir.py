@@ -5,6 +5,7 @@
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
     <data-dir>/member/unanswered           exists until a peer confirms that this member is new
     <data-dir>/member/forgotten            if present, the reason why this member must not rejoin its cluster
+    <data-dir>/member/restored-from        if present, the archive's timeline that the data came from
 
 The log records the member's identity and the newest snapshot marker. The database records the last applied
 index. A log without a database can be replayed only if it reaches back to the first entry. A database without
@@ -65,6 +66,10 @@ class DataDir(NamedTuple):
     @property
     def forgotten(self) -> str:
         return f"{self.path}/member/forgotten"
+
+    @property
+    def restored_from(self) -> str:
+        return f"{self.path}/member/restored-from"
 
     def received_database(self, index: int) -> str:
         """The database that came with a snapshot of `index`."""
@@ -129,6 +134,13 @@ def forgotten_remedy(place: DataDir, member: str = "ID") -> str:
     )
 
 
+def restored_from(files: Files, place: DataDir) -> str:
+    """Return the name of the timeline that the directory was restored from, or an empty one."""
+    if not files.exists(place.restored_from):
+        return ""
+    return files.read(place.restored_from)[:64].decode("ascii", "ignore").strip()
+
+
 def clear_notes(files: Files, place: DataDir) -> None:
     """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the other."""
     for path in (place.unanswered, place.forgotten):
@@ -138,7 +150,7 @@ def clear_notes(files: Files, place: DataDir) -> None:
 
 
 def note(files: Files, place: DataDir, path: str, text: str) -> None:
-    """Durably write a marker file, `unanswered` or `forgotten`."""
+    """Durably write a marker file: `unanswered`, `forgotten` or `restored_from`."""
     fd = files.open(path, create=True, truncate=True)
     try:
         files.pwrite(fd, f"{text}\n".encode(), 0)

@@ -70,7 +70,7 @@ def counters(endpoint: str, tls: Tls | None, seconds: float) -> dict[str, float]
         return {}
 
 
-def fetch(url: str, tls: Tls | None, seconds: float, token: str = "") -> str:
+def fetch(url: str, tls: Tls | None, seconds: float, token: str = "", method: str = "GET") -> str:
     """Return the text at a URL, as the user of `token` if there is one. Raises Unknown."""
     from http.client import HTTPException
     from urllib.error import HTTPError, URLError
@@ -78,7 +78,7 @@ def fetch(url: str, tls: Tls | None, seconds: float, token: str = "") -> str:
 
     try:
         opener = build_opener(ProxyHandler({}), HTTPSHandler(context=_context(tls)))
-        request = Request(url)
+        request = Request(url, method=method)
         if token:
             request.add_unredirected_header("Authorization", token)
         with opener.open(request, timeout=seconds) as answer:

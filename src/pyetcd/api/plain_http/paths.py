@@ -27,8 +27,8 @@ from pyetcd.api.interceptors.permissions import HTTP_PATHS, METRICS_PATHS, clien
 from pyetcd.api.plain_http import log_level as http_log_level
 from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
-from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, PLAIN, Headers, Replier, Reply, escaped
-from pyetcd.api.routes import ARCHIVE_REPORT
+from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, PLAIN, TEXT, Headers, Replier, Reply, escaped
+from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT
 from pyetcd.former_names import renamed
 from pyetcd.logs import quote
 from pyetcd.runtime.version import SERVER_VERSION
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
     from pyetcd.api.plain_http.pprof import Profiles
     from pyetcd.api.telemetry.recent_requests import RecentRequests
+    from pyetcd.member.archive_seam import Archive
 
     GatewayHandler = Callable[[int, HttpRequest, Meta, str, Headers], None]
     _Handler = Callable[[], Reply | Coroutine[None, None, Reply]]
@@ -104,6 +105,7 @@ class HttpRoutes:
         is_secure: Callable[[Meta], bool] = lambda meta: meta.is_secure,
         ignores_names: Callable[[], bool] = lambda: False,
         failures: Failures | None = None,
+        archive: Archive | None = None,
     ) -> None:
         self._server = server
         self._member = member
@@ -115,6 +117,7 @@ class HttpRoutes:
         self._variables = variables or {}
         self._profiles = profiles
         self._recent = recent
+        self._archive = archive
         self._is_secure = is_secure
         self._ignores_names = ignores_names
         self._failures = failures or Failures()
@@ -205,6 +208,8 @@ class HttpRoutes:
             return self._version if path == "/version" else self._vars
         if path == http_log_level.PATH:
             return partial(self._change_log_level, request, meta)
+        if self._archive is not None and path == ARCHIVE_BASE:
+            return partial(_request_base, self._archive, request.method)
         if self._profiles is not None and path.startswith(self._profiles.prefix):
             return partial(self._profiles.answer, path, query)
         if self._recent is not None and path in self._recent.paths:
@@ -252,6 +257,14 @@ class HttpRoutes:
         )
         body = ("{\n" + ",\n".join(rows) + "\n}\n").encode()
         return Reply(200, (("Content-Type", "application/json; charset=utf-8"),), body)
+
+
+def _request_base(archive: Archive, method: str) -> Reply:
+    """Answer at once, with the report from before the base."""
+    if method != "POST":
+        return Reply(405, (("Allow", "POST"), *TEXT), NOT_ALLOWED.body)
+    archive.request_base()
+    return Reply(202, (("Content-Type", "application/json"),), json.dumps(archive.report()).encode())
 
 
 def _not_a_health_method(path: str) -> Reply:

@@ -282,7 +282,20 @@ def archive_command() -> Command:
         later("extensions.archive", "status"),
         flags=[_cluster_flag()],
     )
-    archive = parent("archive", "Look at the continuous archive", "maintenance", [status])
+    base = Command("base", "Copy the database into the archive now", later("extensions.archive", "base"))
+    log = Command(
+        "log [options] [prefix]",
+        "List what changed and when, and mark large deletions",
+        later("extensions.archive_log", "log"),
+        flags=[
+            text("since", "", "begin at this time, as '2h ago' (default: a day before the archive's end)"),
+            switch("deletions", "list only the revisions that delete keys"),
+            text("from", "", "the archive's place (default: the members' --archive)"),
+            text("archive-key-file", "", "file with the archive's encryption key"),
+            text("timeline", "", "read this timeline, not the cluster's own"),
+        ],
+    )
+    archive = parent("archive", "Look after the continuous archive", "maintenance", [status, base, log])
     archive.whole_name = True
     return archive
 

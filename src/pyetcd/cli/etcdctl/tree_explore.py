@@ -67,7 +67,7 @@ $ revert /app/ --to-revision 1200 --dry-run --diff
             switch("restore-expired", "also restore keys whose leases have ended, without a lease"),
             text("from", "", "archive to read if the cluster does not have the revision"),
             text("archive-key-file", "", "file with the archive's encryption key"),
-            text("timeline", "", "read this timeline of the archive, even if the cluster has the revision"),
+            text("timeline", "", "read this timeline, not the cluster's own history or timeline"),
         ],
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -12,14 +13,16 @@ from pyetcd import logs
 from pyetcd.archive.batches import Moment
 from pyetcd.archive.catalog import Catalog, described, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
-from pyetcd.archive.expiry import expired, promised_seconds
+from pyetcd.archive.expiry import expired
+from pyetcd.archive.fetching import read_ahead
 from pyetcd.archive.layout import part_names
+from pyetcd.archive.lineage import require_one_cluster
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.archive.times import parse_time, shown
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdutl import log_setup
-from pyetcd.cli.etcdutl.progress import ByteProgress
+from pyetcd.cli.etcdutl.progress import ByteProgress, advancing
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, ERROR, Exit
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.mvcc.answer import finish
@@ -35,8 +38,15 @@ def _exit_on_error(code: int = ERROR) -> Iterator[None]:
         raise Exit(code, str(error)) from None
 
 
-def _catalogs(call: Invocation) -> list[Catalog]:
-    return read_catalogs(open_objects(call.args[0], call.text("archive-key-file")), call.text("timeline"))
+def _catalogs(call: Invocation, unreadable: list[str] | None = None) -> list[Catalog]:
+    objects = open_objects(call.args[0], call.text("archive-key-file"))
+    return read_catalogs(objects, call.text("timeline"), unreadable)
+
+
+def _of_one_cluster(call: Invocation) -> list[Catalog]:
+    catalogs = _catalogs(call)
+    require_one_cluster(catalogs)
+    return catalogs
 
 
 def _output_format(call: Invocation, *supported: str) -> str:
@@ -52,7 +62,7 @@ def info(call: Invocation) -> None:
     if call.flags["at"].changed:
         log_setup.to_console()
         unix_ms = _time(call, "at")
-        target = find(_catalogs(call), unix_ms=unix_ms)
+        target = find(_of_one_cluster(call), unix_ms=unix_ms)
         found = {
             "revision": target.revision,
             "time": shown(unix_ms),
@@ -63,11 +73,16 @@ def info(call: Invocation) -> None:
             if as_json
             else "revision {revision} at {time} in timeline {timeline}".format_map(found)
         )
-    elif as_json:
-        print(json.dumps([_as_json(catalog) for catalog in _catalogs(call)], separators=(",", ":")))
+        return
+    unreadable: list[str] = []
+    catalogs = _catalogs(call, unreadable)
+    if as_json:
+        print(json.dumps([_as_json(catalog) for catalog in catalogs], separators=(",", ":")))
     else:
-        for catalog in _catalogs(call):
+        for catalog in catalogs:
             _describe(catalog)
+    for line in unreadable:
+        print(f"Warning: left out a timeline, because {line}", file=sys.stderr)
 
 
 def _gaps(catalog: Catalog) -> list[tuple[Moment, Moment]]:
@@ -81,7 +96,7 @@ def _gaps(catalog: Catalog) -> list[tuple[Moment, Moment]]:
 
 def _unfinished(catalog: Catalog) -> int:
     """Count the objects of writes that were interrupted, or are still under way."""
-    others = set(catalog.log_sizes | catalog.base_sizes).difference(*map(part_names, catalog.bases))
+    others = set(catalog.sizes).difference(*map(part_names, catalog.bases))
     return sum(name.endswith((".tmp", ".part")) for name in others)
 
 
@@ -91,6 +106,8 @@ def _describe(catalog: Catalog) -> None:
     for at, window in enumerate(windows):
         rows.append(("restorable", f"from {described(window.start)} to {described(window.end)}"))
         rows += [("gap", f"between {described(start)} and {described(end)}") for start, end in gaps[at:][:1]]
+    if parent := catalog.origin().restored_from:
+        rows.append(("origin", f"restored from {parent}"))
     rows.append(("bases", f"{len(catalog.bases)}, {decimal_size(sum(catalog.base_sizes.values()))}"))
     rows.append(("segments", f"{len(catalog.numbers)}, {decimal_size(sum(catalog.log_sizes.values()))}"))
     if unfinished := _unfinished(catalog):
@@ -107,6 +124,7 @@ def _as_json(catalog: Catalog) -> dict[str, object]:
 
     return {
         "timeline": catalog.timeline.name,
+        "restored_from": catalog.origin().restored_from,
         "windows": [{"from": point(each.start), "to": point(each.end)} for each in catalog.windows()],
         "gaps": [{"from": point(start), "to": point(end)} for start, end in _gaps(catalog)],
         "bases": [{**point(base.moment), "database_bytes": base.size} for base in catalog.bases],
@@ -150,14 +168,16 @@ def _read_all(catalog: Catalog) -> None:
     if bases and bases[-1].segment > max(numbers, default=0):
         catalog.damage.append(f"{name_of(bases[-1].segment)} is missing")
     done = 0
-    progress = ByteProgress("verifying", sum(catalog.log_sizes.values()) + sum(base.size for base in bases))
+    progress, timeline = ByteProgress("verifying", sum(catalog.sizes.values())), catalog.timeline
     for base in bases:
-        catalog.is_sound(base)
-        progress.reached(done := done + base.size)
-    for number in numbers:
-        with suppress(Damaged):
-            catalog.segment(number)
-        progress.reached(done := done + catalog.log_sizes[name_of(number)])
+        with suppress(Damaged), catalog.noting_damage(base):
+            for name, part in read_ahead(timeline.part, part_names(base), catalog.base_sizes.__getitem__):
+                part.result()
+                progress.reached(done := done + catalog.base_sizes[name])
+    for number, segment in read_ahead(timeline.segment, numbers, catalog.segment_bytes):
+        with suppress(Damaged), catalog.noting_damage(number):
+            segment.result()
+        progress.reached(done := done + catalog.segment_bytes(number))
     progress.close()
 
 
@@ -176,9 +196,8 @@ def expire(call: Invocation) -> None:
     seconds = call.number("retention") / 1e9
     if call.flags["retention"].changed and seconds <= 0:
         raise Exit(BAD_ARGS, "--retention must be positive")
-    catalogs = _catalogs(call)
-    seconds = seconds or promised_seconds(catalogs)
-    sizes = expired(catalogs, time.time(), seconds) if seconds else {}
+    catalogs = _of_one_cluster(call) if seconds else _catalogs(call)
+    sizes = expired(catalogs, time.time(), seconds)
     for name in sizes:
         if call.on("dry-run"):
             print(name)
@@ -213,16 +232,17 @@ def _time(call: Invocation, flag: str) -> int:
     return unix_ms
 
 
-def rebuilder(call: Invocation) -> Callable[[str], None]:
-    """Check the flags of `snapshot restore`. Return a function that writes their database to a path."""
+def rebuilder(call: Invocation) -> Callable[[str], str]:
+    """Check the flags of `snapshot restore`. Return the `rebuild` of a `Restoration`."""
     wish = _wish(call)
 
     @_exit_on_error()
-    def write(path: str) -> None:
-        catalogs = _catalogs(call)
+    def write(path: str) -> str:
+        catalogs = _of_one_cluster(call)
         log_setup.to_nowhere()  # the replayed entries would log as if they happened now
         try:
-            replay = rebuild(catalogs, wish, path, lambda done: done)
+            with advancing("reading the archive") as advance:
+                replay = rebuild(catalogs, wish, path, lambda done: done, advance)
         finally:
             log_setup.to_console()
         for line in (line for catalog in catalogs for line in catalog.damage):
@@ -241,5 +261,6 @@ def rebuilder(call: Invocation) -> Callable[[str], None]:
             "last-change": shown(reached.unix_ms),
         }
         _log.info("rebuilt the database from the archive", fields)
+        return window.catalog.timeline.name
 
     return write

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from pyetcd import logs
@@ -19,7 +21,7 @@ class ByteProgress:
 
     def __init__(self, what: str, total: int) -> None:
         self._what = what
-        self._total = total
+        self.total = total
         self._done = 0
         self._bar = ProgressBar(total, in_bytes=True)
         self._next = time.monotonic() + EVERY_SECONDS
@@ -27,18 +29,38 @@ class ByteProgress:
     def reached(self, done: int) -> None:
         self._bar.advance(done - self._done)
         self._done = done
-        if done >= self._total:
+        if done >= self.total:
             self.close()
             return
         now = time.monotonic()
         if not self._bar.is_shown and now >= self._next:
             self._next = now + EVERY_SECONDS
-            percent = 100 * done // max(self._total, 1)
-            _log.info(self._what, {"done": done, "of": self._total, "percent": percent})
+            percent = 100 * done // max(self.total, 1)
+            _log.info(self._what, {"done": done, "of": self.total, "percent": percent})
 
     def close(self) -> None:
         """End the bar's line. Call this before writing other output."""
         self._bar.close()
+
+
+@contextmanager
+def advancing(what: str) -> Iterator[Callable[[int, int], None]]:
+    """Provide a function of the bytes done and their total, for work that may start again with another."""
+    progress: ByteProgress | None = None
+
+    def advance(done: int, total: int) -> None:
+        nonlocal progress
+        if progress is None or progress.total != total:
+            if progress is not None:
+                progress.close()
+            progress = ByteProgress(what, total)
+        progress.reached(done)
+
+    try:
+        yield advance
+    finally:
+        if progress is not None:
+            progress.close()
 
 
 __getattr__ = renamed(globals(), Progress="ByteProgress")

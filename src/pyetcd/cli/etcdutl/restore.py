@@ -28,6 +28,7 @@ from pyetcd.cli.etcdutl.places import database_in, join, reason, said
 from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, metadata
+from pyetcd.cluster.datadir import DataDir, note
 from pyetcd.cluster.membership import MEMBERS, REMOVED, Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.former_names import renamed
@@ -122,10 +123,13 @@ class CannotRestore(Exception):
 
 
 class Restoration:
-    """One restore. `run` it once. `rebuild` writes the database to a path, in place of a snapshot's copy."""
+    """One restore. `run` it once.
+
+    In place of a snapshot's copy, `rebuild` writes the database to a path, and returns its timeline's name.
+    """
 
     def __init__(
-        self, files: Files, wanted: Wanted, new: NewMember, rebuild: Callable[[str], None] | None = None
+        self, files: Files, wanted: Wanted, new: NewMember, rebuild: Callable[[str], str] | None = None
     ) -> None:
         self._rebuild = rebuild
         self._files = files
@@ -141,19 +145,22 @@ class Restoration:
         if files.exists(wanted.wal_dir) and not self._is_empty(wanted.wal_dir):
             raise CannotRestore(f'wal-dir "{wanted.wal_dir}" exists')
         _log.info("restoring snapshot", wanted.fields())
-        database = database_in(wanted.data_dir)
+        database, timeline = database_in(wanted.data_dir), ""
         try:
             if self._rebuild is None:
                 self._copy(database)
             else:
                 self._make_directory(wanted.snap_dir)
-                self._rebuild(database)
+                timeline = self._rebuild(database)
             self._change(database)
         except BaseException as error:
             self._undo(database)
             if isinstance(error, DatabaseError):
                 raise self._bad_snapshot(reason(error).replace(database, wanted.snapshot)) from None
             raise
+        if timeline:
+            place = DataDir(wanted.data_dir)
+            note(files, place, place.restored_from, timeline)
         self._write_log()
         _log.info("restored snapshot", wanted.fields())
 

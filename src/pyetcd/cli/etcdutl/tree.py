@@ -108,7 +108,7 @@ def _archive() -> Command:
             command(
                 "expire",
                 "Remove the objects that the retention does not need",
-                span("retention", 0, "history to keep (default: the members' --archive-retention)"),
+                span("retention", 0, "history to keep (default: what each timeline has recorded)"),
                 switch("dry-run", "list the objects, and remove nothing"),
             ),
         ],

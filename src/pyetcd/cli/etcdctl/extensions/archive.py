@@ -1,9 +1,10 @@
-"""`archive status`: shows what each member reports about the archive in `/health?verbose`."""
+"""`archive status` shows what each member reports in `/health?verbose`. `archive base` asks for a base."""
 
 from __future__ import annotations
 
 import json
 import sys
+import time
 
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.commands.maintenance import asked_endpoints, settings_of
@@ -15,6 +16,7 @@ from pyetcd.cli.table import table
 from pyetcd.explore.metrics import Unknown, fetch
 from pyetcd.net.endpoints import Target
 
+POLL_SECONDS = 0.2
 OFF: dict[str, object] = {"state": "off"}
 DETAILS = {
     "timeline": "{timeline}",
@@ -36,7 +38,7 @@ def status(call: Invocation) -> None:
     reports: dict[str, dict[str, object]] = {}
     for endpoint in endpoints:
         try:
-            reports[endpoint] = _report(endpoint, settings)
+            reports[endpoint] = report_of(endpoint, settings)
         except Unknown as error:
             print(f"Failed to get the archive's status from endpoint {endpoint} ({error})", file=sys.stderr)
     emit(_text(reports, settings.format))
@@ -49,30 +51,81 @@ def status(call: Invocation) -> None:
         raise Exit(ERROR, "unhealthy archive")
 
 
-def _report(endpoint: str, settings: Settings) -> dict[str, object]:
+def base(call: Invocation) -> None:
+    """Ask the first endpoint that archives, and wait until a restore can use the base."""
+    settings = Settings(call)
+    problems = []
+    for endpoint in settings.endpoints:
+        try:
+            report, token = _report_and_token(endpoint, settings, settings.token)
+            if "base_pending" not in report:
+                raise Unknown("it has no --archive" if report is OFF else "its release cannot be asked")
+            before = _ask(endpoint, settings, token, "POST", "/pyetcd/archive/base")
+        except Unknown as error:
+            problems.append(f"{endpoint}: {error}")
+        else:
+            return _await_base(endpoint, settings, token, before)
+    raise Exit(ERROR, f"no member can make a base ({'; '.join(problems)})")
+
+
+def _await_base(endpoint: str, settings: Settings, token: str, before: dict[str, object]) -> None:
+    while True:
+        time.sleep(POLL_SECONDS)
+        try:
+            report, token = _report_and_token(endpoint, settings, token)
+        except Unknown as error:
+            raise Exit(ERROR, f"lost {endpoint} before the base was complete ({error})") from None
+        if not report.get("base_pending"):
+            break
+        if report["state"] == "stalled":
+            raise Exit(ERROR, "the archive has stalled; the member will make the base when it can")
+        if report["last_error_time"] != before["last_error_time"]:
+            raise Exit(ERROR, f"{report['last_error']}; the member will try again")
+    if report.get("last_base") in (None, "", before["last_base"]):
+        raise Exit(ERROR, f"{endpoint} has made no base; it may have restarted")
+    if settings.format == "json":
+        emit(_text({endpoint: report}, "json"))
+    else:
+        emit(f"Archived a base at {report['last_base']} in timeline {report['timeline']}.\n")
+
+
+def report_of(endpoint: str, settings: Settings) -> dict[str, object]:
+    """Return a member's report, or OFF. Raises Unknown."""
+    return _report_and_token(endpoint, settings, settings.token)[0]
+
+
+def _report_and_token(endpoint: str, settings: Settings, token: str) -> tuple[dict[str, object], str]:
     """Log in only if the member demands it, because the address may serve no gRPC."""
-    health = _health(endpoint, settings, settings.token)
+    health = _ask(endpoint, settings, token)
     if "archive_refused" in health and settings.username:
         try:
             client = Client(settings, [endpoint])
         except Exit as failed:
             raise Unknown(failed.message) from None
         client.close()
-        health = _health(endpoint, settings, client.token)
+        token = client.token
+        health = _ask(endpoint, settings, token)
     if "archive_refused" in health:
         raise Unknown(health["archive_refused"])
     report = health.get("archive")
-    return report if isinstance(report, dict) else OFF
+    return report if isinstance(report, dict) else OFF, token
 
 
-def _health(endpoint: str, settings: Settings, token: str) -> dict[str, object]:
+def _ask(
+    endpoint: str,
+    settings: Settings,
+    token: str,
+    method: str = "GET",
+    path: str = "/health?verbose&serializable=true",
+) -> dict[str, object]:
     target = Target(endpoint)
     scheme = "https" if target.speaks_tls(settings.tls is not None) else "http"
-    url = f"{scheme}://{target.name}/health?verbose&serializable=true"
+    text = fetch(f"{scheme}://{target.name}{path}", settings.tls, settings.command_timeout, token, method)
     try:
-        return {**json.loads(fetch(url, settings.tls, settings.command_timeout, token))}
+        return {**json.loads(text)}
     except (ValueError, TypeError):
-        raise Unknown("it does not serve /health; use an address that serves HTTP") from None
+        unserved = path.partition("?")[0]
+        raise Unknown(f"it does not serve {unserved}; use an address that serves HTTP") from None
 
 
 def _details(report: dict[str, object]) -> dict[str, str]:

@@ -77,17 +77,14 @@ def _plan(call: Invocation, client: Client, prefix: bytes, revision: int) -> Rev
 
 
 def _archived(call: Invocation, prefix: bytes, revision: int) -> Iterator[KeyValue]:
-    from pyetcd import logs
-    from pyetcd.archive.errors import ArchiveError
     from pyetcd.archive.replay import read_range
+    from pyetcd.cli.etcdctl.extensions.archive_source import reading
+    from pyetcd.cli.etcdutl.progress import advancing
     from pyetcd.proto import kv_pb2
 
-    logs.setup("info", "console", [])  # the replay would log as a member does
-    place, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
-    try:
-        records = read_range(place, *Span.of_prefix(prefix), revision, key_file=key_file, timeline=timeline)
-    except ArchiveError as error:
-        raise Exit(ERROR, str(error)) from None
+    with reading(call) as (place, key_file, timeline), advancing("reading the archive") as advance:
+        key, end = Span.of_prefix(prefix)
+        records = read_range(place, key, end, revision, key_file=key_file, timeline=timeline, advance=advance)
     kvs = map(kv_pb2.KeyValue.FromString, records)
     return (KeyValue._make(getattr(kv, field) for field in KeyValue._fields) for kv in kvs)
 

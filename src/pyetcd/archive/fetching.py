@@ -1,0 +1,131 @@
+"""Reads what a replay needs, many objects at a time, because a store may take 30 ms for each request.
+
+A day has 8,640 segments, and in a quiet cluster most are empty. Their sizes do not prove that, but entries
+ascend within a run: if nothing happened between two segments, all between them are empty. Only the tools use
+this module, because it starts threads of its own.
+"""
+
+from __future__ import annotations
+
+import zlib
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from itertools import groupby
+from typing import Final, TypeAlias, TypeVar
+
+from pyetcd.archive.batches import AppliedEntries
+from pyetcd.archive.catalog import RestorePoint
+from pyetcd.archive.layout import Base, SegmentHeader, part_names
+from pyetcd.archive.objects import HEAD_BYTES
+
+THREADS: Final = 32
+AHEAD_OBJECTS: Final = 4 * THREADS
+AHEAD_BYTES: Final = 64 << 20
+
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+Segment: TypeAlias = tuple[SegmentHeader, list[AppliedEntries]]
+Advance: TypeAlias = Callable[[int, int], None]
+"""Is told how many of how many stored bytes have been used."""
+
+
+def read_ahead(
+    read: Callable[[Item], Result], items: Iterable[Item], size_of: Callable[[Item], int]
+) -> Iterator[tuple[Item, Future[Result]]]:
+    """Yield each item in order with its read, while the reads of the next ones are under way."""
+    threads = ThreadPoolExecutor(THREADS, "etcd-archive")
+    started: deque[tuple[Item, Future[Result]]] = deque()
+    started_bytes = 0
+    try:
+        for item in items:
+            started.append((item, threads.submit(read, item)))
+            started_bytes += size_of(item)
+            while len(started) >= AHEAD_OBJECTS or started_bytes > AHEAD_BYTES:
+                started_bytes -= size_of(started[0][0])
+                yield started.popleft()
+        while started:
+            yield started.popleft()
+    finally:
+        threads.shutdown(wait=False, cancel_futures=True)
+
+
+class Fetch:
+    """The objects between a base and a target. Damage is noted in the catalog, and raises Damaged."""
+
+    def __init__(self, target: RestorePoint, base: Base, advance: Advance, *, with_empty: bool) -> None:
+        self._catalog = target.window.catalog
+        self._base = base
+        self._advance = advance
+        self._probed: dict[int, Segment] = {}
+        self._numbers: list[int] = []
+        for run in target.window.runs:
+            numbers = run.numbers[bisect_left(run.numbers, base.segment + 1) :]
+            if with_empty:
+                self._numbers += numbers
+            elif run.start.entry < target.entry and run.start.revision <= target.revision:
+                self._numbers += self._without_empty(self._up_to(target, numbers))
+        self._done_bytes = 0
+        part_bytes = sum(self._catalog.base_sizes[name] for name in part_names(base))
+        self._total_bytes = part_bytes + sum(map(self._catalog.segment_bytes, self._numbers))
+
+    def database(self) -> Iterator[bytes]:
+        catalog, sizes = self._catalog, self._catalog.base_sizes
+        for name, read in read_ahead(catalog.timeline.part, part_names(self._base), sizes.__getitem__):
+            with catalog.noting_damage(self._base):
+                part = read.result()
+            yield zlib.decompress(part)
+            self._used(sizes[name])
+
+    def segments(self) -> Iterator[Segment]:
+        for segment in self._read(self._numbers):
+            yield segment
+            self._used(self._catalog.segment_bytes(segment[0].number))
+
+    def _used(self, size: int) -> None:
+        self._done_bytes += size
+        self._advance(self._done_bytes, self._total_bytes)
+
+    def _read(self, numbers: Iterable[int]) -> Iterator[Segment]:
+        catalog = self._catalog
+
+        def segment(number: int) -> Segment:
+            return self._probed.pop(number, None) or catalog.timeline.segment(number)
+
+        for number, read in read_ahead(segment, numbers, catalog.segment_bytes):
+            with catalog.noting_damage(number):
+                found = read.result()
+            yield found
+
+    def _up_to(self, target: RestorePoint, numbers: range) -> range:
+        def reaches_target(number: int) -> bool:
+            end = self._catalog.header(number).end
+            return end.entry >= target.entry or end.revision > target.revision
+
+        return numbers[: bisect_left(numbers, True, key=reaches_target) + 1]
+
+    def _without_empty(self, numbers: range) -> list[int]:
+        """Large segments have entries. Halve each row of small ones until no entry can lie within it."""
+        found: list[int] = []
+        rows: list[Sequence[int]] = []
+        for is_small, group in groupby(numbers, lambda at: self._catalog.segment_bytes(at) <= HEAD_BYTES):
+            if is_small:
+                rows.append(list(group))
+            else:
+                found += group
+        headers: dict[int, SegmentHeader] = {}
+        while rows:
+            ends = {number for row in rows for number in (row[0], row[-1]) if number not in headers}
+            for header, batches in self._read(sorted(ends)):
+                headers[header.number] = header
+                if batches:
+                    found.append(header.number)
+                    self._probed[header.number] = header, batches
+            rows = [
+                half
+                for row in rows
+                if len(row) > 2 and headers[row[0]].end.entry != headers[row[-1]].start.entry
+                for half in (row[: len(row) // 2 + 1], row[len(row) // 2 :])
+            ]
+        return sorted(found)

@@ -1,0 +1,111 @@
+"""`archive log`: lists what each revision has changed and when, and marks large deletions."""
+
+from __future__ import annotations
+
+import sys
+import time
+from itertools import takewhile
+from typing import Final
+
+from pyetcd.archive.catalog import Catalog, described, read_catalogs
+from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.history import Changes, Gap, History
+from pyetcd.archive.objects import open_objects
+from pyetcd.archive.times import parse_time, shown
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.archive_source import reading
+from pyetcd.cli.etcdctl.extensions.exploring import keys_counted, prefix_argument
+from pyetcd.cli.etcdctl.formats.json import JsonPrinter
+from pyetcd.cli.etcdctl.formats.output import emit, flush
+from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, Exit
+from pyetcd.explore import key_text
+
+DAY_MS: Final = 86_400_000
+LARGE_KEYS: Final = 10
+SERIES_PAUSE_MS: Final = 5000  # deletions that follow each other more quickly count as one, as from a script
+
+
+def log(call: Invocation) -> None:
+    prefix, since_ms, form = prefix_argument(call), _since_ms(call), call.text("write-out")
+    if form not in ("simple", "json"):
+        raise Exit(BAD_FEATURE, f"{form} not supported as output format; use simple or json")
+    listing = Listing(form == "json", call.on("deletions"))
+    with reading(call) as source:
+        [catalog] = read_catalogs(open_objects(source.place, source.key_file), source.timeline)
+        since_ms = _last_day_ms(catalog) if since_ms is None else since_ms
+        History(catalog, prefix, since_ms, listing.show).run()
+    flush()
+    for line in catalog.damage:
+        print(f"Warning: {line}", file=sys.stderr)
+    if not listing.count and form == "simple":
+        emit(f"The archive has no such changes since {shown(since_ms)}.\n")
+
+
+def _since_ms(call: Invocation) -> int | None:
+    if not call.flags["since"].changed:
+        return None
+    try:
+        unix_ms, zone = parse_time(call.text("since"), time.time())
+    except ArchiveError as error:
+        raise Exit(BAD_ARGS, str(error)) from None
+    if zone:
+        print(f"Warning: --since names no time zone; using {zone}.", file=sys.stderr)
+    return unix_ms
+
+
+def _last_day_ms(catalog: Catalog) -> int:
+    runs = catalog.runs()
+    return runs[-1].end.unix_ms - DAY_MS if runs else 0
+
+
+class Listing:
+    def __init__(self, as_json: bool, only_deletions: bool) -> None:
+        self.count = 0
+        self._json = JsonPrinter("json", False) if as_json else None
+        self._only_deletions = only_deletions
+        self._series_keys = 0
+        self._series_ms = 0  # the time of its last deletion
+        self._before_series = 0  # a revision
+
+    def show(self, item: Changes | Gap) -> None:
+        if isinstance(item, Gap):
+            self._show_gap(item)
+            return
+        before = self._before_large_deletion(item)
+        if self._only_deletions and not item.deleted:
+            return
+        self.count += 1
+        if self._json:
+            mark = {"large_deletion_after_revision": before} if before else {}
+            keys = {"put": item.put, "deleted": item.deleted}
+            self._json.show({"revision": item.revision, "time": shown(item.unix_ms), **keys, **mark})
+        else:
+            kinds = (("put", item.put), ("delete", item.deleted))
+            text = ", ".join(f"{verb} {_named(keys)}" for verb, keys in kinds if keys)
+            warning = f"  <- LARGE DELETION; the revision before it is {before}" if before else ""
+            emit(f"{shown(item.unix_ms)}  revision {item.revision}  {text}{warning}\n")
+
+    def _show_gap(self, gap: Gap) -> None:
+        if self._json:
+            self._json.show({"gap_after_revision": gap.start.revision, "time": shown(gap.start.unix_ms)})
+        else:
+            end = f" up to {described(gap.end)}" if gap.end else ""
+            emit(f"gap: the archive lacks the changes after {described(gap.start)}{end}\n")
+
+    def _before_large_deletion(self, changes: Changes) -> int:
+        """Return the revision before a large deletion, or a series that has just become one. Otherwise 0."""
+        count = len(changes.deleted)
+        if not count:
+            return 0
+        if count >= LARGE_KEYS or abs(changes.unix_ms - self._series_ms) > SERIES_PAUSE_MS:
+            self._series_keys, self._before_series = 0, changes.revision - 1
+        self._series_keys, self._series_ms = self._series_keys + count, changes.unix_ms
+        return self._before_series if self._series_keys - count < LARGE_KEYS <= self._series_keys else 0
+
+
+def _named(keys: list[bytes]) -> str:
+    if len(keys) == 1:
+        return key_text(keys[0])
+    pairs = zip(min(keys), max(keys), strict=False)
+    shared = bytes(first for first, _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+    return keys_counted(len(keys)) + (f" under {key_text(shared)}" if shared else "")
