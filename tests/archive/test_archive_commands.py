@@ -22,6 +22,7 @@ from pyetcd.archive.catalog import Catalog, read_catalogs
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import read_range
 from pyetcd.proto.kv_pb2 import KeyValue
+from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse
 
 QUICK = {"archive_interval": "100ms", "unsafe_no_fsync": "true"}
 
@@ -240,6 +241,37 @@ def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: Hist
     assert restored_hash(history.place, tmp_path / "again", *chosen) == history.hashes[5]
 
 
+def test_a_cluster_with_a_new_id_records_its_origin_and_reverts_from_it_only_if_told(
+    history: History, tmp_path: Path
+) -> None:
+    old = history.catalog().timeline.name
+    bump = "--bump-revision=100", "--mark-compacted"
+    tool(
+        "etcdutl",
+        "snapshot",
+        "restore",
+        history.place,
+        "--to-revision=6",
+        *bump,
+        f"--data-dir={tmp_path}/data",
+    )
+    with closing(Etcd(tmp_path, archive=history.place, **QUICK)) as etcd:
+        etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
+        archived(etcd.client_url)
+        archived(etcd.client_url, etcd.put(b"key1", b"new"))
+        assert tool(*etcdctl, "archive", "log").endswith("Z  revision 107  put key1\n")
+        revert = [*etcdctl, "revert", "key", "--to-revision=3", "--from", history.place]
+        assert f"--timeline can name another timeline: {old}" in tool(*revert, code=1)
+        assert "Reverted 2 keys" in tool(*revert, "--timeline", old)
+        etcd.stop()
+        del etcd.flags["archive"]
+        etcd.start()
+        assert "outside the archive's window" in tool(*revert, code=1)  # the ID tells the timeline
+        assert "it has no --archive" in tool(*etcdctl, "archive", "base", code=1)
+    assert f"origin      restored from {old}" in tool("etcdutl", "archive", "info", history.place)
+    assert restored_hash(history.place, tmp_path / "again", "--to-revision=5") == history.hashes[5]
+
+
 def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path: Path) -> None:
     for name in "ab":
         shutil.copytree(history.data, tmp_path / name / "data")
@@ -251,9 +283,14 @@ def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path:
             timeline = archived(etcd.client_url, etcd.put(b"port", b"%d" % etcd.port))["timeline"]
             [record] = read_range(str(history.place), b"port", b"", 7, timeline=timeline)
             assert KeyValue.FromString(record).value == b"%d" % etcd.port
+            assert archived(etcd.client_url, etcd.put(b"own%d" % etcd.port, b""))["timeline"] == timeline
+            said = tool(
+                "etcdctl", "archive", "log", "own", "--endpoints", etcd.client_url, "--command-timeout=60s"
+            )
+            assert said.endswith(f"revision 8  put own{etcd.port}\n")
 
 
-def test_with_authentication_the_status_is_for_root(tmp_path: Path) -> None:
+def test_with_authentication_status_and_base_are_for_root_and_no_token_is_stored(tmp_path: Path) -> None:
     with closing(Etcd(tmp_path, archive=tmp_path / "archive", bcrypt_cost=4, **QUICK)) as etcd:
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         archived(etcd.client_url)
@@ -264,6 +301,15 @@ def test_with_authentication_the_status_is_for_root(tmp_path: Path) -> None:
         assert "(etcdserver: permission denied)" in tool(*status, "--user=low:l", code=1)
         assert "invalid user ID or password" in tool(*status, "--user=root:wrong", code=1)
         assert "(etcdserver: user name is empty)" in tool(*status, code=1)
+        assert "permission denied" in tool(*etcdctl, "archive", "base", "--user=low:l", code=1)
+        assert "Archived a base at " in tool(*etcdctl, "archive", "base", "--user=root:r")
+        assert len(read_catalogs(open_objects(str(tmp_path / "archive")))[0].bases) == 2
+        login = AuthenticateRequest(name="root", password="r")
+        secret = etcd.call("Auth/Authenticate", login, AuthenticateResponse).token.partition(".")[0].encode()
+        tool(*etcdctl, "put", "key", "after the login", "--user=root:r")
+        etcd.stop()
+    stored = b"".join(path.read_bytes() for path in tmp_path.glob("archive/*/log/*"))
+    assert (b"after the login" in stored, secret in stored) == (True, False)
 
 
 @pytest.fixture
@@ -293,6 +339,9 @@ def test_a_member_with_the_wrong_key_serves_reports_and_writes_nothing(tmp_path:
         assert "\npyetcd_archive_healthy 0\n" in fetched(etcd.client_url + "/metrics")
         assert fetched(etcd.client_url + "/health") == '{"health":"true","reason":""}'
         etcd.stop()
+    with closing(Etcd(tmp_path / "r", archive=place, **QUICK)) as restored:  # it has a new ID, and no key
+        until(lambda: "is encrypted" in report(restored.client_url)["last_error"], "it is refused", SECONDS)
+        restored.stop()
     assert {path: path.read_bytes() for path in place.glob("*/*/*")} == written
 
 

@@ -1,8 +1,4 @@
-"""Objects in a directory and in S3.
-
-The S3 server is moto's, on loopback. With explicit keys and without `credentials=role`, the client never asks
-an instance's metadata service.
-"""
+"""Objects in a directory and in S3."""
 
 from __future__ import annotations
 
@@ -14,11 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import count
 from pathlib import Path
-from urllib.request import Request, urlopen
 
 import pytest
-from archive_tools import SECONDS, archived, restored_hash, tool
-from ports import free_port
+import s3_servers
+from archive_tools import archived, restored_hash, tool
 from servers import Etcd
 
 from pyetcd.archive import objects
@@ -30,28 +25,10 @@ KEY = bytes(range(32))
 _prefixes = count()
 
 
-@pytest.fixture(scope="module")
-def endpoint() -> Iterator[str]:
-    port = free_port()
-    url = f"http://127.0.0.1:{port}"
-    with pytest.MonkeyPatch.context() as patch:
-        for name in list(os.environ):
-            if name.startswith("AWS_") or name.lower().endswith("_proxy"):
-                patch.delenv(name)
-        patch.setenv("AWS_ACCESS_KEY_ID", "dummy")
-        patch.setenv("AWS_SECRET_ACCESS_KEY", "dummy")
-        patch.setenv("AWS_EC2_METADATA_DISABLED", "true")  # for moto's own library
-        patch.setenv("AWS_METADATA_ENDPOINT", url)  # even a faulty client stays on loopback
-        patch.setenv("AWS_ENDPOINT_URL", url)
-        from moto.server import ThreadedMotoServer
-
-        server = ThreadedMotoServer("127.0.0.1", port, verbose=False)
-        server.start()
-        try:
-            urlopen(Request(f"{url}/backups", method="PUT"), timeout=SECONDS).close()
-            yield url
-        finally:
-            server.stop()
+@pytest.fixture(scope="module", params=["moto", "seaweedfs"])
+def endpoint(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with getattr(s3_servers, request.param)(tmp_path_factory.mktemp("s3")) as url:
+        yield url
 
 
 @pytest.fixture
@@ -59,17 +36,23 @@ def bucket(endpoint: str) -> str:
     return f"s3://backups/etcd/{next(_prefixes)}?endpoint={endpoint}&region=us-east-1"
 
 
-@pytest.fixture(params=["directory", "no hard links", "s3"])
-def store(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ObjectStore:
+@pytest.mark.parametrize("has_links", [True, False])
+def test_a_directory_never_overwrites(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_links: bool
+) -> None:
     def refuse(old: str, new: str) -> None:
         raise OSError(errno.EPERM, "Operation not permitted")
 
-    if request.param == "no hard links":
+    if not has_links:
         monkeypatch.setattr(os, "link", refuse)
-    return open_store(request.getfixturevalue("bucket") if request.param == "s3" else str(tmp_path))
+    check_store(open_store(str(tmp_path)))
 
 
-def test_an_object_is_never_overwritten(store: ObjectStore) -> None:
+def test_a_bucket_never_overwrites(bucket: str) -> None:
+    check_store(open_store(bucket))
+
+
+def check_store(store: ObjectStore) -> None:
     store.create("a/b/c", [b"fir", b"st"])
     with pytest.raises(Taken):
         store.create("a/b/c", [b"second"])
@@ -182,6 +165,22 @@ def test_a_bad_s3_place_is_refused_with_its_cause(bucket: str, monkeypatch: pyte
     monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
     with pytest.raises(ArchiveError, match="AWS_SECRET_ACCESS_KEY"):
         open_store(bucket)
+
+
+@pytest.mark.parametrize("endpoint", ["seaweedfs"], indirect=True)
+def test_a_real_server_gives_a_name_to_one_writer_lists_in_pages_and_checks_keys(
+    bucket: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, names = open_store(bucket), [f"a/log/{number:04d}" for number in range(1010)]
+    with ThreadPoolExecutor(8) as threads:
+        list(threads.map(lambda name: store.create(name, [b"data"]), names))
+        writes = [threads.submit(store.create, "a/one", [bytes([n])]) for n in range(8)]
+    [winner] = [n for n, write in enumerate(writes) if not isinstance(write.exception(), Taken)]
+    assert store.read("a/one")[0] == bytes([winner])
+    assert store.sizes("a/log") == dict.fromkeys(names, 4)
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+    with pytest.raises(ArchiveError, match="SignatureDoesNotMatch"):
+        open_store(bucket).folders()
 
 
 def test_a_server_that_would_overwrite_is_refused(bucket: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -134,6 +134,7 @@ def test_probes_and_scrapes_need_no_user(locked: Locked, port: Port, path: str) 
         ("CONNECT", "/debug/pprof/cmdline", "", 200),
         ("GET", "/debug/requests", "", 200),
         ("GET", "/debug/events", "", 200),
+        ("POST", "/pyetcd/archive/base", "", 202),
     ],
 )
 def test_the_log_level_and_the_debug_pages_need_root(

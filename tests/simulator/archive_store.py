@@ -12,8 +12,9 @@ from typing import Any
 from pyetcd.archive import bases, calls, layout, objects
 from pyetcd.archive.catalog import Catalog, Window, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Missing, Taken
-from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
+from pyetcd.archive.replay import ArchiveReplay, Wish, kind_of, rebuild, scratch_database
 from pyetcd.mvcc.answer import finish
+from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from simulator.disk import PowerCut
 from simulator.machine import Machine
 from simulator.surroundings import current
@@ -27,6 +28,7 @@ class SimulatedStore:
     def __init__(self) -> None:
         self.objects: dict[str, bytes] = {}
         self.conflicts = 0
+        self.reads = 0
         self.is_full = False
         self.is_missing = False
         self.latency: Callable[[Machine], float] = lambda machine: 0.002  # until a call takes effect
@@ -65,6 +67,7 @@ class SimulatedStore:
             raise PowerCut
 
     def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
+        self.reads += 1
         if name not in self.objects:
             raise Missing(f"{name} is missing")
         return self.objects[name][:limit], len(self.objects[name])
@@ -77,6 +80,20 @@ class SimulatedStore:
 
     def delete(self, name: str) -> None:
         self.objects.pop(name, None)
+
+    def spoil(self, name: str) -> None:
+        data = self.objects[name]
+        self.objects[name] = data[:-1] + bytes([data[-1] ^ 1])
+
+    def has_logins(self) -> bool:
+        entries = (
+            entry
+            for catalog in self.catalogs()
+            for number in catalog.numbers
+            for batch in catalog.timeline.segment(number)[1]
+            for entry in batch.entries_after(0)
+        )
+        return any(kind_of(entry) == InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER for entry in entries)
 
     def catalogs(self) -> list[Catalog]:
         return read_catalogs(objects.Objects(self)) if self.objects else []

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from typing import Any
 
+from pyetcd.archive import inspection
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.replay import Wish
 from pyetcd.archive.times import shown
 from pyetcd.config.server_config import ArchiveConfig
 from pyetcd.mvcc.answer import finish
+from simulator.base_requests import BaseRequests
 from simulator.machine import Machine
 from simulator.stage import Schedule, Stage, failure_of
 
@@ -310,6 +312,101 @@ async def archive_that_was_emptied(stage: Stage) -> None:
     await check(stage, leader)
 
 
+def _all_healthy(stage: Stage) -> bool:
+    return all(report(each)["healthy"] for each in stage.machines)
+
+
+async def archive_that_is_spoiled(stage: Stage) -> None:
+    """Whatever breaks the chain to the tip, the writer names it, and a new base repairs it."""
+    store, leader = stage.cluster.archive, await stage.leader()
+    await archived(stage)
+    for spoil in (store.spoil, store.delete):
+        for suffix in (".segment", ".000001.part", ".base"):
+            await archived(stage, await stage.put(leader, b"key", b"to be lost"))
+            last = await write(stage, leader, 20)
+            names = [name for name in store.objects if name.endswith(suffix)]
+            name = max(each for each in names if suffix != ".segment" or b"to be lost" in store.objects[each])
+            errors = report(leader)["last_error_time"]
+            spoil(name)
+            await stage.until(lambda old=errors: report(leader)["last_error_time"] != old, name, 3 * INTERVAL)
+            assert "needs a new base" in report(leader)["last_error"]
+            await asyncio.sleep(3 * INTERVAL)
+            assert _all_healthy(stage)
+            assert store.restore(Wish()) == (last, finish(leader.member.store.hash_kv(last)).hash)
+
+
+async def archive_without_a_base_after_a_restart(stage: Stage) -> None:
+    """A member that cannot store the new base never calls the archive healthy, and nor do the others."""
+    store = stage.cluster.archive
+    await archived(stage, await write(stage, await stage.leader()))
+    for machine in stage.machines:
+        machine.kill()
+    store.delete(next(name for name in store.objects if name.endswith(".base")))
+    create = store.create
+
+    def create_segments(name: str, parts: Sequence[bytes]) -> None:
+        if not name.endswith(".segment"):
+            raise ArchiveError("No space left on device")
+        create(name, parts)
+
+    store.create = create_segments
+    for machine in stage.machines:
+        stage.start_again(machine)
+    await stage.serves()
+    await asyncio.sleep(8 * INTERVAL)
+    assert not any(report(each)["healthy"] for each in stage.machines)
+    store.create = create
+    await stage.until(lambda: _all_healthy(stage), "no base follows", 30.0)
+    await check(stage, await stage.leader())
+
+
+async def archive_that_is_read_back_slowly(stage: Stage) -> None:
+    """The inspection's cost does not grow with the archive, and it reaches the newest segments too."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    await asyncio.sleep(4 * inspection.STEP_OBJECTS * INTERVAL)
+    before = store.reads
+    await asyncio.sleep(10 * INTERVAL)
+    assert store.reads - before <= 11 * (inspection.STEP_OBJECTS + 3)
+    await archived(stage, await stage.put(machine, b"key"))
+    store.spoil(max(name for name in store.objects if name.endswith(".segment")))
+    await stage.until(lambda: "is damaged" in report(machine)["last_error"], "it is not found", 12 * INTERVAL)
+
+
+async def archive_asked_for_bases(stage: Stage) -> None:
+    """Any member makes one base when asked, and then the leader writes again."""
+    store, leader = stage.cluster.archive, await stage.leader()
+    requests = BaseRequests(stage.around, stage.cluster)
+    await archived(stage)
+    for count, machine in enumerate(stage.machines, 2):
+        last = await write(stage, leader)
+        requests.ask(machine)
+        await asyncio.sleep(4 * INTERVAL)
+        [catalog] = store.catalogs()
+        assert (len(catalog.bases), catalog.bases[-1].moment.revision) == (count, last)
+        reports = {(report(each)["last_base"], report(each)["base_pending"]) for each in stage.machines}
+        assert reports == {(shown(catalog.bases[-1].moment.unix_ms), False)}
+        assert report(leader)["state"] == "archiving"
+    await check(stage, leader)
+
+
+async def archive_whose_writer_dies_while_the_store_is_away(stage: Stage) -> None:
+    """The restarted writer has lost the times of the changes, so it lets a member go on that has them."""
+    store, old = stage.cluster.archive, await stage.leader()
+    await archived(stage, await write(stage, old))
+    store.is_missing = True
+    early, early_ms = await write(stage, old), now_ms(stage) - 20
+    await write(stage, old)
+    old.kill()
+    new = await stage.leader(*stage.others(old))
+    late, late_ms = await write(stage, new), now_ms(stage) - 20
+    stage.start_again(old)
+    await stage.serves()
+    store.latency = lambda machine: 0.0 if machine is old else 0.4
+    store.is_missing = False
+    await archived(stage, await write(stage, new))
+    assert [store.restore(Wish(unix_ms=each))[0] for each in (early_ms, late_ms)] == [early, late]
+
+
 def _schedule(
     steps: Callable[[Stage], Coroutine[Any, Any, None]],
     size: int,
@@ -334,4 +431,9 @@ SCHEDULES = (
     _schedule(archive_under_a_jumping_clock, 1),
     _schedule(archive_that_expires, 1, base_interval_seconds=4.0, retention_seconds=10.0),
     _schedule(archive_that_was_emptied, 3),
+    _schedule(archive_that_is_spoiled, 3),
+    _schedule(archive_without_a_base_after_a_restart, 3),
+    _schedule(archive_that_is_read_back_slowly, 1),
+    _schedule(archive_asked_for_bases, 3),
+    _schedule(archive_whose_writer_dies_while_the_store_is_away, 3),
 )

@@ -19,6 +19,7 @@ from history import Violation
 
 from simulator import limits, plan
 from simulator.availability import Availability
+from simulator.base_requests import BaseRequests
 from simulator.cluster import CLIENTS, START_SECONDS, Cluster
 from simulator.disaster import Disaster
 from simulator.echo import Echo
@@ -160,6 +161,7 @@ class Run:
         busy += [Strays(around, cluster)] if "strays" in loads else []
         busy += [Mistakes(around, cluster, self._misconfigured)] if "mistakes" in loads else []
         busy += [Monitor(around, cluster)] if "monitor" in loads else []
+        busy += [BaseRequests(around, cluster)] if "upkeep" in loads and "archive" in cluster.settings else []
         busy += [self.operator] if "upkeep" in loads else []
         for watcher in self.watchers:
             self._keep(watcher.run)

@@ -36,6 +36,7 @@ JOINING_SECONDS = 30.0  # if the quorum needs a new member, its question about a
 SERVING_SECONDS = 15.0  # time allowed after healing for all members to serve
 LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time to revoke
 SETTLE_SECONDS = 30.0
+NOTICE_SECONDS = 8.0  # eight of the archive's intervals
 ROOM_SECONDS = 120.0  # with tiny slices, a slow machine compacts and defragments for half a minute
 
 T = TypeVar("T")
@@ -134,6 +135,28 @@ class Settling:
         for *_, line in self.cluster.journal.lines:
             if b"failed to archive" in line and not any(text in line for text in (*OF_DISKS, b"gave up a")):
                 raise Violation(f"the archive has failed: {line.decode()}")
+        if store.has_logins():
+            raise Violation("the archive holds the secret of a token")
+        self._check_repair(last)
+
+    def _check_repair(self, last: int) -> None:
+        """Delete all bases. No member may go on calling the archive healthy, and a new base must follow."""
+        store = self.cluster.archive
+
+        def reports(field: str) -> list[object]:
+            return [each.member.archive.report()[field] for each in self.cluster.machines if each.member]
+
+        def has_base() -> bool:
+            return any(name.endswith(".base") for name in store.objects)
+
+        if not self._until(lambda: not any(reports("base_pending")), 2 * SETTLE_SECONDS):
+            raise Violation("a base is not made though all is sound")
+        for name in [name for name in store.objects if name.endswith(".base")]:
+            store.delete(name)
+        if not self._until(lambda: has_base() or not any(reports("healthy")), NOTICE_SECONDS):
+            raise Violation("the archive counts as healthy without a base")
+        if not self._until(has_base, 2 * SETTLE_SECONDS) or store.windows()[-1].end.revision < last:
+            raise Violation("no new base follows the loss of all")
 
     def _have_stopped(self) -> bool:
         return not any(machine.is_up and machine.is_ending for machine in self.cluster.machines)

@@ -85,7 +85,8 @@ def _state(backend: Backend, base: Base, background: Callable[[Job[None]], None]
     return ReplicatedState(parts, SimpleTokens(lambda: 0.0, chance, 1), config, lambda: 0.0, background)
 
 
-def _kind(data: bytes) -> int:
+def kind_of(data: bytes) -> int:
+    """Return the field number of the request in an entry, or 0 if it has none."""
     with suppress(DecodeError, EtcdError, NoRequest):
         return decode(data).kind
     return 0
@@ -139,7 +140,7 @@ class ArchiveReplay:
                 await self._commit()
                 return False
             is_there = self.store.revision == target.revision
-            kind = _kind(data) if is_there and self._wish.undoes_removals else 0
+            kind = kind_of(data) if is_there and self._wish.undoes_removals else 0
             if kind in _REMOVALS or (is_there and may_end):
                 await self._commit()  # only applying shows whether this entry goes too far
             is_skipped = not data or kind == InternalRaftRequest.COMPACTION_FIELD_NUMBER

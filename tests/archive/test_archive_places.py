@@ -1,0 +1,114 @@
+"""Clusters that share a place: whose timeline is whose, and who may expire it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from archive_tools import tool
+from made_timelines import DAY, Made
+
+from pyetcd.archive.catalog import read_catalogs
+from pyetcd.archive.errors import Unreadable
+from pyetcd.archive.expiry import expire_cluster, expired
+from pyetcd.archive.objects import Objects, open_objects
+from pyetcd.archive.tips import check_key
+from pyetcd.config.server_config import ArchiveConfig
+
+OLD = "0000000000000001-0001"
+
+
+@pytest.fixture
+def place(tmp_path: Path) -> Objects:
+    return open_objects(str(tmp_path))
+
+
+def live(made: Made, days: int) -> Made:
+    for _ in range(days):
+        made.segment(seconds=DAY)
+        made.base()
+    return made
+
+
+def names(place: Objects, timeline: str = "") -> set[str]:
+    return {name for each in read_catalogs(place) for name in each.sizes if name.startswith(timeline)}
+
+
+def expire_as(made: Made, place: Objects, retention_days: int, days_ahead: int = 0) -> None:
+    config = ArchiveConfig("place", retention_seconds=retention_days * DAY)
+    now = made.end.unix_ms / 1000 + days_ahead * DAY
+    expire_cluster(place, made.timeline.cluster_id, config, now, made.name)
+
+
+@pytest.mark.parametrize("own_days", [1, 30])
+@pytest.mark.parametrize(
+    ("cluster_id", "serial", "parent"), [(1, 2, ""), (2, 1, OLD)], ids=["ID", "restored"]
+)
+def test_a_retired_timeline_expires_by_its_own_retention(
+    place: Objects, cluster_id: int, serial: int, parent: str, own_days: int
+) -> None:
+    old = live(Made(place, retention_seconds=3 * DAY), 2)
+    whole = names(place)
+    new = live(Made(place, cluster_id, serial, old.end.unix_ms / 1000 + 60, restored_from=parent), 2)
+    expire_as(new, place, own_days)
+    assert names(place, OLD) == whole
+    live(new, 1)
+    assert whole <= set(expired(read_catalogs(place), new.end.unix_ms / 1000, 0))
+    expire_as(new, place, own_days)
+    assert not names(place, OLD)
+
+
+def test_a_timeline_is_retired_through_a_second_restore_but_not_by_a_jumping_clock(place: Objects) -> None:
+    Made(place, retention_seconds=2 * DAY)
+    second = Made(place, 2, unix=2000, retention_seconds=0, restored_from=OLD)
+    third = Made(place, 3, unix=3000, restored_from=second.name)
+    expire_as(third, place, 7, days_ahead=365)
+    assert names(place, OLD)
+    expire_as(live(third, 2), place, 7)
+    assert [each.timeline.name for each in read_catalogs(place)] == [second.name, third.name]
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "serial", "parent", "begins"),
+    [(1, 2, "", DAY), (2, 1, OLD, DAY), (2, 1, "", 5 * DAY)],
+    ids=["copy with the same ID", "restored copy", "stranger"],
+)
+def test_another_cluster_removes_nothing(
+    place: Objects, cluster_id: int, serial: int, parent: str, begins: int
+) -> None:
+    live(Made(place, retention_seconds=DAY), 3)
+    whole = names(place)
+    other = live(Made(place, cluster_id, serial, begins, restored_from=parent), 9)
+    expire_as(other, place, 1)
+    assert names(place, OLD) == whole
+    assert len(read_catalogs(place, other.name)[0].bases) == 2
+
+
+def test_the_tools_make_the_operator_choose_between_clusters(place: Objects, tmp_path: Path) -> None:
+    live(Made(place, retention_seconds=0), 2)
+    other = live(Made(place, 2, unix=9 * DAY, retention_seconds=DAY), 2)
+    whole = names(place, OLD)
+    restore = "snapshot", "restore", tmp_path, f"--to-time=@{10 * DAY}", "--data-dir", tmp_path / "data"
+    for command in (restore, ("archive", "expire", tmp_path, "--retention=1s")):
+        assert f"choose one with --timeline: {OLD}, {other.name}" in tool("etcdutl", *command, code=1)
+    tool("etcdutl", *restore, "--timeline", other.name)
+    tool("etcdutl", "archive", "expire", tmp_path)
+    assert (names(place, OLD), len(read_catalogs(place, other.name)[0].bases)) == (whole, 1)
+
+
+def test_a_place_has_one_key_and_a_mixed_one_can_still_be_read(place: Objects, tmp_path: Path) -> None:
+    keyed = Objects(place.store, bytes(32))
+    Made(keyed)
+    check_key(keyed)
+    for _ in range(2):  # with a base, and with only segments
+        for other in (place, Objects(place.store, b"x" * 32)):
+            with pytest.raises(Unreadable, match="key"):
+                check_key(other)
+        for path in tmp_path.glob("*/bases/*"):
+            path.unlink()
+    plain = Made(place, 2)
+    said = tool("etcdutl", "archive", "info", tmp_path)
+    assert f"timeline {plain.name}\n" in said
+    assert f"left out a timeline, because {OLD}" in said
+    with pytest.raises(Unreadable, match="--timeline"):
+        read_catalogs(place)

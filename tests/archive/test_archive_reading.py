@@ -1,0 +1,109 @@
+"""How many requests a restore makes, and what `etcdctl archive log` lists."""
+
+from __future__ import annotations
+
+import json
+import threading
+from pathlib import Path
+
+import pytest
+from archive_tools import SECONDS, tool
+from made_timelines import Made, delete, put
+
+from pyetcd.archive import fetching
+from pyetcd.archive.catalog import read_catalogs
+from pyetcd.archive.errors import Missing
+from pyetcd.archive.objects import Objects, open_objects
+from pyetcd.archive.replay import Wish, rebuild
+
+
+class CountingStore:
+    """Objects in memory."""
+
+    def __init__(self) -> None:
+        self.objects: dict[str, bytes] = {}
+        self.reads: list[str] = []
+
+    def create(self, name: str, parts: list[bytes]) -> None:
+        self.objects[name] = b"".join(parts)
+
+    def read(self, name: str, limit: int | None = None) -> tuple[bytes, int]:
+        self.reads.append(name)
+        if name not in self.objects:
+            raise Missing(name)
+        return self.objects[name][:limit], len(self.objects[name])
+
+    def folders(self) -> list[str]:
+        return list({name.partition("/")[0] for name in self.objects})
+
+    def sizes(self, folder: str) -> dict[str, int]:
+        return {name: len(data) for name, data in self.objects.items() if name.startswith(folder)}
+
+
+def test_a_restore_skips_the_empty_segments_of_a_day_and_stops_at_its_target(tmp_path: Path) -> None:
+    store = CountingStore()
+    made = Made(Objects(store))
+    for number in range(8640):
+        size = {0: 1, 777: 1, 778: 1, 4000: 5000, 8000: 1}.get(number)
+        made.segment([put(b"key", bytes(size))] if size else [])
+    for wish, revision in ((Wish(), 6), (Wish(3), 3), (Wish(unix_ms=made.end.unix_ms - 50_000_000), 4)):
+        store.reads.clear()
+        progress: list[tuple[int, int]] = []
+        catalogs, path = read_catalogs(Objects(store)), str(tmp_path / "db")
+        replay = rebuild(catalogs, wish, path, lambda done: done, lambda *now, to=progress: to.append(now))
+        assert replay.reached.revision == revision
+        assert len(store.reads) < 100
+        assert progress == sorted(progress)
+        assert 0 < progress[0][0] < progress[-1][0] <= progress[-1][1]
+
+
+def test_reads_overlap_within_a_bound_of_memory() -> None:
+    together = threading.Barrier(fetching.THREADS, timeout=SECONDS)
+    reads = fetching.read_ahead(lambda item: together.wait(), range(2 * fetching.THREADS), lambda item: 1)
+    assert len({read.result() for _, read in reads}) == fetching.THREADS
+    items = iter(range(100))
+    first, _ = next(fetching.read_ahead(str, items, lambda item: fetching.AHEAD_BYTES // 4))
+    assert (first, next(items)) == (0, 5)
+
+
+@pytest.fixture
+def made(tmp_path: Path) -> Made:
+    made = Made(open_objects(str(tmp_path)))
+    made.segment([put(b"/%b/%02d" % (name, number)) for name in (b"app", b"job") for number in range(12)])
+    made.segment([put(b"/odd/\x1b\n"), delete(b"/job/00")])
+    made.segment([delete(b"/app/", b"/app0")])
+    made.segment([delete(b"/job/%02d" % number) for number in range(1, 12)])
+    return made
+
+
+def log(place: Path, made: Made, *arguments: str) -> list[str]:
+    return tool(
+        "etcdctl", "archive", "log", "--from", place, "--timeline", made.name, *arguments
+    ).splitlines()
+
+
+def test_the_log_lists_each_revision_and_marks_large_deletions(made: Made, tmp_path: Path) -> None:
+    lines = log(tmp_path, made)
+    assert len(lines) == 38
+    assert lines[24:27] == [
+        "1970-01-01T00:17:00.000Z  revision 26  put /odd/\\x1b\\x0a",
+        "1970-01-01T00:17:00.000Z  revision 27  delete /job/00",
+        "1970-01-01T00:17:10.000Z  revision 28  delete 12 keys under /app/"
+        "  <- LARGE DELETION; the revision before it is 27",
+    ]
+    assert [line.partition("  ")[2] for line in lines[27:] if "LARGE" in line] == [
+        "revision 38  delete /job/10  <- LARGE DELETION; the revision before it is 28"
+    ]
+    [found] = map(json.loads, log(tmp_path, made, "/app/", "--deletions", "-w", "json"))
+    assert (found["revision"], len(found["deleted"]), found["large_deletion_after_revision"]) == (28, 12, 27)
+    assert log(tmp_path, made, "--since=@1025") == lines[26:]
+    assert log(tmp_path, made, "/none")[0].startswith("The archive has no such changes")
+
+
+def test_the_log_shows_where_damage_ends_it(made: Made, tmp_path: Path) -> None:
+    path = tmp_path / made.timeline.segment_name(4)
+    path.write_bytes(path.read_bytes().replace(b"/app", b"/bad"))
+    *changes, gap, warning = log(tmp_path, made)
+    assert [line.split()[2] for line in changes] == [str(revision) for revision in range(2, 28)]
+    assert gap.startswith("gap: the archive lacks the changes after revision 27 ")
+    assert f"{path.name} is damaged" in warning

@@ -1,0 +1,115 @@
+"""What the S3 client makes of answers and failures that a sound server does not give on demand."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import ssl
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from authority import Authority
+from ports import free_port
+from s3_servers import Scripted, use_only
+
+from pyetcd.archive import s3
+from pyetcd.archive.errors import ArchiveError, Taken
+from pyetcd.archive.stores import open_store
+
+
+def refusal(status: int, code: str) -> tuple[int, bytes]:
+    return status, f"<Error><Code>{code}</Code><AWSAccessKeyId>dummy</AWSAccessKeyId></Error>".encode()
+
+
+STORED, EXISTS, ABSENT = (200, b""), refusal(412, "PreconditionFailed"), refusal(404, "NoSuchKey")
+CONFLICT = refusal(409, "ConditionalRequestConflict")
+
+
+@pytest.fixture
+def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scripted]:
+    with Scripted() as started:
+        use_only(monkeypatch, started.url)
+        yield started
+
+
+@pytest.fixture
+def secure(server: Scripted, tmp_path: Path) -> Iterator[Scripted]:
+    """Its authority's certificate is ca.pem in `tmp_path`."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*Authority(tmp_path).issue("s3", ["127.0.0.1"]))
+    with Scripted(context) as started:
+        yield started
+
+
+@pytest.mark.parametrize("first", [[CONFLICT, ABSENT], [refusal(503, "SlowDown")]], ids=["409", "503"])
+def test_a_write_is_repeated_when_the_server_asks_for_it(
+    server: Scripted, first: list[tuple[int, bytes]]
+) -> None:
+    server.answers = [*first, STORED, EXISTS]
+    open_store(server.place).create("a", [b"data"])
+    writes = [headers for method, headers in server.requests if method == "PUT"]
+    checksum = base64.b64encode(hashlib.sha256(b"data").digest()).decode()
+    assert [(each["If-None-Match"], each["x-amz-checksum-sha256"]) for each in writes] == [
+        ("*", checksum)
+    ] * 3
+
+
+def test_a_conflict_counts_as_taken_only_if_the_object_is_there(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(s3, "CONFLICT_PAUSES_SECONDS", (0.0,))
+    server.answers = [CONFLICT, ABSENT] * 2
+    with pytest.raises(ArchiveError, match=r"cannot write .*: ConditionalRequestConflict$"):
+        open_store(server.place).create("a", [b"data"])
+    server.answers = [CONFLICT, (200, b"theirs")]
+    with pytest.raises(Taken):
+        open_store(server.place).create("a", [b"data"])
+
+
+def test_a_server_may_answer_a_range_with_the_whole_object(server: Scripted) -> None:
+    assert open_store(server.place).read("a", 2) == (b"da", 4)
+
+
+@pytest.mark.parametrize("name", ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"])
+def test_the_endpoint_in_the_place_comes_before_the_environment(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    with Scripted() as other:
+        other.answers = [(200, b"other")]
+        monkeypatch.setenv(name, other.url)
+        assert open_store(server.place).read("a")[0] == b"data"
+        assert open_store(server.place.partition("?")[0]).read("a")[0] == b"other"
+
+
+def test_a_failure_names_its_cause_and_no_key(
+    server: Scripted, secure: Scripted, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(s3, "RETRIES", 0)
+    server.answers = [refusal(403, "InvalidAccessKeyId"), (502, b"dummy"), (301, b"")]
+    for url, cause in (
+        (server.url, "InvalidAccessKeyId"),
+        (server.url, "the server answered 502 Bad Gateway"),
+        (server.url, "another region"),
+        (f"http://127.0.0.1:{free_port()}", "Connection refused"),
+        (server.url.replace("http", "https"), "does not speak TLS"),
+        (secure.url.replace("https", "http"), "with https://"),
+        (secure.url, "unknown authority; .* AWS_CA_BUNDLE"),
+    ):
+        with pytest.raises(ArchiveError, match=f"at {url}: .*{cause}") as raised:
+            open_store(f"s3://backups/etcd?endpoint={url}").read("a")
+        assert "dummy" not in str(raised.value)
+
+
+def test_a_private_authority_is_trusted_and_plain_http_needs_none(
+    server: Scripted, secure: Scripted, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SSL_CERT_FILE", "/dev/null")
+    monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path / "none"))
+    assert open_store(server.place).read("a")[0] == b"data"
+    for bundle, cause in (("", "no root certificates"), (tmp_path / "none", "No such"), ("/dev/null", "PEM")):
+        monkeypatch.setenv("AWS_CA_BUNDLE", str(bundle))
+        with pytest.raises(ArchiveError, match=cause):
+            open_store(secure.place)
+    monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.pem"))
+    assert open_store(secure.place).read("a")[0] == b"data"
