@@ -144,7 +144,10 @@ class Settling:
         store = self.cluster.archive
 
         def reports(field: str) -> list[object]:
-            return [each.member.archive.report()[field] for each in self.cluster.machines if each.member]
+            async def read() -> list[object]:  # a report reads the clock, which only a process has
+                return [each.member.archive.report()[field] for each in self.cluster.machines if each.member]
+
+            return self._ask(read, "the archive's report")
 
         def has_base() -> bool:
             return any(name.endswith(".base") for name in store.objects)
