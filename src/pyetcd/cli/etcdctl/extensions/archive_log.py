@@ -17,6 +17,7 @@ from pyetcd.cli.etcdctl.extensions.archive_source import reading
 from pyetcd.cli.etcdctl.extensions.exploring import keys_counted, prefix_argument
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, flush
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, Exit
 from pyetcd.explore import key_text
 
@@ -26,11 +27,12 @@ SERIES_PAUSE_MS: Final = 5000  # deletions that follow each other more quickly c
 
 
 def log(call: Invocation) -> None:
-    prefix, since_ms, form = prefix_argument(call), _since_ms(call), call.text("write-out")
+    settings = Settings(call)
+    prefix, since_ms, form = prefix_argument(call), _since_ms(call), settings.format
     if form not in ("simple", "json"):
         raise Exit(BAD_FEATURE, f"{form} not supported as output format; use simple or json")
     listing = Listing(form == "json", call.on("deletions"))
-    with reading(call) as source:
+    with reading(call, settings) as source:
         [catalog] = read_catalogs(open_objects(source.place, source.key_file), source.timeline)
         since_ms = _last_day_ms(catalog) if since_ms is None else since_ms
         History(catalog, prefix, since_ms, listing.show).run()

@@ -30,14 +30,13 @@ class Source(NamedTuple):
 
 
 @contextmanager
-def reading(call: Invocation) -> Iterator[Source]:
+def reading(call: Invocation, settings: Settings) -> Iterator[Source]:
     """Provide what to read, and turn the archive's errors in the block into Exit."""
     logs.setup("info", "console", [])  # a replay would log as a member does
     place, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
     others: list[str] = []
     try:
         if not place or not timeline:
-            settings = Settings(call)
             report = _archiving_member(settings)
             place = place or str(report.get("place", ""))
             if not place:

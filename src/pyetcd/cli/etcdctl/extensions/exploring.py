@@ -41,9 +41,14 @@ def at_least(least: int, call: Invocation, flag: str) -> int:
 
 
 @contextmanager
-def connected(call: Invocation, *more_formats: str) -> Iterator[tuple[Client, Printer]]:
-    """Provide a client and a printer, and turn the errors of the block into Exit."""
-    settings = Settings(call)
+def connected(
+    call: Invocation, *more_formats: str, settings: Settings | None = None
+) -> Iterator[tuple[Client, Printer]]:
+    """Provide a client and a printer, and turn the errors of the block into Exit.
+
+    A command that needs its `settings` too passes them, because they can be read only once.
+    """
+    settings = settings or Settings(call)
     if settings.format not in ("simple", "json", "yaml", *more_formats):
         raise Exit(BAD_FEATURE, f"{settings.format} not supported as output format")
     try:

@@ -14,6 +14,7 @@ from pyetcd.cli.etcdctl.extensions.exploring import connected, keys_counted, pre
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit, flush
 from pyetcd.cli.etcdctl.interrupts import Interrupts
+from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError
@@ -23,8 +24,9 @@ from pyetcd.explore import Change, Refused, RevertPlan, RevisionGone, Span, Writ
 
 def revert(call: Invocation) -> None:
     prefix, revision = _arguments(call)
-    with connected(call) as (client, printer):
-        plan = _plan(call, client, prefix, revision)
+    settings = Settings(call)
+    with connected(call, settings=settings) as (client, printer):
+        plan = _plan(call, settings, client, prefix, revision)
         if call.on("restore-expired"):
             plan = explore.with_expired(plan)
         changes, expired = plan.changes, plan.expired
@@ -64,8 +66,8 @@ def _arguments(call: Invocation) -> tuple[bytes, int]:
     return prefix_argument(call), call.number("to-revision")
 
 
-def _plan(call: Invocation, client: Client, prefix: bytes, revision: int) -> RevertPlan:
-    archived = partial(_archived, call)
+def _plan(call: Invocation, settings: Settings, client: Client, prefix: bytes, revision: int) -> RevertPlan:
+    archived = partial(_archived, call, settings)
     if call.text("timeline"):
         work = explore.plan_revert(client, prefix, archived(prefix, revision))
     else:
@@ -76,13 +78,13 @@ def _plan(call: Invocation, client: Client, prefix: bytes, revision: int) -> Rev
         raise Exit(ERROR, f"{error}; name an archive with --from") from None
 
 
-def _archived(call: Invocation, prefix: bytes, revision: int) -> Iterator[KeyValue]:
+def _archived(call: Invocation, settings: Settings, prefix: bytes, revision: int) -> Iterator[KeyValue]:
     from pyetcd.archive.replay import read_range
     from pyetcd.cli.etcdctl.extensions.archive_source import reading
     from pyetcd.cli.etcdutl.progress import advancing
     from pyetcd.proto import kv_pb2
 
-    with reading(call) as (place, key_file, timeline), advancing("reading the archive") as advance:
+    with reading(call, settings) as (place, key_file, timeline), advancing("reading the archive") as advance:
         key, end = Span.of_prefix(prefix)
         records = read_range(place, key, end, revision, key_file=key_file, timeline=timeline, advance=advance)
     kvs = map(kv_pb2.KeyValue.FromString, records)
