@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from typing import NamedTuple, TypeVar
 
 from pyetcd.cluster import gojson
+from pyetcd.proto import shadows
 
 T = TypeVar("T")
 
@@ -34,6 +35,11 @@ class Member(NamedTuple):
     @property
     def is_started(self) -> bool:
         return self.name != ""
+
+    @property
+    def is_shadow(self) -> bool:
+        """Whether this is a learner on trial, which only an operator may promote."""
+        return shadows.is_shadow(self.name, self.is_learner)
 
     @property
     def hex_id(self) -> str:

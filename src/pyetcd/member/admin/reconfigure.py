@@ -119,7 +119,7 @@ class Reconfiguration:
         return members
 
     def ready_learners(self) -> Sequence[int]:
-        """Return the learners that `promote_here` would accept now."""
+        """Return the learners that `promote_here` would accept now, apart from shadows."""
         if not self._node.is_leader:
             return []
         if self._config.strict_reconfig_check and not self._cluster.can_promote():
@@ -127,7 +127,8 @@ class Reconfiguration:
         return [
             member.id
             for member in self._cluster.list()
-            if member.is_learner and member.is_started and self._share(member.id) >= READY_SHARE
+            if member.is_learner and member.is_started and not member.is_shadow
+            if self._share(member.id) >= READY_SHARE
         ]
 
     # Through the log
