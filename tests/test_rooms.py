@@ -12,7 +12,7 @@ SOURCE = Path(__file__).parents[1] / "src" / "pyetcd"
 LEAVES = {"logs", "runtime", "former_names"}  # known to everyone but to each other
 STATE = {"proto", "storage", "mvcc", "lease", "auth", "cluster", "raft"}
 MEMBER = {*STATE, "config", "net", "metrics", "_native"}
-TOOLS = {"archive", "client", "decoding", "explore", "ui"}
+TOOLS = {"archive", "client", "decoding", "doctor", "explore", "ui"}
 MAY_IMPORT: dict[str, set[str]] = {
     "proto": set(),
     "metrics": set(),
@@ -33,7 +33,8 @@ MAY_IMPORT: dict[str, set[str]] = {
     "client": {"net", "proto", "_native"},
     "decoding": {"proto"},
     "explore": {"client", "decoding", "net", "proto"},
-    "ui": {"client", "decoding", "explore", "net", "proto", "_native"},
+    "doctor": {"client", "explore", "net", "proto"},
+    "ui": {"client", "decoding", "doctor", "explore", "net", "proto", "_native"},
     "server": {*MEMBER, "peer", "member", "api", "archive", "client"},
     "embed": {"server", "config", "cluster", "storage"},
     "testing": {"server", "config", "client", "member", "peer", "proto"},

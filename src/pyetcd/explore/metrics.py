@@ -77,7 +77,7 @@ def fetch(url: str, tls: Tls | None, seconds: float, token: str = "") -> str:
     from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
     try:
-        opener = build_opener(ProxyHandler({}), HTTPSHandler(context=_context(tls)))
+        opener = build_opener(ProxyHandler({}), HTTPSHandler(context=tls_context(tls)))
         request = Request(url)
         if token:
             request.add_unredirected_header("Authorization", token)
@@ -101,7 +101,7 @@ def _reason(url: str, reason: object) -> str:
 
 
 @lru_cache(maxsize=16)
-def _context(tls: Tls | None) -> SSLContext:
+def tls_context(tls: Tls | None) -> SSLContext:
     """Build a TLS context with the client's certificate and certificate authorities. Raises Unknown."""
     import ssl
     from tempfile import NamedTemporaryFile

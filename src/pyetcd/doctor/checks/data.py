@@ -1,0 +1,206 @@
+"""Checks what the members store: alarms, equal data, the database's size, compaction and the archive."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from pyetcd.client.admin_results import Status
+from pyetcd.doctor.checks.wording import DAY, counted, etcdctl, names, period, replacement
+from pyetcd.doctor.facts import CROWDED_SHARE, Observed, Seen
+from pyetcd.doctor.findings import Finding, Severity
+from pyetcd.explore import key_text
+from pyetcd.logs.gotext import decimal_size
+
+FULL_SHARE = 0.95  # of the quota
+FREE_BYTES_MIN = 100_000_000  # less is not worth a defragmentation
+HISTORY_SHARE = 0.5  # of the quota
+HISTORY_REVISIONS = 100_000
+REVISIONS_KEPT = 1000  # by the suggested compaction, for watchers that are a little behind
+
+_ALARM = re.compile(r"(?:memberID:(\d+)\s+)?alarm:(\w+)")
+_DEFRAGMENT = "etcdctl defrag --cluster --command-timeout 10m"
+_DISARM = "etcdctl alarm disarm"
+
+
+def alarms(observed: Observed) -> Iterator[Finding]:
+    texts = " ".join(text for _, status in observed.responding for text in status.errors)
+    raised = sorted({(int(id or 0), kind) for id, kind in _ALARM.findall(texts)})
+
+    def evidence(kind: str) -> tuple[str, ...]:
+        ids = [id for id, each in raised if each == kind]
+        return tuple(f"{kind} for {observed.name_of(id) if id else 'an unknown member'}" for id in ids)
+
+    if evidence("NOSPACE"):
+        summary = "The alarm NOSPACE stops writes."
+        yield Finding("alarms", "critical", summary, evidence("NOSPACE"), (*_making_room(observed), _DISARM))
+    if evidence("CORRUPT"):
+        blamed = [seen for seen in observed.members if (seen.member.id, "CORRUPT") in raised]
+        cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *map(replacement, blamed))
+        yield Finding("alarms", "critical", "The alarm CORRUPT stops all service.", evidence("CORRUPT"), cure)
+
+
+def hashes(observed: Observed) -> Iterator[Finding]:
+    hashed = [
+        (seen, observed.hashes[seen.member.id])
+        for seen in observed.voters
+        if seen.member.id in observed.hashes
+    ]
+    yield from _differences(observed, [(s, f"hash {h.hash} at revision {h.revision}") for s, h in hashed])
+    # A member that has lost the last write has the same hash as the others, up to its own revision.
+    resting = at_rest(seen for seen, _ in observed.responding)
+    newest = max((status.raft_applied_index for _, status in resting), default=0)
+    told = [
+        (s, f"revision {st.revision} at index {newest}")
+        for s, st in resting
+        if st.raft_applied_index == newest
+    ]
+    if len(set(observed.hashes.values())) < 2:
+        yield from _differences(observed, told)
+
+
+def at_rest(members: Iterable[Seen]) -> list[tuple[Seen, Status]]:
+    """Return the members that applied nothing between the samples. Only their revision and index belong
+    together, because Go etcd reads the two one after the other."""
+    return [
+        (seen, last)
+        for seen in members
+        if (first := seen.first.status) and (last := seen.status)
+        if (first.revision, first.raft_applied_index) == (last.revision, last.raft_applied_index)
+    ]
+
+
+def _differences(observed: Observed, told: list[tuple[Seen, str]]) -> Iterator[Finding]:
+    groups: dict[str, list[Seen]] = defaultdict(list)
+    for seen, text in told:
+        groups[text].append(seen)
+    if len(groups) < 2:
+        return
+    evidence = tuple(f"{names(group)}: {text}" for text, group in groups.items())
+    largest = max(groups.values(), key=len)
+    if sum(not seen.member.is_learner for seen in largest) > len(observed.voters) // 2:
+        odd = [seen for seen, _ in told if seen not in largest]
+        summary = f"The data of {names(odd)} differs from the majority's."
+        cure = (f"# Stop {names(odd)}. Then:", *map(replacement, odd))
+    else:
+        summary = "The members hold different data, and no majority agrees."
+        cure = ("# Save each member's data, then restore the best copy on all:", "etcdctl snapshot save FILE")
+    yield Finding("hashes", "critical", summary, evidence, cure)
+
+
+def size(observed: Observed) -> Iterator[Finding]:
+    crowded = [(seen, status) for seen, status in observed.responding if seen.is_crowded]
+    hollow = [
+        (seen, status)
+        for seen, status in observed.responding
+        if status.db_size - status.db_size_in_use > max(FREE_BYTES_MIN, status.db_size_in_use)
+    ]
+    if crowded:
+        share = max(status.db_size / seen.quota for seen, status in crowded)
+        severity: Severity = "critical" if share >= FULL_SHARE else "warning"
+        evidence = (*_sizes(crowded), *_contents(observed))
+        summary = f"The database takes {share:.0%} of its quota."
+        yield Finding("size", severity, summary, evidence, tuple(_making_room(observed)))
+    elif hollow:
+        summary = "More than half of the database file is free pages."
+        yield Finding("size", "warning", summary, tuple(_sizes(hollow)), (_DEFRAGMENT,))
+
+
+def _sizes(members: Iterable[tuple[Seen, Status]]) -> Iterator[str]:
+    for seen, status in members:
+        sizes = f"{decimal_size(status.db_size)} in the file, {decimal_size(status.db_size_in_use)} in use"
+        yield f"{seen.name}: {sizes}" + (f", quota {decimal_size(seen.quota)}" if seen.quota else "")
+
+
+def _contents(observed: Observed) -> Iterator[str]:
+    if (scan := observed.space) is None:
+        return
+    found = scan.result
+    keys = counted(found.total.keys, "key")
+    if scan.done < scan.total or found.restricted:
+        keys = (
+            f"the first {keys} of {scan.total:,}"
+            if scan.done < scan.total
+            else f"the {keys} that you may read"
+        )
+    yield f"current values: {decimal_size(found.total.size)} in {keys}"
+    for row in found.prefixes:
+        prefix = key_text(row.prefix) or "(no prefix)"
+        yield f"under {prefix}: {decimal_size(row.size)} in {counted(row.keys, 'key')}"
+    for entry in found.most_changed[:1]:
+        if entry.version > 1:
+            yield f"most rewritten: {key_text(entry.key)}, {entry.version:,} times"
+
+
+def _making_room(observed: Observed) -> Iterator[str]:
+    """Yield only the steps that would gain something."""
+    in_use = max(
+        (st.db_size_in_use / seen.quota for seen, st in observed.responding if seen.quota), default=1.0
+    )
+    if in_use >= CROWDED_SHARE:
+        seen, status = max(observed.responding, key=lambda each: each[1].revision)
+        if (
+            observed.space is None
+            or 2 * observed.space.result.total.size > seen.quota
+            or _is_partial(observed)
+        ):
+            yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
+            yield "etcdctl space --depth 2"
+            yield "# After deleting, compact at the new revision instead."
+        yield _compacting(status.revision)
+    yield _DEFRAGMENT
+
+
+def _is_partial(observed: Observed) -> bool:
+    return observed.space is not None and observed.space.done < observed.space.total
+
+
+def _compacting(revision: int) -> str:
+    return etcdctl("compaction", "--physical", "--command-timeout", "10m", str(revision))
+
+
+def compaction(observed: Observed) -> Iterator[Finding]:
+    """History is a finding once it is large and nothing has compacted it for a day."""
+    members = [(seen, status) for seen, status in observed.responding if seen.metrics.families]
+    if not members or any(_has_autopilot(seen) for seen, _ in members):
+        return
+    seen, status = max(members, key=lambda each: each[0].uptime_seconds)
+    compacted = max(0, seen.metrics.whole("etcd_debugging_mvcc_compact_revision"))
+    last = seen.metrics.value("etcd_debugging_mvcc_db_compaction_last")
+    rest_seconds = observed.now - last if last else seen.uptime_seconds
+    keys = seen.metrics.whole("etcd_debugging_mvcc_keys_total")
+    history = status.revision - compacted
+    is_long = history - keys >= HISTORY_REVISIONS and rest_seconds > DAY
+    is_large = 0 < HISTORY_SHARE * seen.quota <= status.db_size_in_use and history > 2 * keys + 1
+    if is_long or (is_large and (not compacted or rest_seconds > DAY)):
+        when = f"not been compacted for {period(rest_seconds)}" if compacted else "never been compacted"
+        evidence = (
+            f"{counted(history, 'revision')} are kept for {counted(keys, 'key')}",
+            *_sizes([(seen, status)]),
+        )
+        flag = "--auto-compaction-retention 1h" if seen.is_go else "--autopilot"
+        cure = (
+            _compacting(status.revision - min(REVISIONS_KEPT, history // 10)),
+            f"# To keep it small, start the members with {flag}.",
+        )
+        yield Finding("compaction", "warning", f"The history has {when}.", evidence, cure)
+
+
+def _has_autopilot(seen: Seen) -> bool:
+    """The autopilot keeps all history for as long as there is room."""
+    return any(name.startswith("pyetcd_autopilot_") for name in seen.metrics.families)
+
+
+def archive(observed: Observed) -> Iterator[Finding]:
+    failing = [seen for seen, _ in observed.responding if seen.metrics.value("pyetcd_archive_healthy") == 0]
+    evidence = tuple(
+        f"{seen.name}: {counted(seen.metrics.whole('pyetcd_archive_behind_revisions'), 'revision')} and "
+        f"{period(seen.metrics.whole('pyetcd_archive_behind_seconds'))} behind, "
+        f"{counted(seen.metrics.whole('pyetcd_archive_errors_total'), 'error')}"
+        for seen in failing
+    )
+    if failing:
+        cure = ("# Remove the cause that this names. The members then continue by themselves.",)
+        summary = "The archive could not restore the cluster's present state."
+        yield Finding("archive", "warning", summary, evidence, (*cure, "etcdctl archive status --cluster"))

@@ -1,0 +1,112 @@
+"""Checks what the members depend on: disks, the network and certificates."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from pyetcd.doctor.checks.wording import DAY, etcdctl, names, period
+from pyetcd.doctor.facts import Observed, Seen
+from pyetcd.doctor.findings import Finding, Severity
+from pyetcd.doctor.scrapes import Scrape
+from pyetcd.explore import key_text
+
+EXPIRY_WARNING_SECONDS = 30 * DAY
+EXPIRY_CRITICAL_SECONDS = 7 * DAY
+OUTLIERS_MIN = 5
+
+
+class Latency(NamedTuple):
+    """Half of at least `count_min` observations must stay within `usual_seconds`, and 99 % within
+    `rare_seconds`. Both are bounds of the histogram's buckets."""
+
+    histogram: str
+    noun: str
+    count_min: int
+    usual_seconds: float
+    rare_seconds: float
+
+
+SYNCS = Latency("etcd_disk_wal_fsync_duration_seconds", "syncs", 3, 0.064, 0.512)
+ROUND_TRIPS = Latency("etcd_network_peer_round_trip_time_seconds", "round trips", 2, 0.1024, 0.2048)
+
+
+def _excess(metrics: Scrape, limit: Latency, **labels: str) -> str:
+    """Describe how a histogram breaks its limit, or return an empty string."""
+    count = metrics.whole(f"{limit.histogram}_count", **labels)
+    for seconds, least in (
+        (limit.usual_seconds, max(limit.count_min, count / 2)),
+        (limit.rare_seconds, max(OUTLIERS_MIN, count / 100)),
+    ):
+        if (slow := metrics.slower_than(limit.histogram, seconds, **labels)) >= least:
+            mean = (metrics.value(f"{limit.histogram}_sum", **labels) or 0) / count
+            took = f"took more than {seconds * 1000:.0f} ms, and the mean is {mean * 1000:.0f} ms"
+            return f"{slow:,} of {count:,} {limit.noun} {took}"
+    return ""
+
+
+def disk(observed: Observed) -> Iterator[Finding]:
+    slow = {seen.member.id: text for seen, _ in observed.responding if (text := _slow_syncs(seen))}
+    sound = [seen for seen in observed.voters if seen.knows_leader and seen.member.id not in slow]
+    for seen, status in observed.responding:
+        if seen.member.id not in slow:
+            continue
+        leads = status.leader == status.member_id
+        cure = ["# Stop other writers on its disk, or give its --wal-dir a faster one."]
+        if leads and sound:
+            cure.append(etcdctl("--endpoints", seen.endpoint, "move-leader", sound[0].hex_id))
+        else:
+            cure += ["# Then watch the syncs:", "etcdctl top --cluster"]
+        summary = f"The disk of {'the leader ' if leads else ''}{seen.name} is slow."
+        yield Finding("disk", "warning", summary, (slow[seen.member.id],), tuple(cure))
+
+
+def _slow_syncs(seen: Seen) -> str:
+    """A long past would hide a disk that has just become slow, so the examination's own syncs come first."""
+    if seen.first.metrics.families and (
+        now := _excess(seen.metrics.since(seen.first.metrics, SYNCS.histogram), SYNCS)
+    ):
+        return f"during the examination, {now}"
+    ever = _excess(seen.metrics, SYNCS)
+    return ever and f"since its start, {ever}"
+
+
+def network(observed: Observed) -> Iterator[Finding]:
+    peers = [seen for seen in observed.members if not seen.is_shadow and observed.is_running(seen)]
+    slow = [
+        (seen, other, text)
+        for seen in peers
+        for other in peers
+        if (text := _excess(seen.metrics, ROUND_TRIPS, To=other.hex_id))
+    ]
+    if slow:
+        common = [seen for seen in peers if all(seen in link[:2] for link in slow)]
+        summary = f"The network {f'to {names(common)}' if len(common) == 1 else 'between members'} is slow."
+        evidence = tuple(f"from {seen.name} to {other.name}, {text}" for seen, other, text in slow)
+        cure = (
+            "# Look for a congested link or a starved CPU. If the members are far apart, restart each with:",
+            "etcd --heartbeat-interval 500 --election-timeout 5000",
+        )
+        yield Finding("network", "warning", summary, evidence, cure)
+
+
+def certificates(observed: Observed) -> Iterator[Finding]:
+    places: dict[tuple[float, str], list[str]] = defaultdict(list)
+    for each in observed.certificates:
+        places[each.expires, each.subject].append(each.place)
+    for (expires, subject), where in sorted(places.items()):
+        left = expires - observed.now
+        if left > EXPIRY_WARNING_SECONDS:
+            continue
+        severity: Severity = "critical" if left < EXPIRY_CRITICAL_SECONDS else "warning"
+        when = f"expires in {period(left)}" if left > 0 else "has expired"
+        evidence = (f"valid until {datetime.fromtimestamp(expires, UTC):%Y-%m-%d %H:%M:%S} UTC", *where)
+        cure = (
+            "# Put a renewed one at the old path, and do not restart members. If no tool has issued it:",
+            "openssl x509 -x509toreq -in OLD.crt -signkey OLD.key -copy_extensions copy |"
+            " openssl x509 -req -CA CA.crt -CAkey CA.key -copy_extensions copy -days 365 -out NEW.crt",
+        )
+        summary = f"The certificate {key_text(subject.encode()) or 'without a name'} {when}."
+        yield Finding("certificates", severity, summary, evidence, cure)

@@ -1,0 +1,81 @@
+"""Finds the certificates that members serve, and those that the client was given.
+
+Go etcd does not report its certificates, so each TLS port gets one handshake. It verifies nothing, because an
+expired certificate must be read too, and no request follows it.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING
+
+from pyetcd.doctor.facts import Certificate, Seen
+from pyetcd.explore.metrics import Unknown, tls_context
+from pyetcd.net.dialing import Tls
+from pyetcd.net.endpoints import Target
+
+if TYPE_CHECKING:
+    from cryptography import x509
+
+
+def certificates(
+    members: Sequence[Seen], tls: Tls | None, seconds: float
+) -> tuple[list[Certificate], list[str]]:
+    """Return the certificates, and a sentence for each port of a responding member that showed none."""
+    owners = {url: seen for seen in members for url in _urls(seen) if _speaks_tls(Target(url), tls)}
+    if not owners:
+        return [], []
+    with ThreadPoolExecutor(len(owners)) as pool:
+        asked = {url: pool.submit(_served, Target(url), tls, seconds) for url in owners}
+    met, unchecked = [], []
+    for url, answer in asked.items():
+        try:
+            met.append((answer.result(), f"served at {url}"))
+        except (OSError, ValueError, Unknown) as error:
+            if owners[url].status:
+                unchecked.append(f"The certificate at {url} was not read: {error}.")
+    if tls is not None:
+        met += [(each, "given to this client") for each in _in_pem(tls.cert)]
+        issuers = {each.issuer for each, _ in met}
+        # A bundle may hold unrelated authorities, and an expired one beside its renewal.
+        newest = {each.subject: each for each in sorted(_in_pem(tls.ca), key=_expires)}
+        met += [(each, "trusted by this client") for each in newest.values() if each.subject in issuers]
+    return [
+        Certificate(each.subject.rfc4514_string(), place, _expires(each)) for each, place in met
+    ], unchecked
+
+
+def _urls(seen: Seen) -> list[str]:
+    return [*([seen.endpoint] if seen.endpoint else seen.member.client_urls), *seen.member.peer_urls]
+
+
+def _speaks_tls(target: Target, tls: Tls | None) -> bool:
+    return target.speaks_tls(tls is not None) and not target.problem and not target.address.startswith("unix")
+
+
+def _served(target: Target, tls: Tls | None, seconds: float) -> x509.Certificate:
+    from cryptography import x509
+
+    context = tls_context(Tls(None, tls.cert if tls else None, tls.key if tls else None, skip_verify=True))
+    address = target.server_name, int(target.address.rpartition(":")[2])
+    name = (tls.server_name if tls else "") or target.server_name
+    with (
+        socket.create_connection(address, seconds) as plain,
+        context.wrap_socket(plain, server_hostname=name) as secure,
+    ):
+        return x509.load_der_x509_certificate(secure.getpeercert(binary_form=True) or b"")
+
+
+def _in_pem(text: bytes | None) -> list[x509.Certificate]:
+    from cryptography import x509
+
+    try:
+        return x509.load_pem_x509_certificates(text or b"")
+    except ValueError:
+        return []
+
+
+def _expires(certificate: x509.Certificate) -> float:
+    return certificate.not_valid_after_utc.timestamp()

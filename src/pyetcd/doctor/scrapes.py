@@ -1,0 +1,62 @@
+"""Reads one scrape of a member's metrics, with labels and histograms."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+_LINE = re.compile(r"^([A-Za-z_]\w*)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
+_LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
+
+Series = tuple[Mapping[str, str], float]
+
+
+@dataclass(frozen=True, slots=True)
+class Scrape:
+    """It is empty if the member's metrics are out of reach. `at` is the Unix time of the scrape."""
+
+    families: Mapping[str, list[Series]] = field(default_factory=dict)
+    at: float = 0.0
+
+    @classmethod
+    def parse(cls, text: str, at: float) -> Scrape:
+        families: dict[str, list[Series]] = {}
+        for name, labels, number in _LINE.findall(text):
+            try:
+                value = float(number)
+            except ValueError:
+                continue
+            if math.isfinite(value):
+                families.setdefault(name, []).append((dict(_LABEL.findall(labels)), value))
+        return cls(families, at)
+
+    def series(self, name: str, **wanted: str) -> list[Series]:
+        return [each for each in self.families.get(name, ()) if wanted.items() <= each[0].items()]
+
+    def value(self, name: str, **wanted: str) -> float | None:
+        return next((value for _, value in self.series(name, **wanted)), None)
+
+    def whole(self, name: str, **wanted: str) -> int:
+        """Return a value as an integer, or 0 if it is missing."""
+        return int(self.value(name, **wanted) or 0)
+
+    def label(self, name: str, label: str) -> str:
+        return next((labels.get(label, "") for labels, _ in self.series(name)), "")
+
+    def slower_than(self, histogram: str, seconds: float, **wanted: str) -> int:
+        """Count the observations in the buckets that begin at `seconds` or later."""
+        buckets = self.series(f"{histogram}_bucket", **wanted)
+        within = [count for labels, count in buckets if round(float(labels["le"]), 9) >= seconds]
+        return self.whole(f"{histogram}_count", **wanted) - int(min(within)) if within else 0
+
+    def since(self, before: Scrape, histogram: str) -> Scrape:
+        """Return the observations that a histogram has gained since an earlier scrape."""
+        gained = {
+            name: [
+                (labels, value - (before.value(name, **labels) or 0)) for labels, value in self.series(name)
+            ]
+            for name in (f"{histogram}_{end}" for end in ("bucket", "count", "sum"))
+        }
+        return Scrape(gained, self.at)
