@@ -156,4 +156,5 @@ def test_every_metric_family_of_etcd_is_listed_with_its_type_and_there(member: E
     found = {line.split()[2]: line.split()[3] for line in lines if line.startswith("# TYPE ")}
     listed = {name: row.cells["type"] for name, row in rows.items()}
     assert found.items() <= listed.items()
-    assert set(listed) - set(found) <= OF_CLUSTERS | OF_REFUSALS
+    of_shadows = {name for name in listed if name.startswith("pyetcd_shadow_")}
+    assert set(listed) - set(found) <= OF_CLUSTERS | OF_REFUSALS | of_shadows

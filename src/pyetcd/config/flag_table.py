@@ -740,6 +740,14 @@ _FEATURE_FLAGS: Final = (
         "As leader, promote learners as soon as they are in sync. Not in etcd.",
     ),
     (
+        "shadow",
+        _B,
+        "shadow",
+        "false",
+        "Join as a learner on trial: it compares its data with the voters', cannot raise an alarm, and is "
+        "never promoted automatically. Not in etcd.",
+    ),
+    (
         "snapshot-catchup-entries",
         _U,
         "snapshot_catchup_entries",

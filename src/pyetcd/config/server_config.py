@@ -219,6 +219,7 @@ class ServerConfig:
     v2_deprecation: str = "write-only"
     # names of the settings that were given, by flag, environment or file
     explicit: frozenset[str] = frozenset()
+    shadow: bool = False
 
     @property
     def member_dir(self) -> str:
@@ -269,7 +270,7 @@ class ServerConfig:
 
     @property
     def is_new_cluster(self) -> bool:
-        return self.initial_cluster_state == "new"
+        return self.initial_cluster_state == "new" and not self.shadow
 
     @property
     def quota_limit_bytes(self) -> int | None:

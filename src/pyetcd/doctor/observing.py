@@ -36,13 +36,14 @@ HASH_SECONDS = 600.0
 HASH_ROUNDS = 3
 SCAN_SECONDS = 5.0
 SCAN_BYTES_MAX = 256_000_000
+REFUSED = "connection refused"
 SOME_LEADER = -1  # metrics say whether a member knows a leader, but not which
 
 T = TypeVar("T")
 
 
 class Effort(Enum):
-    LIGHT = auto()  # reads no data, so it may be repeated every few seconds
+    LIGHT = auto()  # asks only for status and metrics, so it may be repeated every few seconds
     BOUNDED = auto()  # hashes up to HASH_BYTES_MAX, and reads the first keys of a crowded database
     FULL = auto()
 
@@ -55,20 +56,20 @@ def observe(client: Client, effort: Effort = Effort.BOUNDED, *, seconds: float =
         time.sleep(seconds)
         last = endpoints.sample(seen.endpoint for seen in members if seen.status)
         members = [replace(seen, last=last.get(seen.endpoint, seen.first)) for seen in members]
-        certificates, unchecked = handshakes.certificates(
-            members, client.config.tls, client.config.dial_timeout
-        )
-        observed = Observed(time.time(), tuple(members), is_listed, certificates=tuple(certificates))
-        if effort is not Effort.LIGHT:
-            try:
-                observed = replace(observed, hashes=_hashes(observed, endpoints.clients, effort))
-            except (EtcdError, explore.Refused) as error:
-                unchecked.append(f"The hashes were not compared: {error}.")
-            try:
-                observed = replace(observed, space=_space(observed, endpoints.clients, effort))
-            except EtcdError as error:
-                unchecked.append(f"The keys that fill the database were not read: {error}.")
-    return replace(observed, unchecked=tuple(unchecked))
+        observed = Observed(time.time(), tuple(members), is_listed)
+        if effort is Effort.LIGHT:
+            return observed
+        config = client.config
+        certificates, unchecked = handshakes.certificates(members, config.tls, config.dial_timeout)
+        try:
+            observed = replace(observed, hashes=_hashes(observed, endpoints.clients, effort))
+        except (EtcdError, explore.Refused) as error:
+            unchecked.append(f"The hashes were not compared: {error}.")
+        try:
+            observed = replace(observed, space=_space(observed, endpoints.clients, effort))
+        except EtcdError as error:
+            unchecked.append(f"The keys that fill the database were not read: {error}.")
+    return replace(observed, certificates=tuple(certificates), unchecked=tuple(unchecked))
 
 
 class _Endpoints:
@@ -145,7 +146,12 @@ def _stand_in(url: str, sample: Sample) -> Member:
 
 def _sample(client: Client) -> Sample:
     """Metrics replace the status where a login is impossible: at a learner, or without a leader."""
-    metrics = _scrape(client)
+    try:
+        metrics = _scrape(client)
+    except Unknown as error:
+        if str(error).endswith(REFUSED):  # the client would try again until its timeout
+            return Sample(error=f"{client.endpoints[0]}: {REFUSED}")
+        metrics = Scrape()
     can_log_in = metrics.value("etcd_server_has_leader") != 0 and not metrics.whole("etcd_server_is_learner")
     if client.config.user and not can_log_in:
         return Sample(_status_in(metrics), metrics)
@@ -165,12 +171,8 @@ def _scrape(client: Client) -> Scrape:
     if target.address.startswith("unix"):
         return Scrape()
     scheme = "https" if target.speaks_tls(config.tls is not None) else "http"
-    try:
-        return Scrape.parse(
-            fetch(f"{scheme}://{target.name}/metrics", config.tls, config.timeout), time.time()
-        )
-    except Unknown:
-        return Scrape()
+    text = fetch(f"{scheme}://{target.name}/metrics", config.tls, config.timeout)
+    return Scrape.parse(text, time.time())
 
 
 def _status_in(metrics: Scrape) -> Status:

@@ -22,6 +22,7 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.transfer import Transfer
+from pyetcd.member.admin.trial import Trial
 from pyetcd.member.admin.upkeep import Upkeep
 from pyetcd.member.admin.version_keeper import VersionKeeper
 from pyetcd.member.applying.alarms import name_of
@@ -37,7 +38,7 @@ from pyetcd.member.applying.state import (
 )
 from pyetcd.member.archive_seam import Archive
 from pyetcd.member.background import Background, wait_for
-from pyetcd.member.bootstrap.opening import Opened
+from pyetcd.member.bootstrap.opening import CannotOpen, Opened
 from pyetcd.member.chores import chores
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader, WeLead
@@ -116,6 +117,8 @@ class Member:
         self.background = Background(loop, self.jobs, on_failure)
         if opened.position.index:  # otherwise raft may count founders whose entries are not applied yet
             configuration.check(opened.node.config.conf_state(), opened.cluster, opened.position.index)
+            if config.shadow and any(voter.id == self.id for voter in opened.cluster.voters()):
+                raise CannotOpen(f"{config.data_dir} belongs to a voter, and --shadow is only for a learner")
         self._build_state(config, opened, tokens)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)
@@ -313,6 +316,9 @@ class Member:
             lambda: opened.node.is_leader,
             self.writes.raise_corrupt,
             config.request_timeout_seconds,
+        )
+        self.trial = Trial(
+            self.cluster, self.calls, self.upkeep.hash_kv, lambda: self.store.revision, self._loop.time
         )
 
     def __getattr__(self, name: str) -> object:
@@ -570,7 +576,8 @@ class Member:
 
     async def compare_at_first(self) -> None:
         """Run the initial corruption check before `start`. Raises corruption.Inconsistent."""
-        await self.corruption.check_initially(self.config.initial_check_timeout_seconds)
+        if not self.config.shadow:  # it starts anyway, to report the difference
+            await self.corruption.check_initially(self.config.initial_check_timeout_seconds)
 
     def start(self) -> None:
         """Connect to the peers, and start the ticks and the background tasks."""
@@ -595,6 +602,8 @@ class Member:
             self._loop.time,
         ):
             self.background.spawn(chore)
+        if self.config.shadow:
+            self.background.spawn(self.trial.run())
         if self.archive is not None:
             self.retention.is_needed = self.archive.needs_log
             self.background.spawn(self.archive.run())

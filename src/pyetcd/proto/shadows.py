@@ -9,6 +9,11 @@ from __future__ import annotations
 PREFIX = "shadow:"
 
 
+def published(name: str, shadow: bool) -> str:
+    """The name under which a member appears in the member list."""
+    return PREFIX + name.removeprefix(PREFIX) if shadow else name
+
+
 def is_shadow(name: str, is_learner: bool) -> bool:
     """Whether a listed member is a shadow. One that an operator has promoted is an ordinary voter."""
     return is_learner and name.startswith(PREFIX)

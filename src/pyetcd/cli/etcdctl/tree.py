@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyetcd.cli.command import Command
 from pyetcd.cli.completion import completion_command
 from pyetcd.cli.etcdctl.tree_auth import auth_command, role_command, user_command
+from pyetcd.cli.etcdctl.tree_care import doctor_command, replace_command
 from pyetcd.cli.etcdctl.tree_explore import keys_command, revert_command, space_command, ui_command
 from pyetcd.cli.etcdctl.tree_parts import later, parent
 from pyetcd.cli.etcdctl.tree_recipes import (
@@ -74,6 +75,7 @@ def root() -> Command:
         alarm_command(),
         archive_command(),
         defrag_command(),
+        doctor_command(),
         endpoint_command(),
         top_command(),
         keys_command(),
@@ -419,5 +421,6 @@ is learner.
                 flags=[text("consistency", "l", "linearizable (l) or serializable (s)")],
             ),
             Command("promote <memberID>", "Make a learner a voter", later("commands.members", "promote")),
+            replace_command(),
         ],
     )

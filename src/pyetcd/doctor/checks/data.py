@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from pyetcd.client.admin_results import Status
-from pyetcd.doctor.checks.wording import DAY, counted, etcdctl, names, period, replacement
+from pyetcd.doctor.checks.wording import DAY, counted, names, period, replacement
 from pyetcd.doctor.facts import CROWDED_SHARE, Observed, Seen
 from pyetcd.doctor.findings import Finding, Severity
 from pyetcd.explore import key_text
@@ -20,7 +20,8 @@ HISTORY_REVISIONS = 100_000
 REVISIONS_KEPT = 1000  # by the suggested compaction, for watchers that are a little behind
 
 _ALARM = re.compile(r"(?:memberID:(\d+)\s+)?alarm:(\w+)")
-_DEFRAGMENT = "etcdctl defrag --cluster --command-timeout 10m"
+_PATIENTLY = "ETCDCTL_COMMAND_TIMEOUT=10m"  # etcdctl refuses the flag if the user has set the variable
+_DEFRAGMENT = f"{_PATIENTLY} etcdctl defrag --cluster"
 _DISARM = "etcdctl alarm disarm"
 
 
@@ -157,7 +158,7 @@ def _is_partial(observed: Observed) -> bool:
 
 
 def _compacting(revision: int) -> str:
-    return etcdctl("compaction", "--physical", "--command-timeout", "10m", str(revision))
+    return f"{_PATIENTLY} etcdctl compaction --physical {revision}"
 
 
 def compaction(observed: Observed) -> Iterator[Finding]:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from pyetcd.doctor.checks.wording import DAY, etcdctl, names, period
+from pyetcd.doctor.checks.wording import DAY, names, period
 from pyetcd.doctor.facts import Observed, Seen
 from pyetcd.doctor.findings import Finding, Severity
 from pyetcd.doctor.scrapes import Scrape
@@ -56,7 +57,9 @@ def disk(observed: Observed) -> Iterator[Finding]:
         leads = status.leader == status.member_id
         cure = ["# Stop other writers on its disk, or give its --wal-dir a faster one."]
         if leads and sound:
-            cure.append(etcdctl("--endpoints", seen.endpoint, "move-leader", sound[0].hex_id))
+            cure.append(
+                f"ETCDCTL_ENDPOINTS={shlex.quote(seen.endpoint)} etcdctl move-leader {sound[0].hex_id}"
+            )
         else:
             cure += ["# Then watch the syncs:", "etcdctl top --cluster"]
         summary = f"The disk of {'the leader ' if leads else ''}{seen.name} is slow."

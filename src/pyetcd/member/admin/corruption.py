@@ -376,7 +376,8 @@ class Corruption:
 
     def _others(self) -> list[Member]:
         cluster = self._cluster
-        return [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
+        others = [member for member in cluster.list() if member.id != cluster.local_id and member.peer_urls]
+        return [member for member in others if not member.is_shadow]  # it withholds its hashes
 
     async def _ask_all(self, revision: int, timeout_seconds: float) -> Sequence[PeerAnswer]:
         asks = (self._ask(member, revision, timeout_seconds) for member in self._others())

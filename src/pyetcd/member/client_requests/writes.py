@@ -29,7 +29,7 @@ from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.member.turn import Turn
 from pyetcd.mvcc.answer import Answer
 from pyetcd.peer.transport import Transport
-from pyetcd.proto import errors
+from pyetcd.proto import errors, shadows
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -252,7 +252,7 @@ class Writes:
     async def publish(self) -> None:
         """Propose this member's name and client URLs until the entry is applied."""
         urls = [url.text for url in self._config.advertise_client_urls]
-        request = publish(self._id, self._config.name, urls)
+        request = publish(self._id, shadows.published(self._config.name, self._config.shadow), urls)
         payload = request.SerializeToString()
         told = ""
         while True:
@@ -272,7 +272,7 @@ class Writes:
         await self.request(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm)
 
     def _raise_no_space(self) -> None:
-        if self._raising_alarm or self._alarms.no_space:
+        if self._raising_alarm or self._alarms.no_space or self._config.shadow:
             return
         alarm = AlarmRequest(memberID=self._id, action=AlarmRequest.ACTIVATE, alarm=NOSPACE)
 
@@ -290,6 +290,8 @@ class Writes:
         self._turn.soon()
 
     def raise_corrupt(self, member_id: int) -> None:
+        if self._config.shadow:
+            return
         alarm = AlarmRequest(memberID=member_id, action=AlarmRequest.ACTIVATE, alarm=CORRUPT)
 
         async def activate() -> None:

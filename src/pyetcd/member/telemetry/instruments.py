@@ -49,6 +49,8 @@ class Instruments:
         self._bind_store()
         self._bind_leases()
         self._add_rows()
+        if config.shadow:
+            self._add_trial()
         times = member.times
         for family in (times.apply_duration, times.request_duration, times.range_duration):
             metrics.registry.add(family)
@@ -83,6 +85,18 @@ class Instruments:
                 "etcd_disk_defrag_inflight": lambda: int(member.upkeep.defragmentation.under_way),
             }
         )
+
+    def _add_trial(self) -> None:
+        trial, registry = self._member.trial, self._metrics.registry
+        families: dict[str, tuple[str, Callable[[], int]]] = {
+            "comparisons_total": ("Hashes compared with a voter's.", lambda: trial.comparisons),
+            "differences_total": ("Comparisons in which no voter agreed.", lambda: trial.differences),
+            "revisions_total": ("Revisions that comparisons have covered.", lambda: trial.revisions),
+            "lag_revisions_max": ("The largest lag at a comparison.", lambda: trial.lag_revisions_max),
+        }
+        for name, (text, read) in families.items():
+            (registry.counter if name.endswith("_total") else registry.gauge)(f"pyetcd_shadow_{name}", text)
+            registry.bind({f"pyetcd_shadow_{name}": read})
 
     def _bind_store(self) -> None:
         store, backend = self._member.store, self._member.backend

@@ -1,0 +1,242 @@
+"""`member replace`: gives a member that has lost its data a new ID, and brings it back as a voter.
+
+Every step looks at the member list first, so a run can follow an interrupted one, and a change whose outcome
+is unknown is never made twice. Between the removal and its first start, the cluster knows no member of that
+name. A note in the user's state directory keeps its peer URLs for that time.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from urllib.parse import quote
+
+from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions import exploring
+from pyetcd.cli.etcdctl.formats.output import emit, flush
+from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, Exit
+from pyetcd.client.admin_results import Member
+from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import EtcdError, OutcomeUnknown, Unavailable
+from pyetcd.cluster.datadir import DataDir
+from pyetcd.doctor import Effort, observe
+from pyetcd.explore import Refused, key_text
+from pyetcd.net.urls import UrlError, parse_urls
+from pyetcd.proto import errors, shadows
+from pyetcd.storage.files import OsFiles
+
+POLL_SECONDS = 0.5
+
+# Refusals that time cures, or that mean that the change has just been made.
+_PASSING = {
+    error.message
+    for error in (
+        errors.MEMBER_NOT_ENOUGH_STARTED,
+        errors.LEARNER_NOT_READY,
+        errors.MEMBER_NOT_FOUND,
+        errors.MEMBER_NOT_LEARNER,
+        errors.MEMBER_EXISTS,
+        errors.PEER_URL_EXISTS,
+    )
+}
+
+
+def replace(call: Invocation) -> None:
+    if len(call.args) != 1 or not call.args[0]:
+        raise Exit(BAD_ARGS, "member replace command needs one member name")
+    if call.text("write-out") != "simple":
+        raise Exit(BAD_FEATURE, f"{call.text('write-out')} not supported as output format")
+    try:
+        given = [url.text for url in parse_urls(text.split(","))] if (text := call.text("peer-urls")) else []
+    except UrlError as error:
+        raise Exit(BAD_ARGS, f"--peer-urls: {error}") from None
+    with exploring.connected(call) as (client, _):
+        _Replacement(client, call.args[0], call.text("data-dir")).run(given)
+
+
+class _Replacement:
+    def __init__(self, client: Client, name: str, data_dir: str) -> None:
+        self._client = client
+        self._name = name
+        self._data_dir = data_dir
+        self._urls: list[str] = []
+
+    def run(self, given_urls: list[str]) -> None:
+        try:
+            members = self._client.cluster.members()
+        except Unavailable as error:
+            raise Refused(f"nothing was changed, because no member with a quorum responds: {error}") from None
+        note = _note_for(self._client.maintenance.status().cluster_id, self._name)
+        self._urls = given_urls or _read(note)
+        old = self._old_member(members)
+        if old is not None:
+            self._urls = given_urls or old.peer_urls
+        self._check_urls(members)
+        _write(note, self._urls)
+        if old is not None or self._new_member(members) is None:
+            self._move_data_aside()
+        if old is not None:
+            self._remove(old)
+        self._add()
+        self._await_start()
+        self._promote()
+        with suppress(OSError):
+            note.unlink()
+
+    def _old_member(self, members: list[Member]) -> Member | None:
+        """Return the member to remove, or None if an earlier run has done that. Raises Refused."""
+        named = [member for member in members if member.name == self._name]
+        if len(named) > 1:
+            raise Refused(f"several members are named {self._name}; use `member remove` with an ID")
+        if not named:
+            if self._urls:
+                return None
+            known = ", ".join(sorted(key_text(member.name.encode()) for member in members if member.name))
+            raise Refused(
+                f"no member is named {self._name}, only {known}. If it was removed, pass --peer-urls"
+            )
+        [old] = named
+        if shadows.is_shadow(old.name, old.is_learner):
+            raise Refused(f"{self._name} is a shadow, and a replacement would vote; use `member remove`")
+        observed = observe(self._client, Effort.LIGHT, seconds=0)
+        if not observed.is_listed:
+            raise Refused(f"nothing was changed, because it is unknown whether {self._name} is running")
+        if not any(observed.is_running(seen) for seen in observed.members if seen.member.id == old.id):
+            return old
+        if old.is_learner and old == self._new_member(members):
+            return None
+        raise Refused(f"{self._name} is running. Stop it first, unless it has been replaced already")
+
+    def _new_member(self, members: list[Member]) -> Member | None:
+        return next((member for member in members if set(member.peer_urls) & set(self._urls)), None)
+
+    def _check_urls(self, members: list[Member]) -> None:
+        for member in members:
+            if member.name not in ("", self._name) and set(member.peer_urls) & set(self._urls):
+                raise Refused(
+                    f"{','.join(self._urls)} belongs to the member {key_text(member.name.encode())}"
+                )
+
+    # The five steps
+
+    def _move_data_aside(self) -> None:
+        if not self._data_dir:
+            _say(f"1/5 {self._name} is stopped. Move its data directory aside, if you have not yet.")
+            return
+        try:
+            aside = _move_aside(DataDir(self._data_dir))
+        except OSError as error:
+            raise Refused(f"cannot move the data in {self._data_dir} aside: {error}") from None
+        where = f"Its old data is now in {aside}" if aside else f"{self._data_dir} holds no data"
+        _say(f"1/5 {self._name} is stopped. {where}.")
+
+    def _remove(self, old: Member) -> None:
+        self._until(
+            lambda members: all(each.id != old.id for each in members),
+            lambda: self._client.cluster.remove(old.id),
+        )
+        _say(f"2/5 Removed its old ID {old.id:x}.")
+
+    def _add(self) -> None:
+        try:
+            members = self._until(
+                self._new_member, lambda: self._client.cluster.add(self._urls, learner=True)
+            )
+        except EtcdError as error:
+            if error.message != errors.TOO_MANY_LEARNERS.message:
+                raise
+            raise Refused(f"{error}. Promote or remove the other learner, and run this again") from None
+        _say(f"3/5 Added it as a learner with the ID {self._listed(members).id:x}.")
+
+    def _await_start(self) -> None:
+        members = self._until(self._listed)
+        if not self._listed(members).name:
+            pairs = (f"{each.name or self._name}={url}" for each in members for url in each.peer_urls)
+            _say("4/5 Start it now, with an empty data directory, and with these among its flags:")
+            cluster = shlex.quote(",".join(sorted(pairs)))
+            _say(f"    --initial-cluster-state existing --initial-cluster {cluster}")
+            members = self._until(lambda members: self._listed(members).name)
+        self._check_urls(members)
+        _say("4/5 It has started.")
+
+    def _promote(self) -> None:
+        id = self._listed(self._until(self._listed)).id
+        self._until(
+            lambda members: not self._listed(members).is_learner, lambda: self._client.cluster.promote(id)
+        )
+        _say(f"5/5 It has caught up, and {self._name} is a voter again.")
+
+    def _listed(self, members: list[Member]) -> Member:
+        if (member := self._new_member(members)) is None:
+            raise Refused("somebody has removed the new member; run this again")
+        return member
+
+    def _until(
+        self, is_done: Callable[[list[Member]], object], change: Callable[[], object] | None = None
+    ) -> list[Member]:
+        """Repeat a change until the member list shows it, and return that list. Tell each obstacle once."""
+        told = set()
+        while True:
+            try:
+                if is_done(members := self._client.cluster.members()):
+                    return members
+                if change is not None:
+                    change()
+                    continue
+            except EtcdError as error:
+                if not isinstance(error, Unavailable | OutcomeUnknown) and error.message not in _PASSING:
+                    raise
+                if error.message not in told:
+                    told.add(error.message)
+                    print(f"    waiting: {error}", file=sys.stderr)
+            time.sleep(POLL_SECONDS)
+
+
+def _say(line: str) -> None:
+    emit(line + "\n")
+    flush()
+
+
+def _move_aside(place: DataDir) -> str:
+    """Rename the data within its directory, which may be a mount point. Return the new path, if any."""
+    files = OsFiles()
+    if not files.is_dir(place.member):
+        return ""
+    if files.exists(place.database):
+        fd = files.open(place.database)
+        try:
+            if not files.flock(fd):
+                raise Refused(f"nothing was changed, because a running member uses {place.path}")
+        finally:
+            files.close(fd)
+    aside = f"{place.member}.replaced-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
+    files.rename(place.member, aside)
+    files.fsync_dir(place.path)
+    return aside
+
+
+def _note_for(cluster_id: int, name: str) -> Path:
+    home = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    return Path(home, "pyetcd", f"replacing-{cluster_id:x}-{quote(os.fsencode(name), safe='')}")
+
+
+def _read(note: Path) -> list[str]:
+    try:
+        return note.read_text().split()
+    except OSError:
+        return []
+
+
+def _write(note: Path, urls: list[str]) -> None:
+    try:
+        note.parent.mkdir(parents=True, exist_ok=True)
+        note.write_text("\n".join(urls))
+    except OSError as error:
+        print(
+            f"To continue after an interruption, add --peer-urls {','.join(urls)} ({error})", file=sys.stderr
+        )

@@ -1,0 +1,41 @@
+"""`doctor` and `member replace`: the commands, their flags and help texts. Go's etcdctl lacks them."""
+
+from __future__ import annotations
+
+from pyetcd.cli.command import Command
+from pyetcd.cli.etcdctl.tree_parts import later
+from pyetcd.cli.flag import switch, text
+
+
+def doctor_command() -> Command:
+    return Command(
+        "doctor",
+        "Examine the cluster, and say what cures each problem",
+        later("extensions.doctor", "doctor"),
+        long="""Examine the cluster, and say what cures each problem. This changes nothing.
+
+It finds all members from one endpoint, and works with Go etcd too. The exit code is 0 if there is no problem,
+1 for a warning, 2 for a critical problem, and 3 if the cluster refused the examination.
+""",
+        group="maintenance",
+        whole_name=True,
+        flags=[switch("full", "compare hashes and read all keys, however large the database is")],
+    )
+
+
+def replace_command() -> Command:
+    return Command(
+        "replace <memberName> [options]",
+        "Replace a stopped member whose data is lost or damaged",
+        later("extensions.replace", "replace"),
+        long="""Replace a stopped member whose data is lost or damaged.
+
+This removes the member, adds it as a learner, waits until you have started it, and promotes it. After an
+interruption, run it again.
+""",
+        whole_name=True,
+        flags=[
+            text("data-dir", "", "on the member's machine: move the old data in this directory aside"),
+            text("peer-urls", "", "the new member's peer URLs, separated by commas (default: the old ones)"),
+        ],
+    )

@@ -1,0 +1,195 @@
+"""The doctor finds each of its conditions on real members, Go's among them, and its cures work."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+from authority import Authority
+from cluster import Cluster, until
+from conftest import Start
+from examining import found, report_on, shell
+from programs import GO, GO35, GO36, OURS
+from proxies import State
+from test_corruption import changed_behind_its_back, with_history
+from test_peer_tls import Secured
+
+import pyetcd
+from pyetcd.doctor import Effort, examine, observing
+
+pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
+
+VALUE = b"x" * 100_000
+
+
+def test_a_healthy_cluster_has_no_finding_and_stays_unchanged(start: Start) -> None:
+    cluster = start([GO, OURS, GO], 3, unsafe_no_fsync=True)
+    cluster.members[0].client.put(b"a", b"b")
+    cluster.same_hashes()
+    assert set(found(cluster)) == {"migration"}
+    index = cluster.leader().client.status().raftIndex
+    done = shell(cluster, "etcdctl doctor -w json")
+    report = json.loads(done.stdout)
+    assert (done.returncode, report["state"], report["findings"], report["unchecked"]) == (
+        0,
+        "healthy",
+        [],
+        [],
+    )
+    [note] = report["notes"]
+    assert note["summary"] == "This cluster can move to pyetcd member by member, without downtime."
+    assert [line.split()[0] for line in note["evidence"]] == ["m1", "m3"]
+    assert cluster.leader().client.status().raftIndex == index
+
+
+def test_history_fills_the_database_and_the_cures_make_room(start: Start) -> None:
+    cluster = start([GO, OURS, GO], 3, quota_backend_bytes=8_000_000, unsafe_no_fsync=True)
+    with pyetcd.connect(cluster.members[0].client_url) as client:
+        for _ in range(42):
+            client.put("/app/busy/key", VALUE)
+        assert "never been compacted" in found(cluster, "compaction")["compaction"].summary
+        with pytest.raises(pyetcd.NoSpace):  # noqa: PT012
+            for _ in range(1000):
+                client.put("/app/busy/key", VALUE)
+        findings = found(cluster, "alarms", "size", "compaction")
+        assert "under /app/busy/: 100 kB in 1 key" in findings["size"].evidence
+        assert shell(cluster, "etcdctl doctor").returncode == 2
+        compact, *rest = findings["alarms"].cure
+        assert shell(cluster, compact).returncode == 0
+        for member in cluster.members:  # Go counts the freed pages only after its next commits
+            until(lambda member=member: _compacted(member.client_url), "the compaction")
+        assert shell(cluster, *rest).returncode == 0
+        found(cluster)
+        client.put("/app/busy/key", VALUE)
+
+
+def _compacted(url: str) -> bool:
+    with pyetcd.connect(url) as client:
+        client.maintenance.defragment()
+        return client.maintenance.status().db_size < 1_000_000
+
+
+def test_missing_members_and_other_data_are_found(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, victim = with_history(start, [OURS, GO, GO], unsafe_no_fsync=True)
+    quorum = found(cluster, "quorum")["quorum"]
+    assert quorum.summary == "The cluster works with 2 of 3 voters. One more failure stops it."
+    assert quorum.evidence == (f"m2 does not respond: {victim.client_url}: connection refused",)
+
+    changed_behind_its_back(victim)
+    cluster.restart(victim)
+    hashes = found(cluster, "hashes")["hashes"]
+    assert hashes.summary == "The data of m2 differs from the majority's."
+    assert hashes.cure[-1] == "etcdctl member replace m2"
+
+    monkeypatch.setattr(observing, "HASH_BYTES_MAX", 1000)
+    bounded = report_on(cluster)
+    assert not bounded.findings
+    assert "--full" in bounded.unchecked[0]
+    with pyetcd.connect(victim.client_url) as client:
+        assert [each.check for each in examine(client, Effort.FULL, seconds=0).findings] == ["hashes"]
+
+    for member in cluster.members[1:]:
+        member.kill()
+    assert "no quorum" in found(cluster, "quorum")["quorum"].summary
+    cluster.members[0].kill()
+    done = shell(cluster, "etcdctl doctor")
+    assert (done.returncode, done.stdout.splitlines()[0]) == (2, "CRITICAL quorum: No member responds.")
+
+
+def test_versions_a_slow_network_and_lag_are_found(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, [GO, OURS, GO36], proxied=True, unsafe_no_fsync=True)
+    assert cluster.network is not None
+    cluster.network.set([""], ["m3"], State.OPEN, delay=0.3)  # probes do not name their sender
+    with cluster:
+        findings = found(cluster, "versions", "network")
+        assert findings["versions"].evidence[2].startswith("m3 runs 3.6.")
+        assert all(" to m3, " in line for line in findings["network"].evidence)
+
+        cluster.move_leader(cluster.members[0])
+        cluster.network.set(["m1"], ["m3"], State.OPEN, delay=0.2)
+        for _ in range(30):
+            cluster.members[0].client.put(b"k", VALUE * 10)
+        assert found(cluster, "versions", "network", "lag")["lag"].summary.startswith("m3 is at least")
+
+
+def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
+    if not shutil.which("strace"):
+        pytest.skip("needs strace")
+    cluster = start([GO, GO, GO], 3)
+    leader = cluster.leader()
+    assert leader.process is not None
+    delay = ["-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_exit=150000", "-o", "/dev/null"]
+    with ExitStack() as stack:
+        command = ["strace", "-f", *delay, "-p", str(leader.process.pid)]
+        tracer = stack.enter_context(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
+        stack.callback(tracer.terminate)
+        assert tracer.stderr is not None
+        if "attached" not in tracer.stderr.readline():
+            pytest.skip("needs permission to trace a process")
+        for _ in range(25):
+            leader.client.put(b"k", b"v")
+        leader = cluster.leader()
+        slow = [each for each in report_on(cluster).findings if each.check == "disk"]
+    [finding] = [each for each in slow if each.summary == f"The disk of the leader {leader.name} is slow."]
+    assert shell(cluster, *finding.cure).returncode == 0
+    assert cluster.leader() is not leader
+
+
+def test_a_certificate_that_ends_soon_is_found_at_a_go_member(tmp_path: Path) -> None:
+    authority = Authority(tmp_path / "authority")
+    cluster = Secured(tmp_path, [GO, GO, GO], peer_trusted_ca_file=authority.ca, unsafe_no_fsync=True)
+    for member, days in zip(cluster.members, (100, 20, 100), strict=True):
+        cert, key = authority.issue(member.name, ["127.0.0.1"], days=(-1, days))
+        member.flags |= {"peer-cert-file": str(cert), "peer-key-file": str(key)}
+    with cluster:
+        finding = found(cluster, "certificates")["certificates"]
+        assert (finding.severity, finding.summary) == ("warning", "The certificate CN=m2 expires in 19 days.")
+        assert finding.evidence[1:] == (f"served at {cluster.members[1].peer_url}",)
+        assert shell(cluster, "etcdctl doctor").returncode == 1
+        authority.issue("m2", ["127.0.0.1"], days=(-1, 100))
+        found(cluster)
+
+
+def test_an_archive_that_fails_is_found(start: Start, tmp_path: Path) -> None:
+    place = tmp_path / "archive"
+    cluster = start([OURS], 1, archive=place, archive_interval="100ms", unsafe_no_fsync=True)
+    assert found(cluster)["quorum"].severity == "note"
+    place.rename(tmp_path / "gone")
+    place.touch()
+    cluster.members[0].client.put(b"a", b"b")
+    assert found(cluster, "archive")["archive"].cure[-1] == "etcdctl archive status --cluster"
+
+
+def test_etcd_3_5_1_gets_a_warning_and_its_own_way_to_move(start: Start) -> None:
+    findings = found(start([GO35], 1), "versions")
+    assert "can lose a write" in findings["versions"].summary
+    assert "by snapshot" in findings["migration"].summary
+
+
+def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(start: Start) -> None:
+    cluster = start([GO], 3, unsafe_no_fsync=True, bcrypt_cost=4)
+    with pyetcd.connect(cluster.members[0].client_url) as client:
+        for user in ("root", "guest"):
+            client.auth.add_user(user, "secret")
+        client.auth.grant_role("root", "root")
+        client.auth.enable()
+    found(cluster, user="root:secret")
+    assert report_on(cluster, "root:secret").unchecked == ()
+    assert report_on(cluster, "guest:secret").unchecked == (
+        "The hashes were not compared: etcdserver: permission denied.",
+    )
+    assert shell(cluster, "etcdctl doctor --user root:wrong").returncode == 3
+    for member in cluster.members[1:]:
+        member.kill()
+    until(lambda: b"etcd_server_has_leader 0" in _metrics(cluster), "the leader is lost")
+    assert "no quorum" in found(cluster, "quorum", user="root:secret")["quorum"].summary
+
+
+def _metrics(cluster: Cluster) -> bytes:
+    with urlopen(cluster.members[0].client_url + "/metrics", timeout=20) as answer:
+        return answer.read()

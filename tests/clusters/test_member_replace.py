@@ -1,0 +1,66 @@
+"""`etcdctl member replace` removes only a stopped member, and continues after an interruption at any step."""
+
+from __future__ import annotations
+
+import subprocess
+
+from cluster import Cluster
+from conftest import Start
+from examining import BIN, environment, found, shell
+from programs import GO, OURS
+
+
+def interrupted(cluster: Cluster, at: str, *arguments: str) -> str:
+    """Replace m2, kill the command once it has printed `at`, and return its output."""
+    command = [str(BIN / "etcdctl"), "member", "replace", "m2", *arguments]
+    with subprocess.Popen(command, env=environment(cluster), stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        output = ""
+        while at not in output and (line := process.stdout.readline()):
+            output += line
+        process.kill()
+    assert at in output
+    return output
+
+
+def refusal(cluster: Cluster, arguments: str, seconds: int = 20) -> str:
+    done = shell(cluster, f"ETCDCTL_COMMAND_TIMEOUT={seconds}s etcdctl member replace {arguments}")
+    assert done.returncode == 1
+    return done.stderr
+
+
+def test_a_member_is_replaced_through_refusals_and_interruptions(start: Start) -> None:
+    cluster = start([GO, GO, GO], 3, unsafe_no_fsync=True)
+    one, victim, three = cluster.members
+    one.client.put(b"greeting", b"hello")
+    ids = {each.ID for each in one.client.members().members}
+    assert "m2 is running" in refusal(cluster, "m2")
+    assert "no member is named m9, only m1, m2, m3" in refusal(cluster, "m9")
+    victim.kill()
+    cluster.leader()
+    assert "belongs to the member m3" in refusal(cluster, f"m2 --peer-urls {three.peer_url}")
+    assert "a running member uses" in refusal(cluster, f"m2 --data-dir {three.data}")
+    assert {each.ID for each in one.client.members().members} == ids
+
+    interrupted(cluster, "2/5", "--data-dir", str(victim.data))
+    [kept] = victim.data.iterdir()
+    assert (kept / "snap" / "db").exists()
+    flags = interrupted(cluster, "--initial-cluster ").splitlines()[-1].split()
+    assert flags == ["--initial-cluster-state", "existing", "--initial-cluster", cluster.initial()]
+    victim.kind = OURS
+    cluster.join(victim)
+
+    done = shell(cluster, f"etcdctl member replace m2 --data-dir {victim.data}")
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (
+        0,
+        "5/5 It has caught up, and m2 is a voter again.",
+    )
+    assert "learners" not in found(cluster)
+    assert victim.client.get(b"greeting") == b"hello"
+    assert cluster.id_of(victim) not in ids
+    assert not list((cluster.directory / ".local/state/pyetcd").iterdir())
+
+    victim.kill()
+    three.kill()
+    assert "nothing was changed" in refusal(cluster, f"m2 --data-dir {victim.data}", seconds=2)
+    assert (victim.data / "member").exists()
