@@ -27,7 +27,8 @@ def test_listings_escape_keys_and_say_what_they_leave_out(client: Client, ctl: E
     assert ctl("keys", "--limit=2").text == "a/\\x1b\\x0a\na/b/c\n"
     tree = ["a/  (3 keys)", "├── \\x1b\\x0a  (1 B)", "├── b/  (1 key)", "└── …", "b  (0 B)"]
     assert ctl("keys", "--tree", "--depth=2", "--limit=2").text.splitlines() == tree
-    assert ctl("space", "--limit=1").text.splitlines()[2].split() == ["1", "B", "7%", "1", "1", "(others)"]
+    others = ctl("space", "--limit=1", "--history=none").text.splitlines()[2]
+    assert " ".join(others.split()) == "1 B 7% 1 1 1 B - (others)"
     assert json.loads(ctl("space", "-w", "json").out)["total"]["size"] == 14
 
 
@@ -89,6 +90,7 @@ def test_revert_skips_a_key_that_is_written_after_the_plan(client: Client, ctl: 
         ("keys a b", "one prefix"),
         ("keys --depth=1", "need --tree"),
         ("space --depth=0", "less than 1"),
+        ("space --history=some", "latest, all or none"),
     ],
 )
 def test_bad_arguments_are_refused(tmp_path: Path, line: str, cause: str) -> None:

@@ -89,6 +89,33 @@ def test_space_is_added_up_by_prefix(client: Client) -> None:
     assert (found.most_changed[0].key, found.largest[0].key) == (b"b", b"/a/z")
 
 
+def test_space_accounts_for_history_and_the_whole_file(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fill(client, {b"/big/%d" % n: bytes(994) for n in range(10)} | {b"/gone/a": bytes(20_000)})
+    client.compact(client.put("/jobs/a", bytes(993)).revision, physical=True)
+    client.delete("/gone/a")
+    for _ in range(99):
+        client.put("/jobs/a", bytes(993))
+
+    def measured(prefix: bytes = b"") -> explore.Space:
+        return finish(explore.space(client, prefix, history="latest"))
+
+    until(lambda: measured().database.other > 0, "the member has committed the writes to its file", 60)
+    found = measured()
+    rows = [(row.prefix, row.size, row.history) for row in found.prefixes]
+    assert rows == [(b"/jobs/", 1000, 99_000), (b"/gone/", 0, 20_014), (b"/big/", 10_000, 0)]
+    assert found.most_history[0] == explore.KeyHistory(b"/jobs/a", 99_000)
+    assert found.total.taken + found.database.other + found.database.free == found.database.size
+    assert (found.replayed.is_whole, found.database.quota) == (True, 2 << 30)
+    assert measured(b"/gone/").total.history == 20_014
+
+    monkeypatch.setattr("pyetcd.explore.replay.REVISIONS_MAX", 10)
+    estimate = measured()
+    assert (estimate.replayed.is_whole, estimate.total.history) == (False, 100_000)
+    assert finish(explore.space(client, history="all")).prefixes == found.prefixes
+
+
 def test_history_crosses_deletions_and_ends_at_the_compaction(client: Client) -> None:
     client.put("h", "0")
     first = client.put("h", "1").revision

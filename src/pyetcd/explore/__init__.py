@@ -13,8 +13,9 @@ from pyetcd.explore.importing import FORMATS, IMPORT_BYTES_MAX, Imported, parse_
 from pyetcd.explore.keys import Count, Entry, Page, count_keys, list_keys, search
 from pyetcd.explore.overview import MemberState, Monitor, Overview
 from pyetcd.explore.past import Revision, history
+from pyetcd.explore.replay import Stretch
 from pyetcd.explore.spans import Span
-from pyetcd.explore.usage import Space, Usage, space
+from pyetcd.explore.usage import Database, KeyHistory, Space, Usage, space
 from pyetcd.explore.values import Decoded, decode, diff, encode, is_kubernetes, key_text, parse_key
 from pyetcd.explore.work import Progress, Refused, Work, finish
 
@@ -26,10 +27,12 @@ __all__ = [
     "Change",
     "Conflict",
     "Count",
+    "Database",
     "Decoded",
     "Entry",
     "Grant",
     "Imported",
+    "KeyHistory",
     "LeaseInfo",
     "LeasePage",
     "MemberState",
@@ -44,6 +47,7 @@ __all__ = [
     "Rights",
     "Space",
     "Span",
+    "Stretch",
     "Usage",
     "Work",
     "Written",

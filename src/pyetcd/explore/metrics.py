@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
 PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
 FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))
-METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS})
+QUOTA = "etcd_server_quota_backend_bytes"
+METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS, QUOTA})
 BYTES_MAX = 16 * 1024 * 1024  # etcd's are a quarter of a MiB
 
 
@@ -68,6 +69,11 @@ def counters(endpoint: str, tls: Tls | None, seconds: float) -> dict[str, float]
         return values(fetch(f"{scheme}://{target.name}/metrics", tls, seconds), METRICS)
     except Unknown:
         return {}
+
+
+def quota(found: dict[str, float]) -> int:
+    """Return the quota among a member's METRICS, or 0. Before 3.6, etcd's status lacks it."""
+    return int(found.get(QUOTA, 0))
 
 
 def fetch(url: str, tls: Tls | None, seconds: float, token: str = "") -> str:

@@ -18,14 +18,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.errors import Compacted, Unavailable
+from pyetcd.client.errors import Compacted
 from pyetcd.client.results import KeyValue
-from pyetcd.net.dialing import Deadline
-from pyetcd.proto.retries import TOO_LATE, UNAVAILABLE
+from pyetcd.explore.replay import events_between
 
 DELETIONS_MAX = 100_000  # held in memory at a time
-SILENCE_SECONDS = 0.25  # a watch that is silent this long gets a progress request
-REPLY_SECONDS = 0.02
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,18 +117,10 @@ class Past:
 
         Return the compact revision if `start` is compacted, and otherwise 0.
         """
+        last = min(max(start, end), self._head)
         try:
-            with self._client.watch(self._key, start_revision=start, only="delete") as watch:
-                deadline = Deadline(self._client.config.timeout)
-                while watch.revision < min(max(start, end), self._head):
-                    if not (events := watch.batch(SILENCE_SECONDS)):
-                        if deadline.passed():
-                            raise Unavailable(TOO_LATE, UNAVAILABLE)
-                        watch.request_progress()
-                        events = watch.batch(REPLY_SECONDS)
-                    if events:
-                        found.extend(event.revision for event in events if event.revision < end)
-                        deadline = Deadline(self._client.config.timeout)
+            for _, events in events_between(self._client, self._key, None, start, last, only="delete"):
+                found.extend(event.revision for event in events if event.revision < end)
         except Compacted as error:
             return error.revision
         return 0

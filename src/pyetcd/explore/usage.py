@@ -1,40 +1,85 @@
-"""Adds up bytes, keys and changes by prefix.
+"""Adds up bytes, keys, changes and history by prefix, and sets them against the database's file.
 
 Keys arrive in order, so a prefix is complete once a key lacks it. Only the largest complete prefixes are
 kept, which gives exact results in constant memory.
+
+History arrives in the order of revisions, so it is read first. Each event adds the version that it replaced.
+If only the latest part of a long history is read, the sums are scaled up to all revisions.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field, replace
 from heapq import nlargest
-from itertools import groupby
+from itertools import groupby, islice
+from typing import Literal
 
 from pyetcd.client.blocking.client import Client
-from pyetcd.client.results import KeyValue
+from pyetcd.client.errors import Compacted
+from pyetcd.client.results import Event, KeyValue
+from pyetcd.explore import metrics
 from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.keys import Entry
-from pyetcd.explore.work import Refused, Work
+from pyetcd.explore.replay import Stretch, replay, status_of, stretch
+from pyetcd.explore.work import Progress, Refused, Work
+
+TALLIED_MAX = 50_000  # prefixes, and keys, whose history is remembered; then the smaller half is forgotten
+METRICS_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """`size` is the bytes of the current keys and values. `changes` counts their puts since creation."""
+    """`size` is the bytes of the current keys and values. `changes` counts their puts since creation.
+
+    `history` is the bytes of the replaced and deleted ones, which a compaction would free.
+    """
 
     prefix: bytes
     keys: int = 0
     size: int = 0
     changes: int = 0
+    history: int = 0
+
+    @property
+    def taken(self) -> int:
+        return self.size + self.history
 
     def plus(self, kvs: list[KeyValue]) -> Usage:
         size, changes = sum(len(kv.key) + len(kv.value) for kv in kvs), sum(kv.version for kv in kvs)
-        return Usage(self.prefix, self.keys + len(kvs), self.size + size, self.changes + changes)
+        return Usage(
+            self.prefix, self.keys + len(kvs), self.size + size, self.changes + changes, self.history
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Database:
+    """One member's file, in bytes. `quota` is None if the member does not tell it.
+
+    `free` is the pages that a defragmentation would return. `other` is in use, but not by the keys that were
+    added up: other keys, leases, users, and the headers and unfilled ends of pages.
+    """
+
+    size: int
+    quota: int | None
+    free: int
+    other: int
+
+
+@dataclass(frozen=True, slots=True)
+class KeyHistory:
+    key: bytes
+    history: int
 
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """The lists are in descending order. A key counts for only one of the `prefixes`: its longest."""
+    """The lists are in descending order. A key counts for only one of the `prefixes`: its longest.
+
+    The last three fields are set only if history was read. The figures for history are estimates unless
+    `replayed.is_whole`. `database` is None if the user may not ask for it.
+    """
 
     total: Usage
     prefixes: list[Usage]
@@ -42,43 +87,133 @@ class Space:
     largest: list[Entry]
     revision: int
     restricted: bool
+    most_history: list[KeyHistory] = field(default_factory=list)
+    replayed: Stretch | None = None
+    database: Database | None = None
 
 
 def space(
-    client: Client, prefix: bytes = b"", *, separator: bytes = b"/", depth: int = 1, most: int = 50
+    client: Client,
+    prefix: bytes = b"",
+    *,
+    separator: bytes = b"/",
+    depth: int = 1,
+    most: int = 50,
+    history: Literal["none", "latest", "all"] = "none",
 ) -> Work[Space]:
-    """Group the keys by their next `depth` parts after `prefix`. Each step has the totals so far."""
+    """Group the keys by their next `depth` parts after `prefix`. Each step has the totals so far.
+
+    `history` says how much of it to read. `latest` bounds the cost, and reads all of a short history.
+    """
     if not separator or depth < 1 or most < 1:
         raise Refused("the separator must not be empty, and the depth and the limit must be at least 1")
+    if history not in ("none", "latest", "all"):
+        raise Refused(f"history must be none, latest or all, not {history!r}")
 
-    def group_of(kv: KeyValue) -> bytes:
+    def group_of(key: bytes) -> bytes:
         end = len(prefix)
         for _ in range(depth):
-            at = kv.key.find(separator, end + 1)  # a leading separator ends no part
+            at = key.find(separator, end + 1)  # a leading separator ends no part
             if at < 0:
                 break
             end = at + len(separator)
-        return kv.key[:end]
+        return key[:end]
 
     def ranked(rows: list[Usage]) -> list[Usage]:
-        return nlargest(most, rows, key=lambda row: row.size)
+        return nlargest(most, rows, key=lambda row: row.taken)
 
-    cursor = Cursor(client, prefix)
-    total = Usage(prefix)
+    cursor, past = Cursor(client, prefix), _History(group_of)
+    found = Space(Usage(prefix), [], [], [], cursor.revision, cursor.restricted)
+    if history != "none":
+        past = yield from _read_history(client, cursor, group_of, found, whole=history == "all")
+        keys = [KeyHistory(*each) for each in past.keys.most_common(most)]
+        found = replace(found, most_history=keys, replayed=past.replayed)
+    file = None if history == "none" else _file_of(client)
+    revisions = past.replayed.revisions if past.replayed else 0
+
+    total = Usage(prefix, history=past.total)
     nested: list[Usage] = []  # incomplete; each is a prefix of the next
     complete: list[Usage] = []
+    unmet = dict(past.groups.most_common())  # no current key has had these prefixes so far
     changed, largest = _Top(most, lambda kv: kv.version), _Top(most, lambda kv: len(kv.value))
     for page in cursor.pages():
-        for group, kvs in groupby(page, group_of):
+        for group, kvs in groupby(page, lambda kv: group_of(kv.key)):
             while nested and not group.startswith(nested[-1].prefix):
                 complete.append(nested.pop())
-            row = nested.pop() if nested and nested[-1].prefix == group else Usage(group)
-            nested.append(row.plus(list(kvs)))
+            if not nested or nested[-1].prefix != group:
+                nested.append(Usage(group, history=unmet.pop(group, 0)))
+            nested[-1] = nested[-1].plus(list(kvs))
         total, complete = total.plus(page), ranked(complete)
-        rows = ranked(complete + nested)
-        yield cursor.progress(
-            Space(total, rows, changed.add(page), largest.add(page), cursor.revision, cursor.restricted)
+        gone = [Usage(group, history=size) for group, size in islice(unmet.items(), most)]
+        found = replace(
+            found,
+            total=total,
+            prefixes=ranked(complete + nested + gone),
+            most_changed=changed.add(page),
+            largest=largest.add(page),
+            database=file and replace(file, other=max(0, file.other - total.taken)),
         )
+        yield Progress(revisions + cursor.done, revisions + cursor.total, found)
+
+
+def _file_of(client: Client) -> Database | None:
+    status = status_of(client)
+    if status is None:
+        return None
+    quota = status.db_size_quota or metrics.quota(
+        metrics.counters(client.endpoints[0], client.config.tls, METRICS_SECONDS)
+    )
+    in_use = status.db_size_in_use
+    return Database(status.db_size, quota if quota > 0 else None, status.db_size - in_use, in_use)
+
+
+class _History:
+    """The bytes of replaced and deleted versions: in all, by group and by key."""
+
+    def __init__(self, group_of: Callable[[bytes], bytes], replayed: Stretch | None = None) -> None:
+        self._group_of = group_of
+        self.replayed = replayed
+        self.total = 0
+        self.groups: Counter[bytes] = Counter()
+        self.keys: Counter[bytes] = Counter()
+
+    def add(self, events: list[Event]) -> None:
+        for event in events:
+            if old := event.previous:
+                size = len(old.key) + len(old.value) + (len(old.key) if event.type == "delete" else 0)
+                self.total += size
+                self.groups[self._group_of(old.key)] += size
+                self.keys[old.key] += size
+        self.groups, self.keys = (
+            Counter(dict(tally.most_common(TALLIED_MAX // 2))) if len(tally) > TALLIED_MAX else tally
+            for tally in (self.groups, self.keys)
+        )
+
+    def scale(self, factor: float) -> None:
+        self.total = int(self.total * factor)
+        for tally in self.groups, self.keys:
+            for name in tally:
+                tally[name] = int(tally[name] * factor)
+
+
+def _read_history(
+    client: Client, cursor: Cursor, group_of: Callable[[bytes], bytes], nothing: Space, *, whole: bool
+) -> Generator[Progress[Space], None, _History]:
+    while True:
+        chosen = stretch(client, cursor, whole=whole)
+        past = _History(group_of, chosen)
+        try:
+            for done, events in replay(client, cursor, chosen, previous=True):
+                past.add(events)
+                yield Progress(done, chosen.revisions + cursor.total, nothing)
+        except Compacted:
+            continue  # what was added up is gone
+        if past.total and not chosen.is_whole:
+            factor = (chosen.last - chosen.oldest) / chosen.revisions
+            if status := status_of(client):
+                factor = min(factor, status.db_size_in_use / past.total)
+            past.scale(factor)
+        return past
 
 
 class _Top:

@@ -29,12 +29,12 @@ def keys_command() -> Command:
 def space_command() -> Command:
     return Command(
         "space [options] [prefix]",
-        "Show bytes, keys and changes by prefix",
+        "Show what fills the database",
         later("extensions.space", "space"),
-        long="""Show bytes, keys and changes by prefix, and the most changed keys.
+        long="""Show what fills the database: current values and history by prefix, and free pages.
 
-Sizes are those of the current keys and values, without their history. Changes are the puts since each key
-was created.
+Changes are the puts since each key was created. A long history is estimated from its latest part, because
+reading all of it slows a Go member's writes.
 """,
         group="maintenance",
         whole_name=True,
@@ -42,6 +42,7 @@ was created.
             text("separator", "/", "what separates the parts of a key"),
             number("depth", "group by this many parts after the prefix", 1),
             number("limit", "most rows in each list", 20),
+            text("history", "latest", "how much history to read: latest, all or none"),
         ],
     )
 

@@ -1,8 +1,10 @@
-"""`space`: shows which prefixes hold the bytes and keys, and which keys change most."""
+"""`space`: shows what fills the database: current values and history by prefix, and free pages."""
 
 from __future__ import annotations
 
-from dataclasses import asdict
+import sys
+from dataclasses import asdict, astuple
+from typing import Literal
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
@@ -10,40 +12,77 @@ from pyetcd.cli.etcdctl.extensions import exploring
 from pyetcd.cli.etcdctl.formats.json import JsonPrinter
 from pyetcd.cli.etcdctl.formats.output import emit
 from pyetcd.cli.etcdctl.formats.table import TablePrinter
+from pyetcd.cli.exits import BAD_ARGS, Exit
 from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.table import table
-from pyetcd.explore import Space, Usage, key_text
+from pyetcd.explore import Database, Space, Usage, key_text
+
+HISTORIES: tuple[Literal["latest", "all", "none"], ...] = ("latest", "all", "none")
 
 
 def space(call: Invocation) -> None:
     prefix, separator = exploring.prefix_argument(call), exploring.separator_flag(call)
     depth, most = exploring.at_least(1, call, "depth"), exploring.at_least(1, call, "limit")
+    history = next((each for each in HISTORIES if each == call.text("history")), None)
+    if history is None:
+        raise Exit(BAD_ARGS, "--history must be latest, all or none")
     with exploring.connected(call, "table") as (client, printer):
-        work = explore.space(client, prefix, separator=separator, depth=depth, most=most)
+        work = explore.space(client, prefix, separator=separator, depth=depth, most=most, history=history)
         found = explore.finish(exploring.with_bar(work))
     if found.restricted:
         exploring.warn_restricted()
+    if (read := found.replayed) and not read.is_whole:
+        part = f"the latest {read.revisions} of {read.last - read.oldest} revisions"
+        print(f"Warning: history is estimated from {part}; --history=all reads all.", file=sys.stderr)
     if isinstance(printer, JsonPrinter):
         printer.show(asdict(found))
         return
     draw = table if isinstance(printer, TablePrinter) else _columns
-    emit(draw(["SIZE", "SHARE", "KEYS", "CHANGES", "PREFIX"], _prefix_rows(found)))
+    parts = [draw(["SIZE", "SHARE", "KEYS", "CHANGES", "CURRENT", "HISTORY", "PREFIX"], _prefix_rows(found))]
     if changed := [entry for entry in found.most_changed if entry.version > 1]:
         rows = [[str(entry.version), bytes_size(entry.size or 0), key_text(entry.key)] for entry in changed]
-        emit("\n" + draw(["CHANGES", "VALUE", "KEY"], rows))
+        parts.append(draw(["CHANGES", "VALUE", "KEY"], rows))
+    if rows := [[bytes_size(each.history), key_text(each.key)] for each in found.most_history]:
+        parts.append(draw(["HISTORY", "KEY"], rows))
+    if found.database:
+        parts.append(draw(["SIZE", "SHARE", "DATABASE"], _file_rows(found, found.database)))
+    emit("\n".join(parts))
 
 
 def _prefix_rows(found: Space) -> list[list[str]]:
     named = [(key_text(row.prefix) or "(no prefix)", row) for row in found.prefixes]
-    total = rest = found.total
-    for row in found.prefixes:
-        rest = Usage(b"", rest.keys - row.keys, rest.size - row.size, rest.changes - row.changes)
-    if rest.keys:
+    columns = zip(*(astuple(row)[1:] for row in (found.total, *found.prefixes)), strict=True)
+    rest = Usage(b"", *(total - sum(listed) for total, *listed in columns))
+    if rest.keys or rest.history > len(named):  # estimates are rounded down
         named.append(("(others)", rest))
     return [
-        [bytes_size(row.size), f"{row.size / (total.size or 1):.0%}", str(row.keys), str(row.changes), name]
-        for name, row in [*named, ("(total)", total)]
+        [
+            *_share(row.taken, found.total.taken),
+            str(row.keys),
+            str(row.changes),
+            bytes_size(row.size),
+            bytes_size(row.history) if found.replayed else "-",
+            name,
+        ]
+        for name, row in [*named, ("(total)", found.total)]
     ]
+
+
+def _file_rows(found: Space, file: Database) -> list[list[str]]:
+    has_all_keys = not found.total.prefix and not found.restricted
+    quota = f", {file.size / file.quota:.0%} of the quota of {bytes_size(file.quota)}" if file.quota else ""
+    parts = (
+        (found.total.size, "current keys and values"),
+        (found.total.history, "history, which a compaction frees"),
+        (file.other, "overhead of records and pages" if has_all_keys else "other keys, and overhead"),
+        (file.free, "free pages, which a defragmentation returns"),
+        (file.size, f"the file{quota}"),
+    )
+    return [[*_share(size, file.size), name] for size, name in parts]
+
+
+def _share(size: int, whole: int) -> list[str]:
+    return [bytes_size(size), f"{size / (whole or 1):.0%}"]
 
 
 def _columns(header: list[str], rows: list[list[str]]) -> str:
