@@ -14,6 +14,7 @@ from pyetcd.explore.keys import Count, Entry, Page, count_keys, list_keys, searc
 from pyetcd.explore.overview import MemberState, Monitor, Overview
 from pyetcd.explore.past import Revision, history
 from pyetcd.explore.replay import Stretch
+from pyetcd.explore.reverting import RevisionGone, prepare_revert, with_expired, write_revert
 from pyetcd.explore.spans import Span
 from pyetcd.explore.usage import Database, KeyHistory, Space, Usage, space
 from pyetcd.explore.values import Decoded, decode, diff, encode, is_kubernetes, key_text, parse_key
@@ -44,6 +45,7 @@ __all__ = [
     "Refused",
     "RevertPlan",
     "Revision",
+    "RevisionGone",
     "Rights",
     "Space",
     "Span",
@@ -70,10 +72,13 @@ __all__ = [
     "parse_import",
     "parse_key",
     "plan_revert",
+    "prepare_revert",
     "readable",
     "rights",
     "save",
     "search",
     "space",
+    "with_expired",
     "write",
+    "write_revert",
 ]
