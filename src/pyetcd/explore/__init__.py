@@ -8,9 +8,11 @@ from pyetcd.explore.access import Access, Accounts, Grant, Rights, accounts, rea
 from pyetcd.explore.changes import Change, RevertPlan, Written, compare, plan_revert, write
 from pyetcd.explore.editing import Conflict, delete, delete_prefix, save
 from pyetcd.explore.exporting import export
+from pyetcd.explore.fields import FieldChange, changed_fields
 from pyetcd.explore.holders import LeaseInfo, LeasePage, Queue, leases, locks
 from pyetcd.explore.importing import FORMATS, IMPORT_BYTES_MAX, Imported, parse_import
 from pyetcd.explore.keys import Count, Entry, Page, count_keys, list_keys, search
+from pyetcd.explore.moments import Deleted, Deletion, Moment, Moments, deleted_keys, moments
 from pyetcd.explore.overview import MemberState, Monitor, Overview
 from pyetcd.explore.past import Revision, history
 from pyetcd.explore.replay import Stretch
@@ -30,13 +32,18 @@ __all__ = [
     "Count",
     "Database",
     "Decoded",
+    "Deleted",
+    "Deletion",
     "Entry",
+    "FieldChange",
     "Grant",
     "Imported",
     "KeyHistory",
     "LeaseInfo",
     "LeasePage",
     "MemberState",
+    "Moment",
+    "Moments",
     "Monitor",
     "Overview",
     "Page",
@@ -54,11 +61,13 @@ __all__ = [
     "Work",
     "Written",
     "accounts",
+    "changed_fields",
     "compare",
     "count_keys",
     "decode",
     "delete",
     "delete_prefix",
+    "deleted_keys",
     "diff",
     "encode",
     "export",
@@ -69,6 +78,7 @@ __all__ = [
     "leases",
     "list_keys",
     "locks",
+    "moments",
     "parse_import",
     "parse_key",
     "plan_revert",

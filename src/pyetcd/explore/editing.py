@@ -38,26 +38,32 @@ def refuse_kubernetes(key: bytes, *values: bytes | None) -> None:
         raise Refused(f"{key_text(key)} is a Kubernetes object, which is read-only here; use kubectl")
 
 
-def save(client: Client, key: bytes, value: bytes, *, mod_revision: int, ttl: int | None = None) -> int:
+def save(
+    client: Client, key: bytes, value: bytes, *, mod_revision: int, ttl: int | None = None, lease: int = 0
+) -> int:
     """Write a key that was last changed at `mod_revision`, or create it with 0. Return the new revision.
 
-    A `ttl` of None keeps the key's lease, 0 detaches it, and other seconds grant a new one. Raises Conflict
-    and Refused.
+    A `ttl` of None keeps the key's lease, 0 detaches it, and other seconds grant a new one. `lease` attaches
+    the key to one that exists. Raises Conflict and Refused.
     """
     if ttl is not None and not 0 <= ttl <= TTL_SECONDS_MAX:
         raise Refused(f"the time to live must be between 0 and {TTL_SECONDS_MAX} seconds")
+    if ttl is not None and lease:
+        raise Refused("a key cannot get both a time to live and a lease")
     refuse_kubernetes(key, value)
     _check(client, key, mod_revision)
-    lease = client.leases.grant(ttl) if ttl else 0
-    put = txn.put(key, value, lease=lease, keep_lease=ttl is None and mod_revision != 0)
+    granted = client.leases.grant(ttl) if ttl else 0
+    put = txn.put(
+        key, value, lease=lease or granted, keep_lease=ttl is None and not lease and mod_revision != 0
+    )
     try:
         result = client.txn(txn.when(txn.mod_revision(key) == mod_revision).then(put))
         if not result.succeeded:
             raise _conflict(client, key, mod_revision)
     except (Conflict, EtcdError) as error:
-        if lease and not isinstance(error, OutcomeUnknown):  # revoking could delete the saved key
+        if granted and not isinstance(error, OutcomeUnknown):  # revoking could delete the saved key
             with suppress(EtcdError):
-                client.leases.revoke(lease)
+                client.leases.revoke(granted)
         raise
     return result.revision
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import groupby
 
 from pyetcd.client.blocking.client import Client
@@ -12,6 +12,7 @@ from pyetcd.explore.cursor import Cursor
 from pyetcd.explore.work import Refused, Work
 
 PAGE_SECONDS = 0.4  # this long after its first keys, a listing returns the entries that it has
+START_BYTES = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +36,8 @@ class Entry:
 class Page:
     """`next` starts the next page, or is None. `total` counts the keys under the prefix.
 
-    `restricted` means that the user may read only parts of the prefix.
+    `restricted` means that the user may read only parts of the prefix. `starts` has the first START_BYTES of
+    each listed value, by key.
     """
 
     entries: list[Entry]
@@ -43,6 +45,7 @@ class Page:
     total: int
     revision: int
     restricted: bool
+    starts: dict[bytes, bytes] = field(default_factory=dict, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,11 +74,13 @@ def list_keys(
     deadline = 0.0
     cursor = Cursor(client, prefix, start=start)
     entries: list[Entry] = []
+    starts: dict[bytes, bytes] = {}
     for page in cursor.pages():
         for folder, group in groupby(page, folder_of):
             kvs = list(group)
             if not folder:
                 entries += map(Entry.of, kvs)
+                starts |= {kv.key: kv.value[:START_BYTES] for kv in kvs}
             elif kvs[-1] is page[-1] and cursor.position is not None:  # the folder may go on
                 entries.append(Entry(folder, True, cursor.count(folder)))
                 cursor.skip(folder)
@@ -85,7 +90,8 @@ def list_keys(
         if len(entries) > limit or (entries and time.monotonic() > deadline):
             break
     following = entries[limit].key if len(entries) > limit else cursor.position
-    return Page(entries[:limit], following, cursor.total, cursor.revision, cursor.restricted)
+    starts = {entry.key: starts[entry.key] for entry in entries[:limit] if not entry.is_folder}
+    return Page(entries[:limit], following, cursor.total, cursor.revision, cursor.restricted, starts)
 
 
 def search(

@@ -47,11 +47,12 @@ class MemberState:
     puts_per_second: float | None = None
     reads_per_second: float | None = None
     error: str = ""
+    is_learner: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Overview:
-    """`leader` is a member's ID, or 0."""
+    """`leader` is a member's ID, or 0. The rate of reads leaves out the monitor's own."""
 
     cluster_id: int
     leader: int
@@ -71,6 +72,7 @@ class _Sample:
     members: list[Member] = field(default_factory=list)
     read_seconds: float | None = None
     counters: dict[str, float] = field(default_factory=dict)
+    own_reads: int = 0  # that the member has counted, in this sample and all before
 
 
 class _Endpoint(metrics.Rates[_Sample]):
@@ -129,13 +131,13 @@ class Monitor:
             max(status.revision for status in statuses),
             max(puts, default=None),  # every member applies every put
             sum(reads) if reads else None,
-            sorted({text.strip() for status in statuses for text in status.errors}),
+            sorted({text.strip() for status in statuses for text in status.errors if "alarm:" in text}),
             sorted(members, key=lambda member: member.name),
         )
 
     def _sample(self, endpoints: list[_Endpoint]) -> None:
         def run(endpoint: _Endpoint) -> None:
-            sample = _take_sample(endpoint.client)
+            sample = _take_sample(endpoint.client, endpoint.last.own_reads)
             with self._sampled:
                 endpoint.before, endpoint.last, endpoint.is_busy = endpoint.last, sample, False
                 self._sampled.notify_all()
@@ -147,7 +149,7 @@ class Monitor:
         self._sampled.wait_for(lambda: not any(endpoint.is_busy for endpoint in idle), WAIT_SECONDS)
         for endpoint in endpoints:
             is_silent = endpoint.is_busy and time.monotonic() - endpoint.asked_at > SILENCE_SECONDS
-            if is_silent and endpoint.last.status:
+            if is_silent and (endpoint.last.status or not endpoint.last.error):
                 silence = Unavailable(f"{endpoint.client.endpoints[0]} does not respond")
                 endpoint.last = _Sample(error=silence)
 
@@ -177,7 +179,10 @@ class Monitor:
             url = next(iter(member.client_urls), "")
             error = self._endpoints[url].last.error if url in self._endpoints else None
             why = str(error or ("no response" if url else "not started"))
-            return MemberState(member.id, member.name, url, "unreachable", error=why)
+            return MemberState(
+                member.id, member.name, url, "unreachable", error=why, is_learner=member.is_learner
+            )
+        quota = status.db_size_quota or metrics.quota(endpoint.last.counters)
         return MemberState(
             member.id,
             member.name,
@@ -186,12 +191,13 @@ class Monitor:
             version=status.version,
             db_size=status.db_size,
             db_size_in_use=status.db_size_in_use,
-            quota=status.db_size_quota if status.db_size_quota > 0 else None,
+            quota=quota if quota > 0 else None,
             raft_lag=max(0, commit_index - status.raft_applied_index),
             read_seconds=endpoint.last.read_seconds,
             fsync_seconds=endpoint.fsync_seconds(),
             puts_per_second=endpoint.rate(metrics.PUTS),
             reads_per_second=endpoint.rate(metrics.READS),
+            is_learner=status.is_learner,
         )
 
 
@@ -203,16 +209,19 @@ def role_of(member_id: int, leader: int, is_learner: bool) -> str:
     return "leader" if leader == member_id else "follower"
 
 
-def _take_sample(client: Client) -> _Sample:
-    sample = _Sample(time.monotonic())
+def _take_sample(client: Client, own_reads: int) -> _Sample:
+    sample = _Sample(time.monotonic(), own_reads=own_reads)
     try:
         status = sample.status = client.maintenance.status()
         sample.counters = metrics.counters(client.endpoints[0], client.config.tls, METRICS_SECONDS)
+        if metrics.READS in sample.counters:
+            sample.counters[metrics.READS] -= own_reads
         if not status.is_learner:  # a learner serves neither request
             sample.members = client.cluster.members(serializable=True)
             began = time.monotonic()
             with suppress(PermissionDenied):  # this error comes after the quorum check
                 client.get(b"health", timeout=READ_SECONDS)
+                sample.own_reads += 1
             sample.read_seconds = time.monotonic() - began
     except EtcdError as error:
         sample.error = error

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Final
 
 from pyetcd import explore
-from pyetcd.ui import access, cluster, files, keys, messages
+from pyetcd.ui import access, cluster, editor, files, following, keys, messages, undo
 from pyetcd.ui.context import Context
 from pyetcd.ui.guard import NotServed
 
@@ -38,17 +38,27 @@ READS: Final = _by_name(
     cluster.leases,
     cluster.lease,
     cluster.locks,
+    editor.check,
+    editor.tidy,
+    editor.conflict,
     files.snapshot,
     files.export,
     files.compare,
     files.compared_diff,
+    following.changes,
+    following.change_diff,
+    following.follow,
     keys.list_keys,
     keys.count_keys,
     keys.search,
     keys.get,
     keys.history,
-    keys.changes,
+    keys.deleted_keys,
     keys.space,
+    undo.moments,
+    undo.plan_undo,
+    undo.undo_rows,
+    undo.undo_diff,
 )
 WRITES: Final = _by_name(
     access.add_user,
@@ -65,10 +75,11 @@ WRITES: Final = _by_name(
     cluster.compact,
     cluster.disarm,
     cluster.revoke_lease,
+    editor.save,
     files.write_compared,
-    keys.save,
     keys.delete,
     keys.delete_prefix,
+    undo.undo,
 )
 
 

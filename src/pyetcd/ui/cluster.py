@@ -8,14 +8,21 @@ from pyetcd import explore
 from pyetcd.client.results import KeyValue
 from pyetcd.ui.context import Context
 from pyetcd.ui.messages import Id, Steps, fields, id_text, paced
+from pyetcd.ui.outages import cause_of, trouble_of
 from pyetcd.ui.values import preview
 
 DEFRAGMENT_SECONDS: Final = 600.0
 LEASE_KEYS_MAX: Final = 100
+OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
 
 
 def overview(context: Context) -> object:
-    return context.monitor.overview()
+    found = context.overview.get(context.monitor.overview, OVERVIEW_SECONDS)
+    members = [
+        fields(member) | {"problem": cause_of(member.error) if member.role == "unreachable" else None}
+        for member in found.members
+    ]
+    return fields(found) | {"members": members, "trouble": trouble_of(found)}
 
 
 def move_leader(context: Context, *, member: Id) -> None:

@@ -2,10 +2,40 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from threading import Lock
+from typing import Generic, TypeVar
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
+from pyetcd.client.errors import EtcdError
+
+T = TypeVar("T")
+
+
+class Recent(Generic[T]):
+    """An answer or an error that all tabs share, so that more tabs do not mean more load on the cluster."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._outcome: T | EtcdError | None = None
+        self._at = 0.0
+
+    def get(self, ask: Callable[[], T], seconds: float) -> T:
+        """Return an answer that had arrived at most `seconds` before this call."""
+        oldest = time.monotonic() - seconds
+        with self._lock:
+            if self._outcome is None or self._at < oldest:
+                try:
+                    self._outcome = ask()
+                except EtcdError as error:
+                    self._outcome = error
+                self._at = time.monotonic()
+            if isinstance(self._outcome, EtcdError):
+                raise self._outcome
+            return self._outcome
 
 
 @dataclass(slots=True)
@@ -16,3 +46,5 @@ class Context:
     monitor: explore.Monitor
     may_write: bool
     compared: dict[str, list[explore.Change]] = field(default_factory=dict)  # the latest import, by plan ID
+    undos: dict[str, tuple[bytes, explore.RevertPlan]] = field(default_factory=dict)  # with their prefixes
+    overview: Recent[explore.Overview] = field(default_factory=Recent)

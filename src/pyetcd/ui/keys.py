@@ -1,26 +1,28 @@
-"""The actions of the views Keys, Key, History, Changes and Space."""
+"""The actions of the views Keys and Space."""
 
 from __future__ import annotations
 
-from contextlib import ExitStack
 from itertools import islice
 from typing import Final
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import PermissionDenied
+from pyetcd.former_names import renamed
+from pyetcd.ui import editor, following
 from pyetcd.ui.context import Context
-from pyetcd.ui.messages import Steps, paced
+from pyetcd.ui.messages import Steps, fields, paced
 from pyetcd.ui.values import described, preview
 
-IDLE_SECONDS: Final = 0.5  # an idle watch yields this often, so that it can be stopped
 EVERYTHING: Final = "all keys"  # what the user types in place of the empty prefix
 
 
 def list_keys(context: Context, *, prefix: bytes, separator: bytes, start: bytes) -> object:
     if not prefix and separator == b"/" and _all_start_with_a_slash(context.client):
         prefix = separator  # skips a level that has only this folder
-    return explore.list_keys(context.client, prefix, separator=separator, start=start)
+    page = explore.list_keys(context.client, prefix, separator=separator, start=start)
+    entries = [fields(entry) | {"preview": preview(page.starts.get(entry.key))} for entry in page.entries]
+    return fields(page) | {"prefix": prefix, "entries": entries, "starts": None}
 
 
 def _all_start_with_a_slash(client: Client) -> bool:
@@ -34,7 +36,7 @@ def _all_start_with_a_slash(client: Client) -> bool:
 def count_keys(context: Context, *, prefix: bytes) -> object:
     """Count what `delete_prefix` would delete, and say what must be typed to confirm it."""
     count = explore.count_keys(context.client, prefix)
-    return {"keys": count.keys, "revision": count.revision, "phrase": _phrase(prefix)}
+    return {"keys": count.keys, "revision": count.revision, "phrase": phrase_for(prefix)}
 
 
 def search(context: Context, *, text: str, prefix: bytes, start: bytes) -> Steps:
@@ -62,43 +64,13 @@ def history(context: Context, *, key: bytes, before: int, limit: int) -> Steps:
         }
 
 
-def changes(context: Context, *, prefix: bytes) -> Steps:
-    """Yield lists of events without end. The first list is empty, and says that the watches are set."""
-    with ExitStack() as stack:
-        watches = [
-            stack.enter_context(context.client.watch(key, end=end or None))
-            for key, end in explore.readable(context.client, prefix)
-        ]
-        yield []
-        while True:
-            events = [event for watch in watches for event in watch.batch(IDLE_SECONDS / len(watches))]
-            yield [
-                {
-                    "change": "create" if event.kv.version == 1 else event.type,
-                    "key": event.key,
-                    "revision": event.revision,
-                    "preview": preview(event.value),
-                }
-                for event in sorted(events, key=lambda event: event.revision)
-            ]
+def deleted_keys(context: Context, *, prefix: bytes, whole: bool = False) -> Steps:
+    yield from paced(explore.deleted_keys(context.client, prefix, whole=whole))
 
 
-def space(context: Context, *, prefix: bytes, separator: bytes) -> Steps:
-    yield from paced(explore.space(context.client, prefix, separator=separator))
-
-
-def save(
-    context: Context,
-    *,
-    key: bytes,
-    text: str,
-    form: str,
-    mod_revision: int,
-    crlf: bool = False,
-    ttl: int | None = None,
-) -> int:
-    value = explore.encode(text.replace("\n", "\r\n") if crlf else text, form)
-    return explore.save(context.client, key, value, mod_revision=mod_revision, ttl=ttl)
+def space(context: Context, *, prefix: bytes, separator: bytes, whole: bool = False) -> Steps:
+    work = explore.space(context.client, prefix, separator=separator, history="all" if whole else "latest")
+    yield from paced(work)
 
 
 def delete(context: Context, *, key: bytes, mod_revision: int) -> None:
@@ -106,10 +78,15 @@ def delete(context: Context, *, key: bytes, mod_revision: int) -> None:
 
 
 def delete_prefix(context: Context, *, prefix: bytes, revision: int, typed: str) -> Steps:
-    if typed != _phrase(prefix):
-        raise explore.Refused(f"Type {_phrase(prefix)} to confirm. Nothing was deleted.")
+    if typed != phrase_for(prefix):
+        raise explore.Refused(f"Type {phrase_for(prefix)} to confirm. Nothing was deleted.")
     yield from explore.delete_prefix(context.client, prefix, revision=revision)
 
 
-def _phrase(prefix: bytes) -> str:
+def phrase_for(prefix: bytes) -> str:
+    """Return what the user must type before the keys under a prefix are deleted or replaced."""
     return explore.key_text(prefix) or EVERYTHING
+
+
+_MOVED = {"editor.save": editor.save, "following.changes": following.changes}
+__getattr__ = renamed(globals() | _MOVED, save="editor.save", changes="following.changes")

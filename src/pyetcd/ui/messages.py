@@ -1,7 +1,8 @@
 """The JSON that the page and the process exchange.
 
 A request is an object with the keyword arguments of an action. The response has a line `{"result": …}` for
-each step, and then `{"end": true}` or `{"error": text, "kind": kind}`.
+each step, and then `{"end": true}` or `{"error": text, "kind": kind, "detail": text}`. A slice of a response
+ends with `{"more": ticket}` instead (`server.py`).
 
 Keys travel as `explore.key_text`, which keeps any bytes. IDs travel as hexadecimal text, because
 JavaScript's numbers cannot hold 64 bits.
@@ -16,10 +17,11 @@ import json
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
-from typing import Final, NewType, TypeVar, get_args, get_origin
+from typing import Final, NewType, TypeVar, get_args, get_origin, get_type_hints
 
 from pyetcd import explore
 from pyetcd.client import errors
+from pyetcd.ui.outages import cause_of
 
 T = TypeVar("T")
 Id = NewType("Id", int)
@@ -31,8 +33,11 @@ ID_FIELDS: Final = frozenset({"id", "lease", "leader", "cluster_id"})
 FAILURES: Final[tuple[tuple[type[Exception], str, str], ...]] = (
     (explore.Conflict, "conflict", "The key has changed since you opened it. Nothing was written."),
     (errors.PermissionDenied, "denied", "Your etcd user has no permission for this."),
-    (errors.Unavailable, "unavailable", "The cluster does not respond: {}"),
-    (errors.OutcomeUnknown, "unknown", "The change may or may not have been made: {}"),
+    (errors.Unavailable, "unavailable", "The cluster {cause}."),
+    (errors.OutcomeUnknown, "unknown", "The change may or may not have been made: the cluster {cause}."),
+    (errors.NoSpace, "failed", "The database is full. Space shows what fills it."),
+    (errors.Compacted, "compacted", "The revision that this needs has been compacted."),
+    (errors.LeaseNotFound, "failed", "The lease has ended."),
     (Exception, "failed", "{}"),
 )
 
@@ -54,6 +59,10 @@ def _parsed(name: str, value: object, kind: object) -> object:
             return [_parsed(name, each, get_args(kind)[0]) for each in value]
     elif type(None) in get_args(kind):
         return None if value is None else _parsed(name, value, get_args(kind)[0])
+    elif isinstance(kind, type) and dataclasses.is_dataclass(kind) and isinstance(value, dict):
+        kinds = get_type_hints(kind)
+        if value.keys() == kinds.keys():
+            return kind(**{field: _parsed(field, each, kinds[field]) for field, each in value.items()})
     elif kind is bytes and isinstance(value, str):
         return explore.parse_key(value)
     elif kind is Id and isinstance(value, str):
@@ -75,7 +84,7 @@ def response_lines(run: Callable[[], object]) -> Generator[bytes, None, None]:
             yield _line(result=outcome)
     except (errors.EtcdError, explore.Conflict, ValueError) as error:
         kind, text = next((kind, text) for failure, kind, text in FAILURES if isinstance(error, failure))
-        yield _line(error=text.format(error), kind=kind)
+        yield _line(error=text.format(error, cause=cause_of(str(error))), kind=kind, detail=str(error))
     else:
         yield _line(end=True)
 

@@ -1,14 +1,55 @@
-"""Prepares values for the page: whole for the Key view and its editor, and shortened for tables."""
+"""Prepares values for the page: whole for the Keys view and its editor, and shortened for tables."""
 
 from __future__ import annotations
 
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from pyetcd import explore
 from pyetcd.client.results import KeyValue
+from pyetcd.decoding import kubernetes
+from pyetcd.explore.layout import indented_json, one_line_json
 from pyetcd.ui.messages import id_text
 
 PREVIEW_BYTES: Final = 160
+FIELDS_MAX: Final = 6  # shown for one change
+FIELD_LENGTH_MAX: Final = 80
+COMPARED_BYTES_MAX: Final = 200_000
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A value as the editor holds it.
+
+    A browser's text box turns every line ending into LF, so CRLF travels as a flag. JSON with a `gap` is
+    edited indented, and stored on one line with that gap after each comma and colon.
+    """
+
+    form: str
+    text: str
+    crlf: bool = False
+    gap: str | None = None
+
+    @classmethod
+    def of(cls, value: bytes, forms: list[str]) -> Source:
+        """Return a source that gives exactly this value. Text with mixed line endings is edited as bytes."""
+        crlf = value.count(b"\r\n")
+        if "text" not in forms or value.count(b"\r") != crlf or crlf not in (0, value.count(b"\n")):
+            return cls("bytes", value.hex(" "))
+        form = next(form for form in forms if form != "kubernetes")  # a stored manifest may be edited
+        text = value.decode().replace("\r\n", "\n")
+        for gap in ("", " ") if form == "json" else ():
+            if one_line_json(text, gap) == text:
+                return cls(form, indented_json(text), crlf > 0, gap)
+        return cls(form, text, crlf > 0)
+
+    def value(self) -> bytes:
+        """Check the syntax, and return the bytes to store. Raises Refused."""
+        if self.gap not in (None, "", " "):
+            raise explore.Refused("the gap must be empty or one space")
+        text = self.text if self.gap is None or self.form != "json" else one_line_json(self.text, self.gap)
+        return explore.encode(text.replace("\n", "\r\n") if self.crlf else text, self.form)
 
 
 def described(kv: KeyValue, form: str | None) -> dict[str, object]:
@@ -19,27 +60,46 @@ def described(kv: KeyValue, form: str | None) -> dict[str, object]:
         "value": decoded,
         "lease": id_text(kv.lease),
         "size": len(kv.value),
+        "preview": preview(kv.value),
         "read_only": explore.is_kubernetes(kv.key, kv.value),
-        "source": _source(kv.value, decoded),
+        "source": Source.of(kv.value, decoded.forms),
     }
 
 
-def _source(value: bytes, decoded: explore.Decoded) -> object:
-    """Return the arguments of `keys.save` that write exactly this value.
-
-    A browser's text box turns every line ending into LF. So CRLF travels as a flag, and text with mixed
-    line endings is edited as bytes.
-    """
-    crlf = value.count(b"\r\n")
-    if "text" not in decoded.forms or value.count(b"\r") != crlf or crlf not in (0, value.count(b"\n")):
-        return {"form": "bytes", "text": value.hex(" "), "crlf": False}
-    form = next(form for form in decoded.forms if form != "kubernetes")  # a stored manifest may be edited
-    return {"form": form, "text": value.decode().replace("\r\n", "\n"), "crlf": crlf > 0}
-
-
 def preview(value: bytes | None) -> str | None:
-    """Return the start of a value on one line."""
+    """Return the start of a value on one line, or the kind of a Kubernetes object. Its start is enough."""
     if value is None:
         return None
+    if value.startswith(kubernetes.ENCRYPTED):
+        return "encrypted Kubernetes object"
+    if value.startswith(head := kubernetes.ENVELOPE + b"\n") and len(value) > len(head):
+        with suppress(kubernetes.NoObject):  # the first field has the kind, after a length of one byte
+            kind = kubernetes.decode(value[: len(head) + 1 + value[len(head)]]).get("kind", "object")
+            return f"Kubernetes {_printable(str(kind))}"
     start = explore.key_text(b" ".join(value[:PREVIEW_BYTES].split()))
     return start + "…" * (len(value) > PREVIEW_BYTES)
+
+
+def difference(old: bytes | None, new: bytes | None, *, by_fields: bool = True) -> dict[str, object]:
+    """Describe a change for a table: by its first fields if it has any, and by the starts of both values."""
+    fields = []
+    if by_fields and old and new and old != new and max(len(old), len(new)) <= COMPARED_BYTES_MAX:
+        fields = explore.changed_fields(old, new)
+    return {
+        "old": preview(old),
+        "new": preview(new),
+        "same": old == new,
+        "fields": [
+            {"path": _short(each.path), "old": _short(each.old), "new": _short(each.new)}
+            for each in fields[:FIELDS_MAX]
+        ],
+        "more_fields": len(fields[FIELDS_MAX:]),
+    }
+
+
+def _short(text: str | None) -> str | None:
+    return text and _printable(text[:FIELD_LENGTH_MAX]) + "…" * (len(text) > FIELD_LENGTH_MAX)
+
+
+def _printable(text: str) -> str:
+    return "".join(rune if rune.isprintable() else ascii(rune)[1:-1] for rune in text)

@@ -3,62 +3,80 @@
 /** What the process says about itself: `endpoints`, `write` and its limits. */
 export const session = {};
 
+const IDLE_MS = 150;
+
 /** A failure with a message for the user. `kind` is "session", "offline", or one that `messages.py` names. */
 export class Failure extends Error {
-  constructor(kind, message) {
+  constructor(kind, message, detail) {
     super(message);
-    this.kind = kind;
+    Object.assign(this, { kind, detail });
   }
 }
 
-function offline(error) {
-  if (error.name === "AbortError") throw error;
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+function offline() {
   throw new Failure("offline", "etcdctl ui does not respond. Check that it still runs in your terminal.");
 }
 
-async function post(name, secret, body, signal) {
+async function post(name, secret, body) {
   const headers = { Authorization: `Bearer ${secret}` };
   // With the page's own policy, no-referrer, some browsers would send "Origin: null".
-  const request = { method: "POST", headers, body, signal, referrerPolicy: "same-origin" };
+  const request = { method: "POST", headers, body, referrerPolicy: "same-origin" };
   const response = await fetch(`/api/${name}`, request).catch(offline);
-  if (response.ok) return response;
-  throw new Failure(response.status === 401 ? "session" : "refused", await response.text());
+  const text = await response.text().catch(offline);
+  if (response.ok) return text;
+  throw new Failure(response.status === 401 ? "session" : "refused", text);
 }
 
 /** Open the session with the code from the address, or resume the one that this browser has. */
 export async function signIn(code) {
   let refusal;
   try {
-    if (code) localStorage.token = await (await post("session", code)).text();
+    if (code) localStorage.token = await post("session", code);
   } catch (error) {
     refusal = error;
   }
   Object.assign(session, await call("about").catch((error) => Promise.reject(refusal ?? error)));
 }
 
+/** Return the next messages of an action. No request lasts, because all tabs share six connections. */
+async function slice(name, body) {
+  const lines = (await post(`${name}?sliced`, localStorage.token, body)).split("\n");
+  return lines.filter(Boolean).map((line) => JSON.parse(line));
+}
+
+function unlessAborted(promise, signal) {
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason);
+    signal?.addEventListener("abort", abort);
+    promise.then(resolve, reject).finally(() => signal?.removeEventListener("abort", abort));
+  });
+}
+
 /** Yield the results of an action as they arrive. Aborting `signal`, or leaving the loop, stops the action. */
 export async function* steps(name, parameters = {}, signal = undefined) {
-  const response = await post(name, localStorage.token, JSON.stringify(parameters), signal);
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
-  let complete = false;
+  signal?.throwIfAborted();
+  let pending = slice(name, JSON.stringify(parameters));
   try {
-    for (let part; !(part = await reader.read().catch(offline)).done;) {
-      const lines = part.value.split("\n");
-      lines[0] = rest + lines[0];
-      rest = lines.pop();
-      for (const line of lines) {
+    for (;;) {
+      const messages = await unlessAborted(pending, signal);
+      for (const message of messages) {
         signal?.throwIfAborted();
-        const message = JSON.parse(line);
-        if ("error" in message) throw new Failure(message.kind, message.error);
-        if (message.end) complete = true;
-        else yield message.result;
+        if ("error" in message) throw new Failure(message.kind, message.error, message.detail);
+        if (message.end) return;
+        if ("result" in message) yield message.result;
       }
+      const ticket = messages.at(-1)?.more;
+      if (!ticket) throw new Failure("failed", "etcdctl ui failed. Its terminal shows the reason.");
+      if (messages.length === 1) await sleep(IDLE_MS);
+      signal?.throwIfAborted();
+      pending = slice("more", ticket);
     }
   } finally {
-    reader.cancel().catch(() => {}); // a broken stream has been reported above
+    const stop = (ticket) => ticket && post("stop", localStorage.token, ticket);
+    pending.then((messages) => stop(messages.at(-1)?.more)).catch(() => {}); // reported above, or of no interest
   }
-  if (!complete) throw new Failure("failed", "etcdctl ui failed. Its terminal shows the reason.");
 }
 
 /** Run an action to its end, and return its last result. */

@@ -1,29 +1,31 @@
 // Starts the page: opens the session, draws the sidebar, and shows the view that the address names.
 //
 // A view is a function (parameters, signal) that returns elements, or a promise of them. The signal aborts when
-// the user leaves the view, which stops its requests.
+// the user leaves the view, which stops its requests. A view may pass a function to its third argument. That
+// function gets each new address of the view first, and returns true if it has shown it in place.
 
 import { call, session, signIn } from "./api.js";
 import { fill, h, icon } from "./dom.js";
 import { onShortcut, showShortcuts } from "./keyboard.js";
+import { startPulse, statusLine, troubleBanner } from "./pulse.js";
 import { currentRoute, href, reload } from "./routes.js";
 import { accessView } from "./views/access.js";
-import { changesView } from "./views/changes.js";
+import { changesView, stopChanges } from "./views/changes.js";
 import { clusterView } from "./views/cluster.js";
-import { historyView } from "./views/history.js";
 import { importView } from "./views/import.js";
-import { keyView } from "./views/key.js";
 import { keysView } from "./views/keys.js";
 import { leasesView } from "./views/leases.js";
 import { spaceView } from "./views/space.js";
+import { undoView } from "./views/undo.js";
 import { badge, button, empty, failure, heading } from "./widgets.js";
 
 const VIEWS = [
   { name: "cluster", title: "Cluster", draw: clusterView },
   { name: "keys", title: "Keys", draw: keysView },
-  { name: "key", title: "Key", draw: keyView, under: "keys" },
-  { name: "history", title: "History", draw: historyView, under: "keys" },
+  { name: "key", title: "Key", draw: keysView, under: "keys" },
+  { name: "history", title: "History", draw: keysView, under: "keys" },
   { name: "changes", title: "Changes", draw: changesView },
+  { name: "undo", title: "Undo", draw: undoView },
   { name: "leases", title: "Leases", draw: leasesView },
   { name: "space", title: "Space", draw: spaceView },
   { name: "access", title: "Access", draw: accessView },
@@ -35,7 +37,7 @@ const sidebar = document.getElementById("sidebar");
 const root = document.documentElement;
 const codeInAddress = () => location.hash.match(/^#code=([\w-]+)/)?.[1];
 const brand = () => h("div.brand", h("img", { src: "logo.svg", alt: "", width: 28, height: 28 }), "etcdctl ui");
-let leaving;
+let shown; // the view's `draw`, its AbortController, and its `showInPlace`
 
 function switchTheme() {
   const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
@@ -54,6 +56,7 @@ function drawSidebar() {
     h("nav", { "aria-label": "Views" }, links),
     h(
       "div.connection",
+      statusLine,
       identity,
       session.endpoints.map((endpoint) => h("small", endpoint)),
       h(
@@ -72,19 +75,22 @@ function drawSidebar() {
   );
 }
 
-async function drawView() {
+/** `isReload` asks for fresh data, as after a write. */
+async function drawView(isReload) {
   const { view: name, parameters } = currentRoute();
   const view = VIEWS.find((each) => each.name === name) ?? VIEWS[0];
-  leaving?.abort();
-  const { signal } = (leaving = new AbortController());
   document.title = [parameters.key ?? parameters.prefix, view.title, "etcdctl ui"].filter(Boolean).join(" · ");
+  if (shown?.draw === view.draw && shown.showInPlace?.(parameters, isReload)) return;
+  shown?.leaving.abort();
+  const own = (shown = { draw: view.draw, leaving: new AbortController() });
+  if (view.draw !== changesView && view.draw !== keysView) stopChanges();
   for (const link of sidebar.querySelectorAll("nav a"))
     link.ariaCurrent = link.hash === href(view.under ?? view.name) ? "page" : null;
   const content = h("div.stack", empty("Loading…"));
-  fill(main, content).focus({ preventScroll: true });
+  fill(main, troubleBanner, content).focus({ preventScroll: true });
   scrollTo(0, 0);
   try {
-    fill(content, await view.draw(parameters, signal));
+    fill(content, await view.draw(parameters, own.leaving.signal, (show) => (own.showInPlace = show)));
   } catch (error) {
     fill(content, heading(view.title, parameters.key), failure(error, button("Try again", reload)));
   }
@@ -104,9 +110,12 @@ root.dataset.theme = localStorage.theme ?? "";
 const code = codeInAddress();
 if (code) history.replaceState(null, "", href("cluster"));
 // Pasting a new address with the same port changes only the part behind the #.
-addEventListener("hashchange", () => (codeInAddress() ? location.reload() : session.endpoints && drawView()));
+addEventListener("hashchange", (event) =>
+  codeInAddress() ? location.reload() : session.endpoints && drawView(!event.isTrusted),
+);
 signIn(code).then(() => {
   addEventListener("keydown", onShortcut);
+  startPulse();
   drawSidebar();
   drawView();
 }, drawSignedOut);

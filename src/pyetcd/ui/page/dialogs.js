@@ -1,6 +1,7 @@
 // Modal dialogs. The browser's <dialog> holds the focus, and returns it afterwards.
 
 import { fill, h } from "./dom.js";
+import { diffBlock } from "./values.js";
 import { button, failure, field, form, input, notice } from "./widgets.js";
 import { withProgress } from "./work.js";
 
@@ -10,8 +11,9 @@ import { withProgress } from "./work.js";
  * `run(values, { signal, report })` is called when the user presses `confirm`. If it throws or returns false, the
  * dialog stays open with what was typed. `phrase` must be typed first, and arrives as `values.typed`.
  * `stopped` makes the work stoppable, and is shown after a stop. `unsaved()` says whether closing would lose work.
+ * `other` is [text, run] for a second way to confirm.
  */
-export function dialog({ title, content, confirm, run, danger, phrase, stopped, unsaved }) {
+export function dialog({ title, content, confirm, run, danger, phrase, stopped, unsaved, other }) {
   const closed = new AbortController();
   const status = h("div");
   const submit = run && h(`button.primary${danger ? ".danger" : ""}`, { disabled: Boolean(phrase) }, confirm);
@@ -19,12 +21,12 @@ export function dialog({ title, content, confirm, run, danger, phrase, stopped, 
   const mayClose = () => !cancel.disabled && (!unsaved?.() || window.confirm("Discard your changes?"));
   const oninput = (event) => (submit.disabled = event.target.value !== phrase);
 
-  async function onSubmit(values) {
+  async function onSubmit(values, chosen = run) {
     if (submit.ariaBusy) return;
     submit.ariaBusy = cancel.disabled = true; // closing would not take back a request that was sent
     try {
       const options = { label: "Working", stoppable: Boolean(stopped) };
-      const outcome = await withProgress(status, closed.signal, (work) => run(values, work), options);
+      const outcome = await withProgress(status, closed.signal, (work) => chosen(values, work), options);
       if (outcome !== false) element.close();
     } catch (error) {
       fill(status, failure(error) || notice("warn", stopped));
@@ -53,10 +55,12 @@ export function dialog({ title, content, confirm, run, danger, phrase, stopped, 
       content,
       phrase && field(["Type ", h("code", phrase), " to confirm"], input("typed", "", { oninput })),
       status,
-      h("div.row.end", cancel, submit),
+      h("div.row.end", cancel, other && button(other[0], () => onSubmit({}, other[1]), { look: ".danger" }), submit),
     ),
   );
   addEventListener("beforeunload", (event) => unsaved?.() && event.preventDefault(), { signal: closed.signal });
   document.body.appendChild(element).showModal();
   return element;
 }
+
+export const showDiff = (title, diff) => dialog({ title, content: h("div.card", diffBlock(diff)) });

@@ -35,6 +35,14 @@ export function update(element, ...children) {
   });
 }
 
+/** Put the children in this order. Those that stay are not moved, so they keep the focus. */
+export function arrange(parent, children) {
+  const wanted = new Set(children);
+  for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
+  let next = parent.firstChild;
+  for (const child of children) child === next ? (next = next.nextSibling) : parent.insertBefore(child, next);
+}
+
 export function svg(tag, attributes, ...children) {
   const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -47,6 +55,10 @@ const ICONS = {
   keys: "M3 5h6l2 3h10v11H3z",
   key: "M6 3h8l5 5v13H6zM10 12h5M10 16h5",
   changes: "M2 13h5l3-8 4 14 3-6h5",
+  undo: "M4 9h10a5.5 5.5 0 0 1 0 11H8M8 5 4 9l4 4",
+  refresh: "M20 12a8 8 0 1 1-2.5-5.8L20 9M20 4v5h-5",
+  open: "m9 6 6 6-6 6",
+  enter: "M5 12h14M13 6l6 6-6 6",
   leases: `${RING}M12 7v5l4 2`,
   space: `${RING}v9h9M12 12l-6 6`,
   access: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4M12 15v2",

@@ -3,88 +3,101 @@
 import { call } from "./api.js";
 import { dialog } from "./dialogs.js";
 import { h } from "./dom.js";
-import { foldersOf } from "./prefixes.js";
-import { go } from "./routes.js";
-import { markedBlock, valueBlock } from "./values.js";
-import { VERBATIM, card, empty, field, input, notice, select, toast } from "./widgets.js";
-
-const EDITED_FORMS = {
-  text: "Text",
-  json: "JSON (checked)",
-  yaml: "YAML (checked)",
-  bytes: "Bytes (hexadecimal digits)",
-};
+import { valueEditor } from "./editor.js";
+import { duration } from "./format.js";
+import { currentRoute, go } from "./routes.js";
+import { diffBlock, valueBlock } from "./values.js";
+import { card, field, input, notice, toast } from "./widgets.js";
 
 const ttlField = (hint) =>
   field("Time to live in seconds", input("ttl", "", { type: "number", min: 1, max: 9e9 }), hint);
 
-/** Write `change` over `seen`, which is null if the key did not exist. Throw a conflict if that is outdated. */
-async function write(change, seen) {
-  const revision = await call("save", { ...change, mod_revision: seen?.mod_revision ?? 0 });
-  document.querySelectorAll("dialog").forEach((each) => each.close());
-  toast(`Saved as revision ${revision}`);
-  go("key", { key: change.key });
+/** Show a key beside the list that is open. */
+const showKey = (key, deleted) => go("key", { ...currentRoute().parameters, key, deleted });
+
+/**
+ * A key that comes back must not silently outlive its lease. Return what a dialog says about the lease of `old`,
+ * and a function from the dialog's values to the options of the write.
+ */
+async function returningLease(old) {
+  if (!old?.lease) return [null, () => ({})];
+  const info = await call("lease", { id: old.lease });
+  if (info) {
+    const words = `It gets its lease back, and expires with it. The lease has ${duration(info.ttl)} left.`;
+    return [notice("accent", words), () => ({ lease: old.lease })];
+  }
+  const warning = notice("warn", "This key had a lease, which has ended. Without a time to live, it will never expire.");
+  return [[warning, ttlField()], ({ ttl }) => ({ ttl: Number(ttl) || null })];
 }
 
-/** Like `write`, but a conflict opens a dialog with the three versions. */
+/** Write `change` over `seen`, which is null if the key did not exist. Throw a conflict if that is outdated. */
+async function write({ source, ...change }, seen) {
+  const revision = await call("save", { ...source, ...change, mod_revision: seen?.mod_revision ?? 0 });
+  document.querySelectorAll("dialog").forEach((each) => each.close());
+  toast(`Saved as revision ${revision}`);
+  showKey(change.key);
+}
+
+/** Like `write`, but a conflict opens a dialog. `original` is the version that the user's edit started from. */
 async function save(change, original, seen = original) {
   try {
     await write(change, seen);
   } catch (error) {
     if (error.kind !== "conflict") throw error;
-    showConflict(change, original, await call("get", { key: change.key }));
+    await showConflict(change, original);
     return false;
   }
 }
 
-function showConflict(change, original, current) {
-  const marked = ({ text }) => markedBlock(text, original?.source.text ?? "");
-  const version = (title, kv) =>
-    card(
-      title,
-      kv && h("small", `revision ${kv.mod_revision}`),
-      kv ? marked(kv.source) : empty("The key does not exist."),
-    );
+async function showConflict(change, original) {
+  const question = { key: change.key, original: original?.source ?? null, yours: change.source };
+  const { current, theirs, yours, merged } = await call("conflict", question);
+  const [aboutLease, leaseOptions] = await returningLease(!current && original);
+  const overwrite = async (values) => void (await save({ ...change, ...leaseOptions(values) }, original, current));
+  const saveBoth = async () => void (await save({ ...change, source: merged.source }, current));
+  const clashes = merged?.clashes.map((path, index) => [index > 0 && ", ", h("code", path)]) ?? [];
   dialog({
-    title: original ? "Someone else changed this key" : "This key already exists",
+    title: original ? `Someone else ${current ? "changed" : "deleted"} this key` : "This key already exists",
     content: [
       notice("warn", "Nothing was overwritten. Cancel to return to your version."),
       h(
         "div.columns",
-        version("Original", original),
-        version("Now in the cluster", current),
-        card("Yours", null, marked(change)),
+        card("Their change", current && h("small", `revision ${current.mod_revision}`), diffBlock(theirs)),
+        card("Your change", null, diffBlock(yours)),
+        merged && card("Both together", null, diffBlock(merged.diff)),
       ),
+      clashes.length > 0 && notice("warn", ["You both changed ", clashes, ". Saving both takes your value there."]),
+      aboutLease,
     ],
-    confirm: "Overwrite with yours",
-    danger: true,
-    async run() {
-      await save(change, original, current);
-    },
+    ...(merged
+      ? { confirm: "Save both changes", run: saveBoth, other: ["Overwrite with yours", overwrite] }
+      : { confirm: "Overwrite with yours", run: overwrite, danger: true }),
   });
 }
 
-function editor(title, key, source, original) {
-  const text = h("textarea", { rows: 14, ...VERBATIM }, source.text);
+function editor(title, key, source, original, ttlHint) {
+  const value = valueEditor(source, original?.lease && "The key keeps its lease.");
   const name = input("key", key, { required: true });
   name.setSelectionRange(key.length, key.length);
   dialog({
     title,
     content: [
       !original && field("Key", name, "Write \\xNN for any byte, and \\\\ for a backslash."),
-      field("Value", text, original?.lease && "The key keeps its lease."),
-      h("div.toolbar", field("Format", select("form", EDITED_FORMS, source.form)), !original && ttlField()),
+      value.element,
+      h("div.toolbar.compact", value.controls, !original && ttlField()),
+      ttlHint && notice("warn", ttlHint),
     ],
     confirm: "Save",
-    unsaved: () => text.value !== source.text,
-    run: ({ form, ttl }) =>
-      save({ ...source, key: name.value, text: text.value, form, ttl: Number(ttl) || null }, original),
+    unsaved: () => value.source().text !== source.text,
+    run: ({ ttl }) => save({ key: name.value, source: value.source(), ttl: Number(ttl) || null }, original),
   });
 }
 
-export const createKey = (key) => editor("New key", key, { form: "text", text: "" }, null);
+const COPY_OF_LEASED = "The original has a lease. Without a time to live, the copy will never expire.";
+
+export const createKey = (key) => editor("New key", key, { form: "text", text: "", crlf: false, gap: null }, null);
 export const editKey = (kv) => editor(`Edit ${kv.key}`, kv.key, kv.source, kv);
-export const copyKey = (kv) => editor(`Copy ${kv.key}`, `${kv.key}-copy`, kv.source, null);
+export const copyKey = (kv) => editor(`Copy ${kv.key}`, `${kv.key}-copy`, kv.source, null, kv.lease && COPY_OF_LEASED);
 
 export const setTimeToLive = (kv) =>
   dialog({
@@ -94,31 +107,30 @@ export const setTimeToLive = (kv) =>
       ttlField("Leave it empty to keep the key without a lease."),
     ],
     confirm: "Save",
-    run: ({ ttl }) => write({ ...kv.source, key: kv.key, ttl: Number(ttl) }, kv),
+    run: ({ ttl }) => write({ key: kv.key, source: kv.source, ttl: Number(ttl) }, kv),
   });
 
+/** Save the value that `key` had at `revision` over `current`, which is null if the key is deleted. */
 export async function putBack(key, revision, current) {
   const old = await call("get", { key, revision });
+  const [aboutLease, leaseOptions] = await returningLease(!current && old);
   dialog({
-    title: `Put back revision ${revision}?`,
+    title: `Put back revision ${old.mod_revision}?`,
     content: [
-      h("p", "This value is saved as a new revision of ", h("code", key), "."),
+      h("p", "This value is saved as a new revision of ", h("code", key), ".", current?.lease && " It keeps its lease."),
       h("div.card", valueBlock(old.value)),
+      aboutLease,
     ],
     confirm: "Put back",
-    run: () => save({ ...old.source, key }, current),
+    run: (values) => save({ key, source: old.source, ...leaseOptions(values) }, current),
   });
 }
 
 export const deleteKey = ({ key, mod_revision }) =>
   dialog({
     title: "Delete this key?",
-    content: [h("code", key), h("p.muted", "Its history can put it back until the next compaction.")],
+    content: [h("code", key), h("p.muted", "It can be put back until the next compaction.")],
     confirm: "Delete",
     danger: true,
-    async run() {
-      await call("delete", { key, mod_revision });
-      toast(`Deleted ${key}`);
-      go("keys", { prefix: foldersOf(key).at(-1) });
-    },
+    run: () => call("delete", { key, mod_revision }).then(() => toast(`Deleted ${key}`)),
   });

@@ -13,6 +13,13 @@ export function size(bytes) {
   return `${bytes.toFixed(unit && bytes < 10 ? 1 : 0)} ${units[unit]}`;
 }
 
+export const percent = (part, whole) => {
+  const share = whole ? (100 * part) / whole : 0;
+  return share > 0 && share < 0.5 ? "< 1%" : `${Math.round(share)}%`;
+};
+
+export const clock = (date = new Date()) => date.toTimeString().slice(0, 8);
+
 export function duration(seconds) {
   const [days, hours, minutes] = [seconds / 86400, (seconds / 3600) % 24, (seconds / 60) % 60].map(Math.floor);
   const parts = [

@@ -44,17 +44,28 @@ export function valueBlock({ form, text }) {
   return block(`.value.${form}`, text.split("\n"), (lines) => coloured(lines.join("\n"), TOKENS[form]));
 }
 
-/** Show `text`, and mark the lines that `original` does not have. */
-export function markedBlock(text, original) {
-  const known = new Set(original.split("\n"));
-  return block(".diff", text.split("\n"), (lines) =>
-    lines.map((line) => h(known.has(line) ? "span" : "mark", `${line}\n`)),
-  );
-}
-
 const LINE_TAGS = { "+": "ins", "-": "del", " ": "span" };
 
 export function diffBlock(diff) {
   if (!diff.length) return empty("No difference in the value.");
   return block(".diff", diff, (lines) => lines.map((line) => h(LINE_TAGS[line[0]] ?? "span.muted", line)));
+}
+
+/** Show a change in a table: its fields, or else the starts of both values. `values.py` describes it. */
+export function difference({ old, new: value, same, fields, more_fields }) {
+  const side = (tag, text) => text !== null && h(tag, text || "(empty)");
+  const line = (path, ...texts) =>
+    h(
+      "div",
+      path && h("span.path", path, " "),
+      side("del", texts[0]),
+      !texts.includes(null) && " → ",
+      side("ins", texts[1]),
+    );
+  if (same) return h("span.muted", "same value");
+  if (fields.length) {
+    const lines = fields.map((field) => line(field.path, field.old, field.new));
+    return h("div.fields", lines, more_fields > 0 && h("small", `and ${plural(more_fields, "more field")}`));
+  }
+  return old === value ? h("span.muted", "differs further in") : h("div.fields", line("", old, value));
 }

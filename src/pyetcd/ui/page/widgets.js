@@ -23,7 +23,8 @@ export const notice = (tone, text, action) =>
 
 /** Describe an error. Work that the user has stopped is no failure. */
 export const failure = (error, action) =>
-  error.name !== "AbortError" && notice(error.kind === "denied" ? "warn" : "bad", error.message, action);
+  error.name !== "AbortError" &&
+  notice(error.kind === "denied" ? "warn" : "bad", h("span", { title: error.detail }, error.message), action);
 
 export function toast(text) {
   const element = document.getElementById("toasts").appendChild(h("p", text));
@@ -134,14 +135,21 @@ export const figures = (...all) =>
     all.map(([name, value, detail]) => h("div.card.padded", h("dt", name), h("dd", value, h("small", detail)))),
   );
 
-/** Illustrates a number that stands beside it. */
-export function bar(part, whole) {
-  const filled = h("div");
-  filled.style.width = `${whole ? (100 * part) / whole : 0}%`;
-  return h("div.bar", filled);
+/** Illustrates numbers that stand beside it. `parts` is a number, or maps the classes of the parts to numbers. */
+export function bar(parts, whole) {
+  const all = typeof parts === "object" ? Object.entries(parts) : [["current", parts]];
+  return h(
+    "div.bar",
+    all.map(([look, part]) => {
+      const filled = part > 0 && h(`div.${look}`);
+      if (filled) filled.style.width = `${(100 * part) / whole}%`;
+      return filled;
+    }),
+  );
 }
 
-export const keyLink = (key, view = "key") => h("a", { href: href(view, { key }) }, h("code", key));
+/** `deleted` is the revision that deleted the key, if that is known. */
+export const keyLink = (key, deleted) => h("a", { href: href("key", { key, deleted }) }, h("code", key));
 
 const CHANGES = { create: ["created", "good"], put: ["changed", "accent"], delete: ["deleted", "bad"] };
 

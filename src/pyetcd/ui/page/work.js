@@ -1,6 +1,6 @@
 // Runs things that take time: loading with progress, loading on scroll, polling and downloads.
 
-import { steps } from "./api.js";
+import { sleep, steps } from "./api.js";
 import { fill, h } from "./dom.js";
 import { number } from "./format.js";
 import { button, failure, notice, toast } from "./widgets.js";
@@ -55,7 +55,7 @@ export function loader(signal, work, label) {
 export async function every(pauseMs, signal, work) {
   while (!signal.aborted) {
     if (!document.hidden) await work();
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    await sleep(pauseMs);
   }
 }
 

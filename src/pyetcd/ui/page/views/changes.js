@@ -1,90 +1,95 @@
 // Changes: live events under a prefix, newest first. A pause holds the table still, and events keep arriving.
+//
+// The feed outlives the view, so that the user can look at a key and come back.
 
-import { steps } from "../api.js";
-import { fill, h, update } from "../dom.js";
-import { plural } from "../format.js";
+import { call, sleep, steps } from "../api.js";
+import { showDiff } from "../dialogs.js";
+import { arrange, h, update } from "../dom.js";
+import { clock, plural } from "../format.js";
 import { rightsNotice } from "../prefixes.js";
+import { liveBadge } from "../pulse.js";
 import { go, reload } from "../routes.js";
-import {
-  badge,
-  button,
-  card,
-  changeBadge,
-  empty,
-  failure,
-  field,
-  form,
-  heading,
-  input,
-  keyLink,
-  table,
-  tableRows,
-} from "../widgets.js";
+import { difference } from "../values.js";
+import { badge, button, card, changeBadge, empty, failure, field, form, heading, input, keyLink, table, tableRows } from "../widgets.js";
 import { every } from "../work.js";
 
 const EVENTS_MAX = 500;
 const DRAW_MS = 200;
+const IDLE_MS = 200;
+
+const diffOf = async ({ key, revision }) => showDiff(key, await call("change_diff", { key, revision }));
 
 const COLUMNS = [
-  ["Seen", (event) => event.time, ".narrow.muted.optional"],
+  ["Seen", (event) => [event.time, h("small", `revision ${event.revision}`)], ".narrow.muted.optional"],
   ["Change", (event) => changeBadge(event.change), ".narrow"],
-  ["Key", (event) => keyLink(event.key, event.change === "delete" ? "history" : "key")],
-  ["Value", (event) => h("code", event.preview), ".preview.optional"],
-  ["Revision", (event) => event.revision, ".number.narrow.optional"],
+  ["Key", (event) => keyLink(event.key, event.change === "delete" && event.revision), ".third"],
+  ["What changed", difference, ".wide"],
+  ["", (event) => button("Diff", () => diffOf(event), { look: ".quiet" }), ".narrow"],
 ];
 
-const latest = (...lists) => lists.flat().slice(-EVENTS_MAX);
+let feed; // `events` are the latest, oldest first. `frozen` has those at the start of a pause.
+
+export function stopChanges() {
+  feed?.stop.abort();
+  feed = undefined;
+}
+
+async function listen(own) {
+  try {
+    for await (const { events, count, connected } of steps("changes", { prefix: own.prefix }, own.stop.signal)) {
+      const time = clock();
+      if (count) own.events = [...own.events, ...events.map((event) => ({ ...event, time }))].slice(-EVENTS_MAX);
+      Object.assign(own, { connected, count: own.count + count });
+      if (!count) await sleep(IDLE_MS);
+    }
+  } catch (error) {
+    Object.assign(own, { connected: false, error });
+  }
+}
+
+function startChanges(prefix) {
+  stopChanges();
+  listen((feed = { prefix, since: clock(), events: [], count: 0, filter: "", stop: new AbortController() }));
+}
+
+const textOf = ({ key, old, new: value, fields }) =>
+  (fields.length ? [key, ...fields.flatMap(Object.values)] : [key, old, value]).join(" ").toLowerCase();
 
 export function changesView({ prefix = "" }, signal) {
-  const list = table(COLUMNS);
-  const body = list.tBodies[0];
-  const [state, problem, nothing] = [h("div.row"), h("div"), empty("Waiting for changes…")];
-  const filter = input("filter", "", { type: "search", oninput: refilter });
-  const pause = button("Pause", togglePause);
-  const matches = (event) => `${event.key} ${event.preview}`.toLowerCase().includes(filter.value.toLowerCase());
-  let recent = []; // whatever the filter says
-  let undrawn = [];
-  let frozen = null; // `recent` at the start of a pause
-  let count = 0;
-  let connection = ["Connecting"];
+  if (feed?.prefix !== prefix) startChanges(prefix);
+  const own = feed;
+  const list = table(COLUMNS, [], ".events");
+  const [state, problem, nothing] = [h("div.row"), h("div"), empty()];
+  const filter = input("filter", own.filter, { type: "search", oninput: () => set({ filter: filter.value }) });
+  const pause = button("Pause", () => set({ frozen: own.frozen ? null : own.events }));
+  let rows = new Map(); // by event
 
-  function togglePause() {
+  function set(choice) {
+    Object.assign(own, choice);
     draw();
-    frozen = frozen ? null : recent;
-    fill(pause, frozen ? "Resume" : "Pause");
   }
 
-  function refilter() {
-    const shown = frozen ?? recent;
-    fill(body, tableRows(COLUMNS, shown.filter(matches).reverse()));
-    undrawn = recent.filter((event) => !shown.includes(event) && matches(event));
+  function again() {
+    stopChanges();
+    reload();
   }
 
   function draw() {
-    if (!frozen) body.prepend(...tableRows(COLUMNS, undrawn.splice(0).reverse()));
-    while (body.rows.length > EVENTS_MAX) body.lastChild.remove();
-    list.hidden = !(nothing.hidden = body.rows.length > 0);
-    update(state, h("small", plural(count, "event")), frozen ? badge("Paused", "warn") : badge(...connection));
+    const wanted = own.filter.toLowerCase();
+    const shown = (own.frozen ?? own.events).filter((event) => !wanted || textOf(event).includes(wanted));
+    const before = rows;
+    rows = new Map(shown.reverse().map((event) => [event, before.get(event) ?? tableRows(COLUMNS, [event])[0]]));
+    arrange(list.tBodies[0], [...rows.values()]);
+    list.hidden = !(nothing.hidden = rows.size > 0);
+    update(nothing, own.count ? "No event matches." : "No change has been seen yet.");
+    update(pause, own.frozen ? "Resume" : "Pause");
+    update(state, h("small", plural(own.count, "event")), own.frozen && badge("Paused", "warn"), liveBadge(own.connected));
+    update(problem, own.error && failure(own.error, button("Start again", again)));
   }
 
-  async function listen() {
-    for await (const batch of steps("changes", { prefix }, signal)) {
-      const time = new Date().toTimeString().slice(0, 8);
-      const events = batch.map((event) => ({ ...event, time }));
-      connection = ["Live", "good"];
-      count += events.length;
-      recent = latest(recent, events);
-      undrawn = latest(undrawn, events.filter(matches));
-    }
-  }
-
-  listen().catch((error) => {
-    connection = ["Ended", "bad"];
-    fill(problem, failure(error, button("Try again", reload)));
-  });
   every(DRAW_MS, signal, draw);
   return [
-    heading("Changes", `The latest ${EVENTS_MAX} events since you opened this view`, pause),
+    heading("Changes", `The latest ${EVENTS_MAX} events since ${own.since}`, pause),
     rightsNotice(signal),
     form(
       ".toolbar",

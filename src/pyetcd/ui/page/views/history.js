@@ -1,18 +1,16 @@
-// History: the versions of a key that are not compacted, newest first, each with what it changed.
+// The versions of a key that are not compacted, newest first, each with what it changed.
 
-import { call, steps } from "../api.js";
+import { steps } from "../api.js";
 import { h } from "../dom.js";
 import { putBack } from "../editing.js";
 import { size } from "../format.js";
 import { diffBlock } from "../values.js";
 import { badge, card, changeBadge, empty, notice, writeButton } from "../widgets.js";
 import { loader } from "../work.js";
-import { keyHeading } from "./key.js";
 
 const VERSIONS_PER_LOAD = 20;
 
-export async function historyView({ key = "" }, signal) {
-  const current = await call("get", { key }, signal);
+export function historyList(key, current, signal) {
   const list = h("div.stack");
   let before = 0;
 
@@ -28,7 +26,7 @@ export async function historyView({ key = "" }, signal) {
     return count === VERSIONS_PER_LOAD;
   }
 
-  return [keyHeading("history", key), list, loader(signal, load)];
+  return [list, loader(signal, load)];
 }
 
 function versionCard(key, version, current) {

@@ -1,11 +1,10 @@
 // Import: a file beside the cluster. The user chooses which of its keys to write.
 
 import { call, session, steps } from "../api.js";
-import { dialog } from "../dialogs.js";
+import { dialog, showDiff } from "../dialogs.js";
 import { fill, h } from "../dom.js";
 import { number, plural, size } from "../format.js";
 import { separator } from "../prefixes.js";
-import { diffBlock } from "../values.js";
 import {
   badge,
   button,
@@ -109,13 +108,14 @@ function comparison(plan, rows, result, signal) {
     showCount();
   }
 
+  const diffOf = async (row) => showDiff(row.key, await call("compared_diff", { plan, row: row.index }));
   const columns = [
     session.write && ["Write", checkbox, ".narrow"],
     ["Key", (row) => h("code", row.key)],
     ["State", (row) => (row.read_only ? badge("read-only") : badge(...STATES[row.action])), ".narrow"],
     ["In the cluster", (row) => h("code", row.old), ".preview.half.optional"],
     ["In the file", (row) => h("code", row.new), ".preview.half.optional"],
-    ["", (row) => row.action !== "same" && button("Diff", () => showDiff(plan, row), { look: ".quiet" }), ".narrow"],
+    ["", (row) => row.action !== "same" && button("Diff", () => diffOf(row), { look: ".quiet" }), ".narrow"],
   ];
   const list = table(columns);
   function showMore() {
@@ -139,10 +139,6 @@ function comparison(plan, rows, result, signal) {
     list,
     loader(signal, showMore),
   );
-}
-
-async function showDiff(plan, row) {
-  dialog({ title: row.key, content: h("div.card", diffBlock(await call("compared_diff", { plan, row: row.index }))) });
 }
 
 function confirmWrite(plan, rows, result) {

@@ -1,113 +1,124 @@
-// Keys: one level of the tree, a flat list, or the matches of a search. All three load on scroll.
+// Keys: a tree beside the open key. Opening a key leaves the tree as it is, and so does a visit to another view.
 
 import { call, steps } from "../api.js";
 import { dialog } from "../dialogs.js";
-import { fill, h, icon } from "../dom.js";
+import { fill, h } from "../dom.js";
 import { createKey } from "../editing.js";
-import { number, plural, size } from "../format.js";
+import { plural } from "../format.js";
 import { crumbs, foldersOf, rightsNotice, separator } from "../prefixes.js";
-import { go, href } from "../routes.js";
-import {
-  badge,
-  button,
-  choices,
-  empty,
-  field,
-  form,
-  heading,
-  input,
-  select,
-  table,
-  tableRows,
-  toast,
-  writeButton,
-} from "../widgets.js";
-import { download, loader } from "../work.js";
+import { currentRoute, go, href, reload } from "../routes.js";
+import { deletedKeys, keyTree, matches } from "../tree.js";
+import { button, choices, empty, field, form, heading, input, select, toast, writeButton } from "../widgets.js";
+import { download } from "../work.js";
+import { keyPane } from "./key.js";
 
-const MATCHES_PER_LOAD = 100;
+const LAYOUTS = { tree: "Tree", flat: "List", deleted: "Deleted" };
 const EXPORT_FORMATS = { etcd: "etcd export (keeps any bytes)", json: "JSON", yaml: "YAML", env: "KEY=value" };
 
-export function keysView({ prefix = "", text = "", layout = "tree" }, signal) {
-  const isTree = layout === "tree" && !text;
-  const columns = columnsFor(isTree ? (foldersOf(prefix).at(-1) ?? "") : "");
-  const list = Object.assign(table(columns), { hidden: true });
-  const summary = h("span", { role: "status" }, "…");
-  const { rows } = list.tBodies[0];
-  let start = "";
+let kept; // the latest tree or flat list
 
-  function add(entries) {
-    list.tBodies[0].append(...tableRows(columns, entries));
-    list.hidden = !rows.length;
+const listingOf = ({ prefix = "", text = "", layout = "" }) => ({ prefix, text, layout });
+const nameOf = (parameters) => JSON.stringify([listingOf(parameters), separator()]);
+
+function listFor(parameters, leaving) {
+  const listing = listingOf(parameters);
+  const [name, summary] = [nameOf(listing), h("span", { role: "status" }, "…")];
+  const options = {
+    ...listing,
+    link: (key, deleted) => href("key", { ...listing, key, deleted }),
+    say: (text) => fill(summary, text),
+  };
+  if (listing.text || listing.layout === "deleted")
+    return { name, summary, ...(listing.text ? matches : deletedKeys)({ ...options, signal: leaving }) };
+  if (kept?.name === name) {
+    kept.refresh();
+    return kept;
+  }
+  kept?.replaced.abort();
+  const replaced = new AbortController();
+  const tree = keyTree({ ...options, separator: listing.layout === "flat" ? "" : separator(), signal: replaced.signal });
+  return (kept = { name, summary, replaced, ...tree });
+}
+
+export function keysView(parameters, signal, onAddress) {
+  const listing = listingOf(parameters);
+  const { prefix, text, layout } = listing;
+  const list = listFor(parameters, signal);
+  const onscroll = () => scroller.checkVisibility() && (list.scrolled = scroller.scrollTop);
+  const scroller = h("div.tree", { onlisted: mark, onscroll }, list.element);
+  const pane = h("div.pane");
+  let key, closing;
+
+  function mark() {
+    for (const node of scroller.querySelectorAll("[data-key]")) node.ariaCurrent = node.dataset.key === key ? "true" : null;
   }
 
-  async function loadPage({ signal }) {
-    const page = await call("list_keys", { prefix, separator: isTree ? separator() : "", start }, signal);
-    add(page.entries);
-    fill(summary, plural(page.total, "key"));
-    if (!page.total) list.after(empty(prefix ? "No key has this prefix." : "There are no keys yet."));
-    start = page.next;
-    return start !== null;
+  /** The open key has changed, or has appeared or gone. */
+  function onChange(kv, isNewOrGone) {
+    if (isNewOrGone) return list.refresh?.();
+    const node = scroller.querySelector("[aria-current] small");
+    if (node && kv && list.refresh) fill(node, kv.preview);
   }
 
-  async function loadMatches({ signal, report }) {
-    const enough = rows.length + MATCHES_PER_LOAD;
-    for await (const step of steps("search", { prefix, text, start }, signal)) {
-      const matches = step.result.slice(0, enough - rows.length);
-      report(step);
-      add(matches);
-      fill(summary, `${plural(rows.length, "key")} found so far`);
-      if (matches.length) start = `${matches.at(-1).key}\\x00`;
-      if (rows.length === enough) return true;
-    }
-    fill(summary, `${plural(rows.length, "key")} found`);
-    if (!rows.length) list.after(empty("No key or value contains this text."));
+  function open(parameters) {
+    closing?.abort();
+    closing = new AbortController();
+    key = parameters.key;
+    const shown = AbortSignal.any([signal, closing.signal]);
+    const address = (view, more) => href(view, { ...listing, ...more });
+    const options = { key, deleted: Number(parameters.deleted), tab: currentRoute().view, address, onChange };
+    fill(pane, key ? keyPane(options, shown) : h("div.card.placeholder", empty("Choose a key to see its value.")));
+    pane.classList.toggle("open", Boolean(key));
+    list.reveal?.(key ?? "");
+    mark();
+    requestAnimationFrame(() => (scroller.scrollTop = list.scrolled ?? 0));
   }
 
+  onAddress((parameters, isReload) => {
+    if (nameOf(parameters) !== list.name || (isReload && !list.refresh)) return false;
+    if (isReload) list.refresh();
+    onscroll();
+    open(parameters);
+    return true;
+  });
+  open(parameters);
+
+  const isWholePrefix = !text && layout !== "deleted"; // beside other lists, these buttons would seem to act on them
+  const chooseLayout = (layout) => go("keys", { prefix, layout: layout === "tree" ? "" : layout });
   return [
     heading(
       "Keys",
-      summary,
-      // These two act on the whole prefix. Beside a search they would seem to act on its matches.
-      !text && button("Export", () => exportKeys(prefix), { symbol: "download" }),
-      !text && writeButton("Delete keys", () => deleteKeys(prefix), { look: ".danger" }),
+      list.summary,
+      isWholePrefix && button("Export", () => exportKeys(prefix), { symbol: "download" }),
+      isWholePrefix && writeButton("Delete keys", () => deleteKeys(prefix), { look: ".danger" }),
       writeButton("New key", () => createKey(prefix), { look: ".primary", symbol: "add" }),
     ),
     rightsNotice(signal),
-    searchForm(prefix, text, layout),
+    searchForm(listing),
     h(
-      "section.card",
+      "div.browser",
       h(
-        "header.row.spread",
-        crumbs("keys", prefix),
-        !text && choices("Layout", { tree: "Tree", flat: "List" }, layout, (layout) => go("keys", { prefix, layout })),
+        "section.card",
+        h(
+          "header.row.spread",
+          text ? h("h2", "Matches") : choices("Layout", LAYOUTS, layout || "tree", chooseLayout),
+          button("", reload, { look: ".quiet", symbol: "refresh", label: "Refresh" }),
+        ),
+        prefix && crumbs("keys", prefix),
+        scroller,
       ),
-      list,
-      text ? loader(signal, loadMatches, "Searching") : loader(signal, loadPage),
+      pane,
     ),
   ];
 }
 
-function columnsFor(folder) {
-  function link({ key, is_folder, lease }) {
-    const name = h("code", (key.startsWith(folder) && key.slice(folder.length)) || key);
-    if (is_folder) return h("a.entry.folder", { href: href("keys", { prefix: key }) }, icon("keys"), name);
-    return h("a.entry", { href: href("key", { key }) }, icon("key"), name, lease && badge("lease"));
-  }
-  return [
-    ["Name", link],
-    ["Size", (entry) => (entry.is_folder ? plural(entry.count, "key") : size(entry.size)), ".number.narrow"],
-    ["Version", (entry) => !entry.is_folder && number(entry.version), ".number.narrow.optional"],
-    ["Revision", (entry) => !entry.is_folder && entry.mod_revision, ".number.narrow.optional"],
-  ];
-}
-
-function searchForm(prefix, text, layout) {
+function searchForm({ prefix, text, layout }) {
   function submit({ separator, ...values }) {
     localStorage.separator = separator;
     go("keys", { ...values, layout });
   }
   return form(
-    ".toolbar",
+    ".toolbar.search",
     submit,
     field("Prefix", input("prefix", prefix)),
     field("Separator", input("separator", separator(), { class: "short", required: true })),

@@ -1,69 +1,116 @@
-// Space: which prefixes hold the bytes and the keys. The figures grow while the keys are read.
+// Space: what fills the database. The figures grow while the keys are read.
 
 import { steps } from "../api.js";
-import { h, icon, update } from "../dom.js";
-import { number, plural, size } from "../format.js";
+import { fill, h, icon, update } from "../dom.js";
+import { number, percent, plural, size } from "../format.js";
+import { partOfHistory } from "../past.js";
 import { crumbs, rightsNotice, separator } from "../prefixes.js";
 import { href } from "../routes.js";
-import { bar, card, empty, figures, heading, keyLink, table } from "../widgets.js";
+import { bar, card, empty, heading, keyLink, table } from "../widgets.js";
 import { loader } from "../work.js";
 
 const TOP_KEYS = 10;
+const NEARLY_FULL = 0.8;
+
+const taken = (row) => row.size + row.history;
 
 export function spaceView({ prefix = "" }, signal) {
-  const body = h("div.stack");
-  async function load({ signal, report }) {
-    for await (const step of steps("space", { prefix, separator: separator() }, signal)) {
-      report(step);
-      update(body, usage(prefix, step.result));
+  const [progress, basis, body] = [h("div"), h("div"), h("div.stack")];
+  function read(whole) {
+    async function load({ signal, report }) {
+      let step;
+      for await (step of steps("space", { prefix, separator: separator(), whole }, signal)) {
+        const { replayed } = step.result;
+        report(step);
+        update(body, replayed && usage(prefix, step.result, false));
+      }
+      const { replayed } = step.result;
+      update(body, usage(prefix, step.result, true));
+      if (replayed.after > replayed.oldest) fill(basis, partOfHistory(replayed, () => read(true), "History is estimated from"));
     }
+    fill(basis);
+    fill(progress, loader(signal, load, "Reading history and keys"));
   }
-  return [
-    heading("Space", "Current keys and values, without their history"),
-    rightsNotice(signal),
-    loader(signal, load, "Reading keys"),
-    body,
-  ];
+  read(false);
+  return [heading("Space", "What fills the database"), rightsNotice(signal), progress, basis, body];
 }
 
-function usage(asked, { total, prefixes, most_changed, largest }) {
+function verdict({ prefixes: [first], total }) {
+  if (!first || !taken(first)) return "No key takes any space here.";
+  const mostly = first.history > first.size ? "history, which a compaction frees" : "current values";
+  const share = `${size(taken(first))} of ${size(taken(total))}`;
+  const name = first.prefix === total.prefix ? "The keys at this level take" : [h("code", first.prefix), " takes"];
+  return [name, ` the most, ${share}, and that is mostly ${mostly}.`];
+}
+
+/** Until all keys are read, nobody knows how much is overhead. */
+function fileCard(found, isComplete) {
+  const { total, database, restricted } = found;
+  if (!database) return card("Database", null, empty("Your etcd user may not ask for the size of the database."));
+  const { size: bytes, quota, free, other } = database;
+  const hasAllKeys = !total.prefix && !restricted;
+  const parts = [
+    ["current", "Current values", total.size, plural(total.keys, "key")],
+    ["history", "History", total.history, "a compaction frees it"],
+    isComplete
+      ? ["other", hasAllKeys ? "Overhead" : "Other keys", other, hasAllKeys ? "of records and pages" : "and overhead"]
+      : ["other", "Not read yet", other, "and overhead"],
+    ["free", "Free pages", free, "a defragmentation returns them"],
+  ];
+  const ofQuota = quota ? `${percent(bytes, quota)} of the quota of ${size(quota)}` : "The member does not tell its quota";
+  return card(
+    `Database: ${size(bytes)}`,
+    h(`div.quota${bytes > NEARLY_FULL * quota && quota ? ".full" : ""}`, h("small", ofQuota), quota && bar(bytes, quota)),
+    h(
+      "div.stack.padded.file",
+      isComplete && h("p", verdict(found)),
+      bar(Object.fromEntries(parts.map(([look, , part]) => [look, part])), bytes),
+      h(
+        "dl.legend",
+        parts.map(([look, name, part, detail]) =>
+          h("div", h("dt", h(`span.dot.${look}`), name), h("dd", size(part), h("small", detail))),
+        ),
+      ),
+    ),
+  );
+}
+
+function usage(asked, found, isComplete) {
+  const { total, prefixes, most_history, most_changed, largest } = found;
   const name = ({ prefix }) =>
     prefix === asked
       ? h("span.entry.muted", icon("key"), "keys at this level")
       : h("a.entry.folder", { href: href("space", { prefix }) }, icon("keys"), h("code", prefix));
+  const browse = ({ prefix, keys }) =>
+    h("a", { href: href("keys", { prefix, layout: !keys && "deleted" }), "aria-label": `Browse ${prefix}` }, "Browse");
   const columns = [
     ["Prefix", name],
-    ["Share of bytes", (row) => bar(row.size, total.size), ".preview.optional"],
-    ["Size", (row) => size(row.size), ".number"],
-    ["Keys", (row) => number(row.keys), ".number"],
-    ["Writes", (row) => number(row.changes), ".number.optional"],
-    [
-      "",
-      ({ prefix }) => h("a", { href: href("keys", { prefix }), "aria-label": `Browse ${prefix}` }, "Browse"),
-      ".narrow",
-    ],
+    ["Share", (row) => bar({ current: row.size, history: row.history }, taken(total)), ".preview.optional"],
+    ["Current", (row) => size(row.size), ".number"],
+    ["History", (row) => size(row.history), ".number"],
+    ["Keys", (row) => number(row.keys), ".number.optional"],
+    ["", browse, ".narrow.optional"],
   ];
   const unlisted = prefixes.reduce((rest, row) => rest - row.keys, total.keys);
   const top = (title, entries, column) =>
     card(
       title,
       null,
-      entries.length
-        ? table([["Key", (entry) => keyLink(entry.key)], column], entries.slice(0, TOP_KEYS))
-        : empty("None."),
+      entries.length ? table([["Key", (entry) => keyLink(entry.key)], column], entries.slice(0, TOP_KEYS)) : empty("None."),
     );
   return [
-    figures(["Size", size(total.size)], ["Keys", number(total.keys)], ["Writes", number(total.changes)]),
+    fileCard(found, isComplete),
     h(
       "section.card",
       h("header.row", crumbs("space", asked)),
-      total.keys ? table(columns, prefixes) : empty("There are no keys here."),
+      prefixes.length ? table(columns, prefixes) : empty("There are no keys here."),
       unlisted > 0 && h("p.padded.muted", `Smaller prefixes hold ${plural(unlisted, "more key")}.`),
     ),
     h(
       "div.columns",
-      top("Most changed keys", most_changed, ["Writes", (entry) => number(entry.version), ".number"]),
+      top("Most history", most_history, ["History", (entry) => size(entry.history), ".number"]),
       top("Largest values", largest, ["Size", (entry) => size(entry.size), ".number"]),
+      top("Most changed", most_changed.filter((entry) => entry.version > 1), ["Writes", (entry) => number(entry.version), ".number"]),
     ),
   ];
 }

@@ -1,0 +1,67 @@
+// Asks about the cluster once a second, so that every view knows whether what it shows is current.
+
+import { call } from "./api.js";
+import { h, update } from "./dom.js";
+import { clock, plural } from "./format.js";
+import { badge, notice } from "./widgets.js";
+import { every } from "./work.js";
+
+const POLL_MS = 1000;
+const PATIENCE_MS = 8000;
+const SAMPLES_MAX = 120;
+
+/** `samples` are the latest overviews. `trouble` has a `state` and a `text`, and `isBlind` if no member tells. */
+export const pulse = { samples: [], trouble: null };
+export const troubleBanner = h("div.banner");
+export const statusLine = h("small.status");
+
+const beats = new EventTarget();
+let servedAt; // when the cluster last worked
+
+export const isUp = (member) => member.role !== "unreachable";
+
+export function health() {
+  const latest = pulse.samples.at(-1);
+  if (pulse.trouble) return [pulse.trouble.state, "bad"];
+  if (!latest) return ["Connecting", "plain"];
+  return latest.members.every(isUp) && !latest.alarms.length ? ["Healthy", "good"] : ["Degraded", "warn"];
+}
+
+/** Call `listener` now and after each answer or failure, until `signal` aborts. */
+export function onPulse(signal, listener) {
+  beats.addEventListener("beat", () => listener(), { signal });
+  listener();
+}
+
+/** The badge of a watch. `connected` is undefined until it has started. */
+export function liveBadge(connected) {
+  if (connected === undefined && !pulse.trouble) return badge("Connecting");
+  return connected && !pulse.trouble ? badge("Live", "good") : badge("Not live", "bad");
+}
+
+function blind(error) {
+  if (error.kind === "denied") return null; // the user may not ask, which says nothing about the cluster
+  const text = error.name === "TimeoutError" ? "There is no news from the cluster." : error.message;
+  return { state: "Unknown", text, detail: error.detail, isBlind: true };
+}
+
+async function beat() {
+  try {
+    pulse.samples.push(await call("overview", {}, AbortSignal.timeout(PATIENCE_MS)));
+    pulse.samples.splice(0, pulse.samples.length - SAMPLES_MAX);
+    Object.assign(pulse, { trouble: pulse.samples.at(-1).trouble, refusal: null });
+  } catch (error) {
+    Object.assign(pulse, { trouble: blind(error), refusal: error.kind === "denied" && error });
+  }
+  const { trouble, samples, refusal } = pulse;
+  if (!trouble) servedAt = clock();
+  const stale = servedAt && ` It last worked at ${servedAt}, and what you see may be out of date.`;
+  update(troubleBanner, trouble && notice("bad", h("span", { title: trouble.detail }, trouble.text, stale)));
+  const [state, tone] = health();
+  const members = samples.at(-1)?.members;
+  const counts = members && !trouble?.isBlind && `, ${members.filter(isUp).length} of ${plural(members.length, "member")}`;
+  update(statusLine, !refusal && [h(`span.dot.${tone}`), state, counts]);
+  beats.dispatchEvent(new Event("beat"));
+}
+
+export const startPulse = () => every(POLL_MS, new AbortController().signal, beat);

@@ -1,0 +1,83 @@
+"""The actions of the view Undo, which plans and writes as `etcdctl revert` does.
+
+The page's own rules come on top: the user types the prefix, and Kubernetes' objects stay read-only.
+"""
+
+from __future__ import annotations
+
+import secrets
+import shlex
+from collections import Counter
+from typing import Final
+
+from pyetcd import explore
+from pyetcd.ui.context import Context
+from pyetcd.ui.keys import phrase_for
+from pyetcd.ui.messages import Steps, paced
+from pyetcd.ui.values import difference
+
+CHANGES_MAX: Final = 100_000  # a plan holds both values of each
+PLANS_MAX: Final = 4
+ROWS_MAX: Final = 100  # in one response
+
+
+def moments(context: Context, *, prefix: bytes, separator: bytes, whole: bool = False) -> Steps:
+    yield from paced(explore.moments(context.client, prefix, separator=separator, whole=whole))
+
+
+def plan_undo(context: Context, *, prefix: bytes, revision: int) -> Steps:
+    """Only the last step has a result. Later actions refer to it by its plan ID."""
+    command = f"etcdctl revert {shlex.quote(explore.key_text(prefix))} --to-revision {revision}"
+    try:
+        for step in paced(explore.prepare_revert(context.client, prefix, revision)):
+            if len(step.result.changes) + len(step.result.expired) > CHANGES_MAX:
+                raise explore.Refused(f"More than {CHANGES_MAX:,} keys differ. Use {command}")
+            yield explore.Progress(step.done, step.total, None)
+    except explore.RevisionGone:
+        advice = f"If the cluster has an archive, use {command} --from ARCHIVE"
+        raise explore.Refused(f"Revision {revision} has been compacted. {advice}") from None
+    plan, name = step.result, secrets.token_hex(8)
+    context.undos = dict([*context.undos.items(), (name, (prefix, plan))][-PLANS_MAX:])
+    summary = {
+        "plan": name,
+        "from_revision": plan.revision,
+        "counts": Counter(change.action for change in plan.changes),
+        "expired": len(plan.expired),
+        "read_only": sum(change.read_only for change in plan.changes + plan.expired),
+        "phrase": phrase_for(prefix),
+        "command": command,
+    }
+    yield explore.Progress(step.total, step.total, summary)
+
+
+def undo_rows(context: Context, *, plan: str, start: int) -> object:
+    """Describe the next changes. Those whose leases have ended come last."""
+    _, found = _planned(context, plan)
+    rows = (found.changes + found.expired)[start : start + ROWS_MAX]
+    return [
+        {"row": row, "key": each.key, "action": each.action, "expired": row >= len(found.changes)}
+        | difference(each.old, each.new)
+        for row, each in enumerate(rows, start)
+    ]
+
+
+def undo_diff(context: Context, *, plan: str, row: int) -> object:
+    _, found = _planned(context, plan)
+    for change in (found.changes + found.expired)[row : row + 1]:
+        return explore.diff(change.old, change.new)
+    raise explore.Refused(f"The plan has no row {row}.")
+
+
+def undo(context: Context, *, plan: str, typed: str, restore_expired: bool = False) -> Steps:
+    prefix, found = _planned(context, plan)
+    if typed != phrase_for(prefix):
+        raise explore.Refused(f"Type {phrase_for(prefix)} to confirm. Nothing was written.")
+    if any(change.read_only for change in found.changes + found.expired):
+        raise explore.Refused("Kubernetes' objects are read-only here. Nothing was written.")
+    yield from explore.write_revert(context.client, explore.with_expired(found) if restore_expired else found)
+
+
+def _planned(context: Context, plan: str) -> tuple[bytes, explore.RevertPlan]:
+    if found := context.undos.get(plan):
+        return found
+    raise explore.Refused("This comparison is out of date. Compare again.")
