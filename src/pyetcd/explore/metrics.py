@@ -76,7 +76,7 @@ def quota(found: dict[str, float]) -> int:
     return int(found.get(QUOTA, 0))
 
 
-def fetch(url: str, tls: Tls | None, seconds: float, token: str = "") -> str:
+def fetch(url: str, tls: Tls | None, seconds: float, token: str = "", method: str = "GET") -> str:
     """Return the text at a URL, as the user of `token` if there is one. Raises Unknown."""
     from http.client import HTTPException
     from urllib.error import HTTPError, URLError
@@ -84,7 +84,7 @@ def fetch(url: str, tls: Tls | None, seconds: float, token: str = "") -> str:
 
     try:
         opener = build_opener(ProxyHandler({}), HTTPSHandler(context=_context(tls)))
-        request = Request(url)
+        request = Request(url, method=method)
         if token:
             request.add_unredirected_header("Authorization", token)
         with opener.open(request, timeout=seconds) as answer:
