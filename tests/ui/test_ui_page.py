@@ -28,16 +28,18 @@ def kind() -> str:
 
 
 def each_view(tab: Tab, root: Client, text: str) -> Iterator[str]:
-    """Show all nine views, with `text` as a key and as its value. Yield when a view shows its data."""
-    for view in "changes", "keys", "key", "history", "leases", "space", "import", "access", "cluster":
-        tab.visit(view, key=text)
+    """Show all views, with `text` as a key and as its value. Yield when a view shows its data."""
+    for view in "changes", "keys", "key", "history", "undo", "leases", "space", "import", "access", "cluster":
+        tab.visit(view, key=text if view in ("key", "history") else "")
         if view == "changes":
             tab.sees("Live")
             root.put(text, text, ttl=600)
         elif view == "import":
             tab.compare("file.json", f'{{"{text}": "new {text}"}}'.encode())
         expected = {"access": "ann", "cluster": "leader"}.get(view, text)
-        expect(tab.main.locator("td, pre").filter(has_text=expected).first).to_be_visible()
+        expect(
+            tab.main.locator("td, pre, .node").filter(has_text=expected, visible=True).first
+        ).to_be_visible()
         expect(tab.main.locator("progress, [role=alert]")).to_have_count(0)
         yield view
 
@@ -89,7 +91,7 @@ def test_a_key_is_found_and_edited_by_keyboard(tab: Tab, root: Client) -> None:
     tab.sees("2 keys found")
     hit("ArrowDown", "ArrowDown", "Enter")
     tab.sees("The value is empty")
-    hit(*["Tab"] * 5, "Enter", "Escape")
+    hit(*["Tab"] * 4, "Enter", "Escape")
     expect(tab.button("Edit")).to_be_focused()
     hit("Enter", "x", "Control+Enter")
     tab.sees("Version2")

@@ -96,8 +96,9 @@ def test_without_write_the_process_refuses_all_but_these_reads(flags: list[str],
         allowed = [action for action in READS | WRITES if ui.act(action, **SAVE).status != 403]
         assert "--write" in ui.act("save", **SAVE).text
     assert " ".join(sorted(allowed)) == (
-        "about accounts changes compare compared_diff count_keys export get history lease leases list_keys "
-        "locks overview rights search snapshot space who_may"
+        "about accounts change_diff changes check compare compared_diff conflict count_keys deleted_keys "
+        "export findings follow get history lease leases list_keys locks moments overview plan_undo reports "
+        "rights search snapshot space tidy undo_diff undo_rows who_may"
     )
     assert not root.exists("k")
 
@@ -126,12 +127,14 @@ def test_several_keys_are_deleted_only_as_typed_and_counted(ui: Ui, root: Client
 def test_no_action_changes_a_kubernetes_object(ui: Ui, root: Client) -> None:
     lease = root.leases.grant(600)
     revision = root.put("k", CONFIG_MAP, lease=lease).revision
+    planned = ui.act("plan_undo", prefix="k", revision=revision - 1).lines[-2]["result"]["result"]
     compared = ui.act("compare", name="", data="az12", format="env", prefix="", separator="/")  # k=v
     for answer in (
         ui.act("save", **SAVE | {"mod_revision": revision}),
         ui.act("delete", key="k", mod_revision=revision),
         ui.act("delete_prefix", prefix="k", revision=revision, typed="k"),
         ui.act("revoke_lease", id=f"{lease:x}"),
+        ui.act("undo", plan=planned["plan"], typed="k"),
         ui.act("write_compared", plan=compared.lines[0]["result"]["result"]["plan"], rows=[0]),
     ):
         assert "Kubernetes" in answer.lines[-1]["error"]

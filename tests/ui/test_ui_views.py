@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cluster import Cluster, until
 from playwright.sync_api import Browser, expect
-from ui_harness import CONFIG_MAP, SECONDS, Tab, Ui
+from ui_harness import CONFIG_MAP, SECONDS, Tab, Ui, pod
 
 from pyetcd import Client, Compacted, connect
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
@@ -55,6 +55,13 @@ def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
             dead = cluster.follower()
             dead.kill()
             expect(tab.row(dead.name)).to_contain_text("unreachable")
+            cluster.others(chosen, dead)[0].kill()
+            tab.sees("The cluster has lost its quorum")
+            expect(tab.button("Disarm")).to_have_count(0)
+            tab.visit("changes")
+            chosen.kill()
+            tab.sees("Not live")
+            tab.visit("cluster")
             ui.process.kill()
             tab.sees("etcdctl ui does not respond")
             tab.sees("StatusUnknown")
@@ -64,14 +71,14 @@ def test_keys_shows_a_tree_and_a_list_and_searches(tab: Tab, root: Client) -> No
     for key, value in ("app/db/host", "a Needle"), ("app/db/port", "5432"), ("app/x:y", "12345"):
         root.put(key, value)
     tab.visit("keys")
-    tab.follow("app/")
-    expect(tab.rows).to_contain_text(["db/2 keys", "x:y5 B"])
+    tab.node("db/").click()
+    expect(tab.nodes).to_contain_text(["app/3 keys", "db/2 keys", "hosta Needle", "port5432", "x:y12345"])
     tab.press("List")
-    expect(tab.rows).to_contain_text(["app/db/host", "app/db/port", "app/x:y"])
+    expect(tab.nodes).to_contain_text(["app/db/host", "app/db/port", "app/x:y"])
     tab.field("Text in keys or values").fill("needle")
     tab.press("Search")
     tab.sees("1 key found")
-    expect(tab.rows).to_contain_text("app/db/host")
+    expect(tab.nodes).to_contain_text("app/db/host")
     tab.visit("keys")
     for separator, folder in (":", "app/x:1 key"), ("/", "app/3 keys"):
         tab.field("Separator").fill(separator)
@@ -86,14 +93,14 @@ def test_keys_and_matches_load_on_scrolling(tab: Tab, root: Client, text: str) -
         root.put(key, "")
     tab.visit("keys", text=text)
     expect(tab.button("Load more")).to_be_visible()
-    assert tab.rows.count() < len(keys)
+    assert tab.nodes.count() < len(keys)
 
     def reaches_the_end() -> bool:
-        tab.page.keyboard.press("End", delay=200)
-        return tab.rows.count() >= len(keys)
+        tab.main.locator(".tree").evaluate("tree => tree.scrollTo(0, tree.scrollHeight)")
+        return tab.nodes.count() >= len(keys)
 
     until(reaches_the_end, "all keys are listed", SECONDS)
-    expect(tab.rows.locator("code")).to_have_text(keys)
+    expect(tab.nodes.locator("code")).to_have_text(keys)
 
 
 def test_deleting_keys_shows_the_count_and_an_export_brings_them_back(tab: Tab, root: Client) -> None:
@@ -146,24 +153,44 @@ def test_a_key_is_created_edited_with_its_lease_copied_and_deleted(tab: Tab, roo
     tab.field("Key").fill("twin")
     tab.confirm("Save")
     assert root.get("twin").value == b"[2]"
-    expect(tab.main.locator("h1")).to_have_text("twin")
+    expect(tab.main.locator("h2.key")).to_have_text("twin")
     tab.press("Delete")
     tab.confirm("Delete")
     assert [kv.key for kv in root.list()] == [key]
 
 
-def test_a_conflict_shows_three_versions_and_overwrites_nothing(tab: Tab, root: Client) -> None:
-    root.put("k", "original")
+def test_a_conflict_in_one_line_json_keeps_both_changes(tab: Tab, root: Client) -> None:
+    root.put("k", '{"a":1,"b":1}')
     tab.visit("key", key="k")
     tab.press("Edit")
-    tab.field("Value").fill("mine")
-    for theirs, button in ("theirs", "Save"), ("theirs again", "Overwrite with yours"):
-        root.put("k", theirs)
+    expect(tab.field("Value")).to_have_value('{\n  "a": 1,\n  "b": 1\n}')
+    tab.field("Value").fill('{\n  "a": 2,\n  "b": 1\n}')
+    for theirs, button in (3, "Save"), (4, "Overwrite with yours"):
+        root.put("k", f'{{"a":1,"b":{theirs}}}')
         tab.press(button, tab.dialog)
-        expect(tab.dialog.locator("pre")).to_have_text(["original", theirs, "mine"])
-        assert root.get("k").text == theirs
-    tab.confirm("Overwrite with yours")
-    assert root.get("k").text == "mine"
+        expect(tab.card("Their change").last.locator("ins")).to_have_text(f'+  "b": {theirs}')
+        assert root.get("k").json() == {"a": 1, "b": theirs}
+    tab.confirm("Save both changes")
+    assert root.get("k").text == '{"a":2,"b":4}'
+
+
+def test_a_deleted_key_comes_back_with_its_lease_and_a_deletion_is_undone(tab: Tab, root: Client) -> None:
+    lease = root.leases.grant(600)
+    root.put("/leader", "me", lease=lease)
+    for index in range(12):
+        root.put(f"/work/{index}", "draft")
+    root.delete("/", prefix=True)
+    tab.visit("keys", prefix="/leader", layout="deleted")
+    tab.nodes.first.click()
+    tab.press("Put back")
+    tab.confirm("Put back")
+    assert root.get("/leader").lease == lease
+    tab.visit("undo", prefix="/work/")
+    tab.card("Large deletions").get_by_role("link").click()
+    tab.press("Undo")
+    tab.field("Type /work/ to confirm").fill("/work/")
+    tab.confirm("Undo")
+    assert [kv.text for kv in root.list("/work/")] == ["draft"] * 12
 
 
 def test_a_kubernetes_object_is_decoded_and_has_no_editor(tab: Tab, root: Client) -> None:
@@ -181,11 +208,11 @@ def test_history_shows_differences_and_puts_back_a_deleted_value(tab: Tab, root:
     tab.visit("key", key="story")
     tab.sees("does not exist")
     tab.follow("History")
-    version = tab.main.locator("section", has_text=f"Revision {revisions[7]}")
+    version = tab.main.locator(".pane section", has_text=f"Revision {revisions[7]}")
     expect(version.locator("del, ins")).to_contain_text(["line 6", "line 7"])
     version.scroll_into_view_if_needed()
     tab.sees("Older versions have been compacted")
-    expect(tab.main.locator("section")).to_have_count(25)
+    expect(tab.main.locator(".pane section")).to_have_count(25)
     tab.press(f"Put back revision {revisions[7]}")
     tab.confirm("Put back")
     assert root.get("story").text == "same\nline 7\n"
@@ -208,6 +235,13 @@ def test_changes_are_live_and_can_be_paused_and_filtered(tab: Tab, root: Client)
     expect(tab.rows).to_have_count(1)
     tab.follow("/live/b")
     expect(tab.main.locator("pre")).to_have_text("second")
+    root.put("/live/b", pod(b"web:1"))
+    root.put("/live/b", pod(b"web:2"))
+    expect(tab.main.locator("pre")).to_contain_text("image: web:2")
+    tab.page.go_back()
+    tab.field("Filter").fill("")
+    tab.sees("5 events")
+    expect(tab.rows.first).to_contain_text('spec.containers[app].image "web:1" → "web:2"')
 
 
 def test_leases_shows_holders_and_revokes(tab: Tab, root: Client) -> None:
@@ -230,12 +264,12 @@ def test_leases_shows_holders_and_revokes(tab: Tab, root: Client) -> None:
 
 
 def test_space_ranks_prefixes_and_leads_to_them(tab: Tab, root: Client) -> None:
-    root.put("large/files/a", "x" * 50_000)
-    for _ in range(3):
-        root.put("busy/counter", "")
+    root.compact(root.put("large/files/a", "x" * 50_000).revision)
+    for _ in range(11):
+        root.put("busy/counter", "x" * 20_000)
     tab.visit("space")
-    expect(tab.rows.first).to_contain_text("large/50 kB")
-    expect(tab.main.locator("section", has_text="Most changed")).to_contain_text("busy/counter3")
+    tab.sees("busy/ takes the most, 220 kB of 270 kB, and that is mostly history")
+    tab.sees("of the quota")
     tab.follow("large/")
     tab.follow("Browse large/files/")
     expect(tab.field("Prefix")).to_have_value("large/files/")
@@ -312,7 +346,7 @@ def test_a_user_with_some_rights_sees_these_keys_and_a_word_about_the_rest(
         for view in "keys", "space":
             tab.visit(view, prefix="/")
             tab.sees("User ann may read only /shared/*, /team/*. All other keys are hidden.")
-            expect(tab.row("team/").first).to_be_visible()
+            expect(tab.main.locator("td, .node").filter(has_text="team/").first).to_be_visible()
             expect(tab.main).not_to_contain_text("private")
         tab.visit("changes")
         tab.sees("Live")

@@ -25,6 +25,18 @@ PATIENCE = (f"--command-timeout={SECONDS}s", f"--dial-timeout={SECONDS}s")
 # The ConfigMap "demo", as Kubernetes' API server stores it.
 CONFIG_MAP = b'k8s\0\n\x0f\n\x02v1\x12\tConfigMap\x12\x08\n\x06\n\x04demo\x1a\0"\0'
 
+
+def pod(image: bytes) -> bytes:
+    """Return the Pod "web" with one container, as Kubernetes' API server stores it."""
+
+    def field(number: int, data: bytes) -> bytes:
+        return bytes([number << 3 | 2, len(data)]) + data
+
+    spec = field(2, field(1, b"app") + field(2, image))
+    kind = field(1, b"v1") + field(2, b"Pod")
+    return b"k8s\0" + field(1, kind) + field(2, field(1, field(1, b"web")) + field(2, spec))
+
+
 expect.set_options(timeout=SECONDS * 1000)
 
 
@@ -100,6 +112,7 @@ class Tab:
         self.page.on("pageerror", lambda error: self.errors.append(error))
         self.main = self.page.locator("main")
         self.rows = self.main.locator("tbody tr")
+        self.nodes = self.main.locator(".tree .node:visible")
         self.dialog = self.page.locator("dialog[open]").last
         self.page.goto(ui.address)
         self.main.locator("h1").wait_for()
@@ -140,6 +153,12 @@ class Tab:
 
     def row(self, text: str) -> Locator:
         return self.rows.filter(has_text=text)
+
+    def node(self, name: str) -> Locator:
+        return self.nodes.filter(has=self.page.get_by_text(name, exact=True))
+
+    def card(self, title: str) -> Locator:
+        return self.page.locator("section", has=self.page.get_by_role("heading", name=title))
 
     def sees(self, text: str) -> None:
         expect(self.page.locator("body")).to_contain_text(text)

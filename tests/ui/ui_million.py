@@ -56,25 +56,25 @@ def first_views(tab: Tab) -> list[float]:
         tab.page.evaluate(SHOWN, ["tbody tr", 1])
     for what, view, parameters, selector in (
         ("Key", "key", {"key": "/data/500/500"}, "pre"),
-        ("Keys: the top of the tree", "keys", {}, "tbody tr"),
-        ("Keys: 1,000 folders", "keys", {"prefix": "/data/"}, "tbody tr"),
-        ("Keys: the flat list", "keys", {"layout": "flat"}, "tbody tr"),
+        ("Keys: the top of the tree", "keys", {}, ".node"),
+        ("Keys: 1,000 folders", "keys", {"prefix": "/data/"}, ".node"),
+        ("Keys: the flat list", "keys", {"layout": "flat"}, ".node"),
     ):
         with timed(what, times):
             tab.visit(view, **parameters)
             tab.page.evaluate(SHOWN, [selector, 1])
     with timed("Keys: scrolling on", times):
-        tab.page.evaluate("scrollTo(0, document.body.scrollHeight)")
-        tab.page.evaluate(SHOWN, ["tbody tr", 101])
+        tab.page.evaluate("document.querySelector('.tree').scrollTo(0, 1e6)")
+        tab.page.evaluate(SHOWN, [".node", 101])
     return times
 
 
 def read_everything(tab: Tab) -> None:
     tab.page.set_default_timeout(SCAN_MS)
-    for view, result in ("space", "1,000,000"), ("keys", "1 key found"):
+    for view, result in ("space", "takes the most"), ("keys", "1 key found"):
         with timed(f"{view}: reading all keys", []):
             tab.visit(view, prefix="/data/", text="999/999")
-            tab.main.get_by_text(result, exact=True).first.wait_for()
+            tab.main.get_by_text(result).first.wait_for()
     tab.visit("keys")
     tab.press("Export")
     with timed("exporting all keys", []), tab.page.expect_download() as download:

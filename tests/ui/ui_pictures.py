@@ -1,4 +1,7 @@
-"""Takes the pictures of docs/ui.md from a running cluster: `python tests/ui/ui_pictures.py`."""
+"""Takes the pictures of docs/ui.md from a running cluster: `python tests/ui/ui_pictures.py`.
+
+With a directory as its argument, it instead saves every view there in light, in dark and at a phone's width.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +18,16 @@ from cluster import Cluster
 from PIL import Image
 from playwright.sync_api import expect
 from programs import OURS
-from ui_harness import CONFIG_MAP, Tab, Ui, chromium
+from ui_harness import Tab, Ui, chromium, pod
 
 from pyetcd import Client, connect
 
 PICTURES = Path(__file__).parents[2] / "docs" / "assets" / "ui"
+REVIEW = Path(sys.argv[1]) if sys.argv[1:] else None
+UNUSED = ("moments", "editor", "deleted", "outage")  # by the docs
+WIDTH, PHONE = 1280, 390
 KEY = "/shop/config/checkout"
+POD = "/registry/pods/default/web"
 FILE = (
     b"currency: EUR\nlog-level: debug\nmotd: Free shipping this week\nsearch:\n  url: search.internal:9200\n"
 )
@@ -28,7 +35,7 @@ FILE = (
 
 def settings(replicas: int, timeout: str) -> str:
     database = {"host": "db.internal", "port": 5432, "tls": True}
-    return json.dumps({"replicas": replicas, "timeout": timeout, "database": database}, indent=2)
+    return json.dumps({"replicas": replicas, "timeout": timeout, "database": database})
 
 
 def fill(client: Client) -> None:
@@ -44,7 +51,10 @@ def fill(client: Client) -> None:
         client.put(f"/shop/{key}", value)
     for replicas, timeout in (2, "10s"), (4, "10s"), (6, "3s"):
         client.put(KEY, settings(replicas, timeout))
-    client.put("/registry/configmaps/default/demo", CONFIG_MAP)
+    client.put(POD, pod(b"shop/web:1.4"))
+    for turn in range(60):
+        client.put("/jobs/state", json.dumps({"turn": turn, "done": ["x" * 80] * 1000}))
+    client.delete("/shop/orders/00", prefix=True)
     for index, queue in enumerate(["primary", "primary", "reindex"], 1):
         lease = client.leases.grant(120 * index)
         client.put(f"/shop/services/api-{index}", f"10.0.0.{index}:8080", lease=lease)
@@ -62,35 +72,48 @@ def fill(client: Client) -> None:
     client.auth.enable()
 
 
-def take(tab: Tab, name: str, text: str) -> None:
+def take(tab: Tab, name: str, text: str, scheme: str = "light", width: int = WIDTH) -> None:
     """Save a picture once the page shows `text` and has finished loading."""
     tab.sees(text)
-    expect(tab.page.locator("progress, [role=alert]")).to_have_count(0)
-    picture = Image.open(BytesIO(tab.page.screenshot()))
-    picture.save(PICTURES / f"{name}.webp", lossless=True)
+    expect(tab.page.locator("progress")).to_have_count(0)
+    looks = [("light", WIDTH), ("dark", WIDTH), ("light", PHONE)] if REVIEW else [(scheme, width)]
+    for scheme, width in looks:
+        tab.page.emulate_media(color_scheme=scheme)
+        tab.page.set_viewport_size({"width": width, "height": 760})
+        if REVIEW:
+            tab.page.screenshot(
+                path=REVIEW / f"{name}-{scheme}-{width}.png", full_page=not tab.dialog.count()
+            )
+        elif name not in UNUSED:
+            Image.open(BytesIO(tab.page.screenshot())).save(PICTURES / f"{name}.webp", lossless=True)
+    tab.page.set_viewport_size({"width": WIDTH, "height": 760})
 
 
-def tour(tab: Tab, client: Client) -> None:
+def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
     random = Random(1)
-    for _ in range(60):
-        for _ in range(random.randrange(40)):
+    for _ in range(50):
+        for _ in range(random.randrange(10)):
             client.put(f"/shop/carts/{random.randrange(9):04}", "{}")
-        for _ in range(random.randrange(90)):
+        for _ in range(random.randrange(30)):
             client.get(KEY)
         tab.page.wait_for_timeout(200)
-    take(tab, "cluster", "Healthy")
-    for view, text in (
-        ("keys", "motd"),
-        ("history", "created"),
-        ("leases", "api-3"),
-        ("space", "catalog"),
-        ("access", "grafana"),
-        ("key", "grafana"),
-    ):
-        tab.visit(view, prefix="/shop/", key=KEY)
+    take(tab, "cluster", "check at")
+    for view, text in ("leases", "api-3"), ("space", "takes the most"), ("access", "grafana"):
+        tab.visit(view)
         take(tab, view, text)
+    tab.visit("undo")
+    take(tab, "moments", "Large deletions")
+    tab.follow("Go back to before this")
+    take(tab, "undo", "comes back")
+    tab.visit("keys", prefix="/shop/")
+    take(tab, "phone", "motd", width=PHONE)
+    tab.visit("history", key=KEY)
+    take(tab, "history", "created")
+    tab.follow("Value")
+    take(tab, "keys", "grafana")
     tab.press("Edit")
-    tab.field("Value").fill(settings(8, "3s"))
+    tab.field("Value").fill(tab.field("Value").input_value().replace("6,", "8,"))
+    take(tab, "editor", "Valid JSON")
     client.put(KEY, settings(6, "5s"))
     tab.press("Save", tab.dialog)
     take(tab, "conflict", "Someone else")
@@ -98,21 +121,33 @@ def tour(tab: Tab, client: Client) -> None:
     tab.field("Prefix to add").fill("/shop/")
     tab.compare("shop.yaml", FILE)
     take(tab, "import", "1 new")
-    tab.page.emulate_media(color_scheme="dark")
-    tab.visit("changes", prefix="/shop/")
+    tab.visit("changes")
     tab.sees("Live")
-    for index in range(200, 204):
-        client.put(f"/shop/carts/{index:04}", json.dumps({"items": random.randrange(1, 9)}))
-        client.put(f"/shop/orders/{index:04}", json.dumps({"cart": index, "state": "paid"}))
-        client.delete(f"/shop/carts/{index:04}")
-    take(tab, "changes", "12 events")
-    tab.page.set_viewport_size({"width": 390, "height": 760})
-    tab.visit("keys", prefix="/shop/")
-    take(tab, "phone", "motd")
+    for index in range(200, 202):
+        client.put(f"/shop/orders/{index:04}", json.dumps({"cart": index, "state": "open"}))
+        client.put(f"/shop/orders/{index:04}", json.dumps({"cart": index, "state": "paid", "total": 1990}))
+    client.delete("/shop/motd")
+    client.put("/shop/log-level", "debug")
+    client.put(KEY, settings(8, "2s"))
+    client.put(POD, pod(b"shop/web:1.5"))
+    take(tab, "changes", "8 events", "dark")
+    tab.follow("/shop/motd")
+    tab.press("Deleted")
+    tab.node("/shop/motd").click()
+    take(tab, "deleted", "It had this value")
+    tab.visit("cluster")
+    for member in (each for each in cluster.members if each.client_url not in client.endpoints):
+        member.kill()
+    tab.sees("No quorum")
+    take(tab, "outage", "critical")
 
 
 def main() -> None:
-    with TemporaryDirectory() as directory, Cluster(Path(directory), [OURS] * 3) as cluster:
+    flags = {"quota_backend_bytes": 16_000_000, "unsafe_no_fsync": True, "bcrypt_cost": 4}
+    with (
+        TemporaryDirectory() as directory,
+        Cluster(Path(directory), [OURS] * 3, archive=Path(directory, "archive"), **flags) as cluster,
+    ):
         endpoint = cluster.leader().client_url
         with connect(endpoint) as client:
             fill(client)
@@ -121,7 +156,7 @@ def main() -> None:
             Ui(f"--endpoints={endpoint}", "--user=root:example", "--write") as ui,
             chromium() as browser,
         ):
-            tour(Tab(browser, ui), client)
+            tour(Tab(browser, ui), client, cluster)
 
 
 if __name__ == "__main__":

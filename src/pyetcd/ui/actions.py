@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Final
 
 from pyetcd import explore
-from pyetcd.ui import access, cluster, editor, files, following, keys, messages, undo
+from pyetcd.ui import access, cluster, editor, files, following, keys, messages, reports, undo
 from pyetcd.ui.context import Context
 from pyetcd.ui.guard import NotServed
 
@@ -21,6 +21,7 @@ def about(context: Context) -> object:
     return {
         "endpoints": context.client.endpoints,
         "write": context.may_write,
+        "has_archive": context.archived is not None,
         "import_bytes_max": explore.IMPORT_BYTES_MAX,
     }
 
@@ -55,6 +56,8 @@ READS: Final = _by_name(
     keys.history,
     keys.deleted_keys,
     keys.space,
+    reports.findings,
+    reports.reports,
     undo.moments,
     undo.plan_undo,
     undo.undo_rows,

@@ -16,8 +16,12 @@ LEASE_KEYS_MAX: Final = 100
 OVERVIEW_SECONDS: Final = 0.9  # each tab asks once a second
 
 
+def latest_overview(context: Context) -> explore.Overview:
+    return context.overview.get(context.monitor.overview, OVERVIEW_SECONDS)
+
+
 def overview(context: Context) -> object:
-    found = context.overview.get(context.monitor.overview, OVERVIEW_SECONDS)
+    found = latest_overview(context)
     members = [
         fields(member) | {"problem": cause_of(member.error) if member.role == "unreachable" else None}
         for member in found.members

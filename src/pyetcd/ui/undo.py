@@ -29,12 +29,12 @@ def plan_undo(context: Context, *, prefix: bytes, revision: int) -> Steps:
     """Only the last step has a result. Later actions refer to it by its plan ID."""
     command = f"etcdctl revert {shlex.quote(explore.key_text(prefix))} --to-revision {revision}"
     try:
-        for step in paced(explore.prepare_revert(context.client, prefix, revision)):
+        for step in paced(explore.prepare_revert(context.client, prefix, revision, context.archived)):
             if len(step.result.changes) + len(step.result.expired) > CHANGES_MAX:
                 raise explore.Refused(f"More than {CHANGES_MAX:,} keys differ. Use {command}")
             yield explore.Progress(step.done, step.total, None)
     except explore.RevisionGone:
-        advice = f"If the cluster has an archive, use {command} --from ARCHIVE"
+        advice = "If the cluster has an archive, name it with etcdctl ui --from."
         raise explore.Refused(f"Revision {revision} has been compacted. {advice}") from None
     plan, name = step.result, secrets.token_hex(8)
     context.undos = dict([*context.undos.items(), (name, (prefix, plan))][-PLANS_MAX:])

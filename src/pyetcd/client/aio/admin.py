@@ -185,6 +185,10 @@ class AsyncAuth:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
+    async def token(self) -> str:
+        """Return the token of the client's login, for a member's HTTP paths. It is empty without a login."""
+        return await self._connection.token(self._connection.deadline())
+
     async def enabled(self) -> bool:
         try:
             return (await self._read("AuthStatus")).flag("enabled")

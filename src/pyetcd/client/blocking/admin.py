@@ -186,6 +186,10 @@ class Auth:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
+    def token(self) -> str:
+        """Return the token of the client's login, for a member's HTTP paths. It is empty without a login."""
+        return self._connection.token(self._connection.deadline())
+
     def enabled(self) -> bool:
         try:
             return (self._read("AuthStatus")).flag("enabled")

@@ -10,8 +10,11 @@ const POLL_MS = 1000;
 const PATIENCE_MS = 8000;
 const SAMPLES_MAX = 120;
 
-/** `samples` are the latest overviews. `trouble` has a `state` and a `text`, and `isBlind` if no member tells. */
-export const pulse = { samples: [], trouble: null };
+/**
+ * `samples` are the latest overviews. `trouble` has a `state` and a `text`, and `isBlind` if no member tells.
+ * `refusal` is the error for a user who may not ask.
+ */
+export const pulse = { samples: [], trouble: null, refusal: null };
 export const troubleBanner = h("div.banner");
 export const statusLine = h("small.status");
 

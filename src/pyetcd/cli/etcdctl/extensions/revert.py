@@ -65,7 +65,7 @@ def _arguments(call: Invocation) -> tuple[bytes, int]:
 
 
 def _plan(call: Invocation, client: Client, prefix: bytes, revision: int) -> RevertPlan:
-    archived = partial(_archived, call)
+    archived = partial(archived_keys, call)
     if call.text("timeline"):
         work = explore.plan_revert(client, prefix, archived(prefix, revision))
     else:
@@ -76,7 +76,8 @@ def _plan(call: Invocation, client: Client, prefix: bytes, revision: int) -> Rev
         raise Exit(ERROR, f"{error}; name an archive with --from") from None
 
 
-def _archived(call: Invocation, prefix: bytes, revision: int) -> Iterator[KeyValue]:
+def archived_keys(call: Invocation, prefix: bytes, revision: int) -> Iterator[KeyValue]:
+    """Read a prefix from the archive that the flags name. Raises Exit."""
     from pyetcd.archive.replay import read_range
     from pyetcd.cli.etcdctl.extensions.archive_source import reading
     from pyetcd.cli.etcdutl.progress import advancing

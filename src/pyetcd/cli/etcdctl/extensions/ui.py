@@ -8,15 +8,18 @@ import signal
 import sys
 import threading
 import webbrowser
+from collections.abc import Iterator
 from functools import partial
 
 from pyetcd import explore
 from pyetcd.cli.command import Invocation
+from pyetcd.cli.etcdctl.extensions.revert import archived_keys
 from pyetcd.cli.etcdctl.session import typed_client
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, PermissionDenied
+from pyetcd.client.results import KeyValue
 from pyetcd.net.listen import PORT_MAX
 from pyetcd.ui.actions import start_action
 from pyetcd.ui.context import Context
@@ -32,13 +35,24 @@ def ui(call: Invocation) -> None:
         raise Exit(BAD_ARGS, "ui command accepts no arguments")
     if not 0 <= port <= PORT_MAX:
         raise Exit(BAD_ARGS, f"--port must be between 0 and {PORT_MAX}")
+    if not call.text("from") and (call.text("timeline") or call.text("archive-key-file")):
+        raise Exit(BAD_ARGS, "--timeline and --archive-key-file need --from")
     client = typed_client(Settings(call))
     _check_connection(client)
+    archived = partial(_archived, call) if call.text("from") else None
+    context = Context(client, explore.Monitor(client), may_write, archived=archived)
     try:
-        server = PageServer(port, partial(start_action, Context(client, explore.Monitor(client), may_write)))
+        server = PageServer(port, partial(start_action, context))
     except OSError as error:
         raise Exit(ERROR, f"cannot serve the page: {error.strerror}") from None
     asyncio.run(_serve(server, call))
+
+
+def _archived(call: Invocation, prefix: bytes, revision: int) -> Iterator[KeyValue]:
+    try:
+        return archived_keys(call, prefix, revision)
+    except Exit as error:
+        raise explore.Refused(error.message) from None
 
 
 def _check_connection(client: Client) -> None:

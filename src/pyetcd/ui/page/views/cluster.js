@@ -1,9 +1,11 @@
-// Cluster: the members, their load and their maintenance.
+// Cluster: the members, their load and their maintenance. `care.js` adds what the doctor and the members report.
 
 import { call } from "../api.js";
 import { dialog } from "../dialogs.js";
 import { h, svg, update } from "../dom.js";
-import { number, plural, size } from "../format.js";
+import { number, percent, plural, size } from "../format.js";
+import { health, isUp, onPulse, pulse } from "../pulse.js";
+import { href } from "../routes.js";
 import {
   badge,
   bar,
@@ -21,13 +23,16 @@ import {
   toast,
   writeButton,
 } from "../widgets.js";
-import { download, every } from "../work.js";
+import { download } from "../work.js";
+import { findingsCard, reportCards } from "./care.js";
 
-const POLL_MS = 1000;
-const SAMPLES_MAX = 120;
 const ROLE_TONES = { leader: "accent", "no leader": "warn", unreachable: "bad" };
+const NEARLY_FULL = 0.8;
+const ALARMS = {
+  NOSPACE: "The database is full, so the cluster refuses writes (alarm NOSPACE). Space shows what fills it.",
+  CORRUPT: "A member's data differs from the others', so the cluster refuses requests (alarm CORRUPT).",
+};
 
-const isUp = (member) => member.role !== "unreachable";
 const nameOf = (member) => member.name || member.id;
 const milliseconds = (seconds) => (seconds == null ? "–" : `${(seconds * 1000).toFixed(1)} ms`);
 
@@ -35,46 +40,52 @@ const COLUMNS = [
   ["Member", (member) => h("div", h("b", nameOf(member)), h("small", member.endpoint), h("small", member.id))],
   ["Role", (member) => badge(member.role, ROLE_TONES[member.role])],
   ["Version", (member) => member.version || "–"],
-  [
-    "Database",
-    ({ db_size, db_size_in_use: used }) =>
-      db_size ? h("div", size(db_size), bar(used, db_size), h("small", `${size(used)} in use`)) : "–",
-  ],
+  ["Database", database],
   ["Raft lag", (member) => number(member.raft_lag), ".number"],
   ["Read", (member) => milliseconds(member.read_seconds), ".number"],
   ["Fsync", (member) => milliseconds(member.fsync_seconds), ".number"],
   ["", (member) => isUp(member) && memberActions(member)],
 ];
 
+function database({ db_size, db_size_in_use: used, quota }) {
+  if (!db_size) return "–";
+  return h(
+    `div${quota && db_size > NEARLY_FULL * quota ? ".full" : ""}`,
+    size(db_size),
+    quota && bar({ current: used, free: db_size - used }, quota),
+    h("small", quota && `${percent(db_size, quota)} of the quota, `, `${size(used)} in use`),
+  );
+}
+
 export function clusterView(_, signal) {
-  const samples = [];
-  const problem = h("div");
-  const body = h("div.stack", heading("Cluster"), empty("Loading…"));
-  every(POLL_MS, signal, async () => {
-    try {
-      samples.push(await call("overview", {}, signal));
-      samples.splice(0, samples.length - SAMPLES_MAX);
-      update(body, overview(samples));
-      update(problem);
-    } catch (error) {
-      update(problem, failure(error));
-      update(body, samples.length ? overview(samples, "Unknown") : heading("Cluster"));
-    }
+  const [top, charts] = [h("div.stack"), h("div")];
+  onPulse(signal, () => {
+    const { samples, trouble, refusal } = pulse;
+    const waiting = refusal ? failure(refusal) : !trouble && empty("Loading…");
+    update(top, samples.length ? overview(samples, trouble?.isBlind) : [heading("Cluster"), waiting]);
+    update(charts, samples.length > 0 && !trouble?.isBlind && rates(samples));
   });
-  return [problem, body];
+  return [top, findingsCard(signal), charts, reportCards(signal)];
 }
 
-function healthOf({ leader, members, alarms }) {
-  if (!leader) return "Unavailable";
-  return members.every(isUp) && !alarms.length ? "Healthy" : "Degraded";
-}
-
-function overview(samples, health = healthOf(samples.at(-1))) {
+/** A blind page keeps the members' names, and nothing that may have changed. */
+function overview(samples, isBlind) {
   const { cluster_id, leader, term, revision, alarms, members } = samples.at(-1);
   const up = members.filter(isUp);
   const leading = members.find((member) => leader && member.id === leader);
   const largest = up.toSorted((a, b) => b.db_size - a.db_size)[0];
+  const [state, tone] = health();
+  const status = (detail) => ["Status", h(`span.health.${tone}`, state), detail];
+  const kinds = [...new Set(alarms.map((alarm) => alarm.split(":").at(-1)))];
+  const unknown = ({ id, name, endpoint }) => ({ id, name, endpoint, role: "unknown" });
 
+  if (isBlind) {
+    return [
+      heading("Cluster", cluster_id && `ID ${cluster_id}`),
+      figures(status("no member tells its state"), ["Leader", "Unknown"], ["Revision", revision, "when last seen"]),
+      card("Members", null, table(COLUMNS.slice(0, 2), members.map(unknown), ".stacked")),
+    ];
+  }
   return [
     heading(
       "Cluster",
@@ -84,24 +95,26 @@ function overview(samples, health = healthOf(samples.at(-1))) {
     ),
     h(
       "div.stack",
-      alarms.length > 0 && notice("bad", `Alarm: ${alarms.join(", ")}`, writeButton("Disarm", disarm)),
-      members.map((member) => member.error && notice("warn", `${nameOf(member) ?? member.endpoint}: ${member.error}`)),
+      kinds.map((kind) => notice("bad", ALARMS[kind] ?? `Alarm ${kind}`, writeButton("Disarm", disarm))),
+      members.map(
+        (member) => member.problem && notice("warn", h("span", { title: member.error }, `Member ${nameOf(member)} ${member.problem}.`)),
+      ),
     ),
     figures(
-      [
-        "Status",
-        h(`span.health.${health.toLowerCase()}`, health),
-        `${up.length} of ${plural(members.length, "member")} up, ${plural(alarms.length, "alarm")}`,
-      ],
+      status(`${up.length} of ${plural(members.length, "member")} up, ${plural(alarms.length, "alarm")}`),
       ["Leader", leading ? nameOf(leading) : "None", `term ${number(term)}`],
       ["Revision", revision, "of the latest change"],
       [
         "Database",
-        size(largest?.db_size),
+        h("a", { href: href("space") }, size(largest?.db_size)),
         largest?.quota ? `of a ${size(largest.quota)} quota` : "on the largest member",
       ],
     ),
     card("Members", null, h("div.scrolls", table(COLUMNS, members, ".stacked"))),
+  ];
+}
+
+const rates = (samples) =>
     h(
       "div.columns",
       chart(
@@ -112,9 +125,7 @@ function overview(samples, health = healthOf(samples.at(-1))) {
         "Reads per second",
         samples.map((each) => each.reads_per_second),
       ),
-    ),
-  ];
-}
+    );
 
 function chart(title, samples) {
   const rates = samples.filter((rate) => rate != null);

@@ -69,7 +69,8 @@ function showMoments(body, prefix, whole, signal) {
     if (!found.firstChild) fill(found, h("div.card", empty("No change was found under this prefix.")));
     fill(rest, partOfHistory(step.result.replayed, () => showMoments(body, prefix, true, signal)));
   }
-  fill(body, loader(signal, load, "Reading history"), rest, found);
+  const archive = ["For older changes, ", h("code", "etcdctl archive log"), " gives the times and revisions."];
+  fill(body, loader(signal, load, "Reading history"), rest, found, session.has_archive && h("small", archive));
 }
 
 function showPlan(body, prefix, revision, signal) {
