@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
 PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
 FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))
-METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS})
+QUOTA = "etcd_server_quota_backend_bytes"
+METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS, QUOTA})
 BYTES_MAX = 16 * 1024 * 1024  # etcd's are a quarter of a MiB
 
 
@@ -70,6 +71,11 @@ def counters(endpoint: str, tls: Tls | None, seconds: float) -> dict[str, float]
         return {}
 
 
+def quota(found: dict[str, float]) -> int:
+    """Return the quota among a member's METRICS, or 0. Before 3.6, etcd's status lacks it."""
+    return int(found.get(QUOTA, 0))
+
+
 def fetch(url: str, tls: Tls | None, seconds: float, token: str = "", method: str = "GET") -> str:
     """Return the text at a URL, as the user of `token` if there is one. Raises Unknown."""
     from http.client import HTTPException
@@ -77,8 +83,8 @@ def fetch(url: str, tls: Tls | None, seconds: float, token: str = "", method: st
     from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
     try:
-        request = Request(url, method=method)
         opener = build_opener(ProxyHandler({}), HTTPSHandler(context=tls_context(tls)))
+        request = Request(url, method=method)
         if token:
             request.add_unredirected_header("Authorization", token)
         with opener.open(request, timeout=seconds) as answer:
