@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from pyetcd.client.config import Options as Options
     from pyetcd.client.errors import AuthenticationFailed as AuthenticationFailed
     from pyetcd.client.errors import ClientClosed as ClientClosed
+    from pyetcd.client.errors import ClusterChanged as ClusterChanged
     from pyetcd.client.errors import Compacted as Compacted
     from pyetcd.client.errors import Conflict as Conflict
     from pyetcd.client.errors import EtcdError as EtcdError
@@ -57,6 +58,8 @@ if TYPE_CHECKING:
     from pyetcd.client.txn import Txn as Txn
     from pyetcd.client.txn import TxnResult as TxnResult
 
+    __version__: str
+
 # The same names, by their module in `pyetcd.client`.
 _EXPORTS = {
     "admin_results": ("Alarm", "KvHash", "LeaseInfo", "Member", "Permission", "Status"),
@@ -74,6 +77,7 @@ _EXPORTS = {
     "errors": (
         "AuthenticationFailed",
         "ClientClosed",
+        "ClusterChanged",
         "Compacted",
         "Conflict",
         "EtcdError",
@@ -95,6 +99,10 @@ _EXPORTS = {
 if not TYPE_CHECKING:  # a type checker would accept every misspelled name
 
     def __getattr__(name: str) -> object:
+        if name == "__version__":
+            from importlib.metadata import version
+
+            return version("pyetcd")
         for module, names in _EXPORTS.items():
             if name in names:
                 path = f"pyetcd.client.{module}"

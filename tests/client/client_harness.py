@@ -10,6 +10,8 @@ from contextlib import contextmanager, suppress
 import pytest
 from ports import free_port
 
+import pyetcd
+
 PATIENCE = 60.0
 
 only_pyetcd = pytest.mark.parametrize("server", ["pyetcd"], indirect=True)
@@ -20,6 +22,17 @@ def until(condition):
     while not condition():
         assert time.monotonic() < deadline, "the condition never held"
         time.sleep(0.01)
+
+
+def until_unavailable_says(words, call):
+    """Repeat an impatient call. On a busy machine, it may time out before it learns the cause."""
+
+    def says():
+        with pytest.raises(pyetcd.Unavailable) as raised:
+            call("k")
+        return words in str(raised.value)
+
+    until(says)
 
 
 @contextmanager

@@ -1,6 +1,7 @@
 """Programs that need a process of their own: `client_programs.py NAME HOST:PORT`."""
 
 import asyncio
+import ctypes
 import os
 import signal
 import sys
@@ -15,9 +16,9 @@ STATUS = "/etcdserverpb.Maintenance/Status"
 LONG = 600
 
 
-def in_child(work):
+def in_child(work, fork=os.fork):
     """Run `work` in a forked child, which then unwinds its stack and runs its exit handlers."""
-    if child := os.fork():
+    if child := fork():
         assert os.waitpid(child, 0)[1] == 0
         return
     signal.alarm(60)
@@ -69,6 +70,36 @@ def a_child_uses_the_client_but_not_its_parents_lock(endpoint):
     client.delete("k")
 
 
+def a_fork_from_c_is_noticed_by_whatever_is_used_first(endpoint):
+    client, looped = pyetcd.connect(endpoint, timeout=60), pyetcd.connect_async(endpoint, timeout=60)
+    asyncio.run(looped.get("k"))
+    lease, lock, watch = client.lease(LONG), client.lock("job", ttl=LONG), client.watch("k")
+    lock.acquire()
+    revision = client.put("k", "v", lease=lease).revision
+    for is_right in (
+        lambda: True,
+        lambda: client.get("k").text == "v",
+        lambda: asyncio.run(looped.get("k")).text == "v",
+        lambda: not pyetcd.connect(endpoint).lease(LONG).lost,
+        lambda: next(watch).revision == revision,
+        lambda: lease.wait_lost(),
+        lambda: lease.revoke() is None,
+        lambda: lock.release() is None,
+        lambda: not lock.try_acquire(),
+        lambda: watch.close() is None,
+    ):
+        wait_for_idle_threads()
+        in_child(lambda is_right=is_right: is_right() or os._exit(1), ctypes.PyDLL(None).fork)
+        assert client.count() == 2
+    assert next(watch).revision == revision
+
+
+def wait_for_idle_threads():
+    """A fork from C does not repair the GIL, so no other thread may be waiting for it."""
+    sys.setswitchinterval(60)
+    time.sleep(0.02)
+
+
 def an_async_client_moves_between_loops_and_processes(endpoint):
     client = pyetcd.connect_async(endpoint, timeout=60)
     asyncio.run(client.put("k", "v"))
@@ -78,8 +109,8 @@ def an_async_client_moves_between_loops_and_processes(endpoint):
 
 def exiting_revokes_leases_and_locks(endpoint):
     client = pyetcd.connect(endpoint, timeout=60)
-    client.put("k", "v", lease=client.lease(LONG))
-    client.lock("job", ttl=LONG).acquire()
+    client.put("k", "v", lease=client.lease(LONG, on_lost=lambda _: os._exit(1)))
+    client.lock("job", ttl=LONG, on_lost=lambda _: os._exit(1)).acquire()
     threading.Thread(target=list, args=(client.watch("k"),), daemon=True).start()
 
 

@@ -2,6 +2,7 @@
 
 # pyright: strict, reportUnnecessaryTypeIgnoreComment=true
 
+from contextlib import aclosing, closing
 from typing import assert_type
 
 import pyetcd
@@ -17,6 +18,14 @@ def blocking(client: pyetcd.Client) -> None:
     assert_type(result[read], pyetcd.RangeResult)
     assert_type(result[nested], pyetcd.TxnResult)
     assert_type(client.transact(lambda transaction: transaction.get("k")), pyetcd.KeyValue | None)
+    mixed = [put("a", "v"), delete("b")]
+    client.txn(when().then(*mixed).otherwise(*mixed))
+    assert_type(client.get_text("k"), str | None)
+    assert_type(client.get_text("k", "none"), str)
+    assert_type(pyetcd.__version__, str)
+    with closing(client.election("e").observe()) as leaders, closing(client.scan()):
+        assert_type(next(leaders), pyetcd.KeyValue | None)
+    when(version("k") == "1")  # type: ignore[arg-type]
     client.put("k", 1)  # type: ignore[arg-type]
     client.list("k", key_only=True)  # type: ignore[call-arg]
     when(version("k") > "1")  # type: ignore[operator]
@@ -27,5 +36,7 @@ def blocking(client: pyetcd.Client) -> None:
 async def concurrent(client: pyetcd.AsyncClient) -> None:
     assert_type(await client.lease(10), pyetcd.AsyncLease)
     assert_type(await client.election("e").campaign(), int)
+    async with aclosing(client.election("e").observe()) as leaders:
+        assert_type(await anext(leaders), pyetcd.KeyValue | None)
     async for event in client.watch("k"):
         assert_type(event, pyetcd.Event)

@@ -4,11 +4,12 @@ import os
 from contextlib import closing
 
 import pytest
-from client_harness import PATIENCE
+from client_harness import PATIENCE, until_unavailable_says
 from issued import Form, issue
 from servers import Etcd
 
 import pyetcd
+from pyetcd.client.txn import missing, put, when
 from pyetcd.net import dns
 
 
@@ -66,10 +67,13 @@ def test_calls_and_watches_renew_their_token(root, connect, relay):
 def test_missing_rights_and_wrong_credentials_raise(root, connect, server):
     app = connect(server.client_url, user="app:pw")
     for call in (app.get, app.delete, app.watch):
-        with pytest.raises(pyetcd.PermissionDenied):
+        with pytest.raises(pyetcd.PermissionDenied, match=r"user 'app' lacks .* on 'secret'") as raised:
             call("secret")
+        assert raised.value.message == "etcdserver: permission denied"
+    with pytest.raises(pyetcd.PermissionDenied, match=r"Txn on \['a', 'b'\), 'app/k', 'nested'"):
+        app.txn(when(missing("a", prefix=True)).then(put("app/k", "v"), when().then(put("nested", "v"))))
     for options, words in [
-        ({}, "user name is empty"),
+        ({}, "user name is empty.*pass user and password"),
         ({"user": "app:pw\r"}, "ends with a line break"),
         ({"token": "stale.1"}, "invalid auth token"),
     ]:
@@ -96,6 +100,8 @@ def test_certificates_are_verified_and_read_again(connect, tmp_path):
     with closing(SecureEtcd(tmp_path, client_cert_auth="true", unsafe_no_fsync="true", **flags)) as server:
         with pytest.raises(pyetcd.Unavailable, match="unknown authority"):
             connect(server.client_url, cacert=stranger.pem, timeout=PATIENCE * 10).put("k", "v")
+        plain = connect(f"127.0.0.1:{server.port}", timeout=0.2)
+        until_unavailable_says("may expect TLS", plain.get)
         cert, key = save("client", issue(Form(), stranger))
         client = connect(f"127.0.0.1:{server.port}", cacert=ca.pem, cert=cert, key=key)
         with pytest.raises(pyetcd.Unavailable):

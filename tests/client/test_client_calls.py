@@ -3,6 +3,8 @@
 import hashlib
 import itertools
 import time
+import tomllib
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -237,3 +239,19 @@ def test_bad_arguments_are_named_and_change_nothing(client):
         with pytest.raises(error, match=words):
             call()
     assert client.range("k", timeout=float("inf")).revision == revision
+
+
+@only_pyetcd
+def test_results_are_convenient_and_still_tuples(client):
+    watch = client.watch("k")
+    revision, items, total, more = empty = client.range("k")
+    assert (bool(empty), items, total, more, client.get_text("k")) == (False, [], 0, False, None)
+    assert client.put("k", '{"a": 1}').revision == revision + 1
+    assert all([client.range("k"), client.range("k", count_only=True)])
+    client.delete("k")
+    assert [next(watch).json(), next(watch).json()] == [{"a": 1}, None]
+
+
+def test_the_package_tells_its_version():
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    assert pyetcd.__version__ == project["version"]

@@ -2,6 +2,7 @@
 
 import queue
 import subprocess
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from importlib.resources import files
@@ -210,3 +211,96 @@ def test_the_blocking_client_refuses_a_callback_that_it_cannot_await(other):
 
     with pytest.raises(TypeError, match="only with asyncio"):
         other.lease(LONG, on_lost=report)
+
+
+@only_pyetcd
+def test_a_deposed_leader_can_campaign_from_its_callback_and_resign_later(other):
+    won = queue.Queue()
+    election = other.election("boss", ttl=LONG, on_lost=lambda _: won.put(election.campaign(PATIENCE)))
+    revision = election.campaign()
+    for _ in range(2):
+        other.delete(election.key)
+        assert revision < (revision := won.get(timeout=PATIENCE)) == election.revision
+    election.resign()
+    assert other.count() == 0
+
+
+@only_pyetcd
+def test_a_deposed_leader_can_campaign_from_any_task(client, other):
+    election = client.election("boss", ttl=LONG)  # with asyncio, each call runs in a task of its own
+    first = election.campaign()
+    other.delete(election.key)
+    assert election.wait_lost(PATIENCE)
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(election.campaign, PATIENCE).result() > first
+    election.resign()
+    assert other.count() == 0
+
+
+@only_pyetcd
+def test_a_deposed_thread_neither_uses_nor_releases_the_lock_of_its_successor(other):
+    lock = other.lock("job", ttl=LONG)
+    lock.acquire()
+    other.delete(lock.key)
+    assert lock.wait_lost(PATIENCE)
+    with ThreadPoolExecutor(1) as successor:
+        successor.submit(lock.acquire, PATIENCE).result()
+        assert not other.txn(when(lock.guard).then(put("k", "v")))
+        with pytest.raises(pyetcd.LockLost):
+            lock.release()
+        assert other.count("job/") == 1
+        successor.submit(lock.release).result()
+    assert other.count() == 0
+
+
+@only_pyetcd
+def test_a_standby_waits_out_an_outage_unless_its_timeout_ends(relay, connect, other, caplog):
+    client = connect(relay.url)
+    client.get("k")
+    relay.cut(down=True)
+    client.config.timeout = 0.05
+    with pytest.raises(pyetcd.Unavailable):
+        client.election("boss", ttl=LONG).campaign(0.2)
+    caplog.clear()
+    with ThreadPoolExecutor() as pool:
+        standby = pool.submit(client.election("boss", ttl=LONG).campaign)
+        until(lambda: "still waiting for lock 'boss'" in caplog.text)
+        client.config.timeout, relay.down = PATIENCE, False
+        assert standby.result(PATIENCE) == other.election("boss").leader().create_revision
+
+
+@only_pyetcd
+def test_a_waiter_whose_lease_runs_out_in_an_outage_queues_again(relay, connect, other, caplog):
+    client = connect(relay.url, timeout=0.5)
+    client.get("k", timeout=PATIENCE)
+    with ThreadPoolExecutor() as pool:
+        with other.lock("job", ttl=LONG):
+            waiter = pool.submit(client.lock("job", ttl=2).acquire)
+            until(lambda: other.count("job/") == 2)
+            relay.cut(down=True)
+            until(lambda: "still waiting for lock 'job'" in caplog.text and other.count("job/") == 1)
+            client.config.timeout, relay.down = PATIENCE, False
+        assert waiter.result(PATIENCE)
+
+
+@only_pyetcd
+def test_a_holder_does_not_wait_for_the_key_that_it_left_in_an_outage(relay, connect, other):
+    client = connect(relay.url)
+    lock = client.lock("job", ttl=LONG)
+    lock.acquire()
+    client.config.timeout = 0.05
+    relay.cut(down=True)
+    lock.release()
+    client.config.timeout, relay.down = PATIENCE, False
+    assert other.count() == 1
+    assert lock.try_acquire()
+
+
+@only_pyetcd
+def test_closing_the_client_is_no_loss_to_report(other):
+    losses, before = [], set(threading.enumerate())
+    lease = other.lease(LONG, on_lost=losses.append)
+    other.lock("job", ttl=LONG, on_lost=losses.append).acquire()
+    other.close()
+    until(lambda: not any(each.name == "pyetcd-lease" for each in set(threading.enumerate()) - before))
+    assert (losses, lease.lost) == ([], True)

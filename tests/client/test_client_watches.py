@@ -144,3 +144,19 @@ def test_a_watch_notices_a_cluster_that_went_back(connect, relay, other, tmp_pat
         relay.cut()
         with pytest.raises(pyetcd.FutureRevision, match="restored"):
             next(watch)
+
+
+@only_pyetcd
+def test_a_watch_refuses_another_cluster_that_is_further_ahead(connect, relay, other, tmp_path):
+    client = connect(relay.url)
+    watch, late = client.watch("k"), client.watch("k")
+    with closing(Etcd(tmp_path, unsafe_no_fsync="true")) as stranger:
+        while (revision := stranger.put(b"k", b"foreign")) < watch.revision + 3:
+            pass
+        relay.port = stranger.port
+        relay.cut()
+        with pytest.raises(pyetcd.ClusterChanged, match="now serves cluster"):
+            next(watch)
+        client.compact(revision)  # as after a restore with --mark-compacted
+        with pytest.raises(pyetcd.Compacted):
+            next(late)

@@ -93,6 +93,7 @@ def delete_result(data: bytes) -> DeleteResult:
 
 
 PROGRESS_REQUEST = field_bytes(3, b"")
+EVERY_WATCH = (1 << 64) - 1  # the watch ID -1
 
 
 def watch_request(key: bytes, end: bytes, start_revision: int, omit: int | None, previous: bool) -> bytes:
@@ -102,19 +103,34 @@ def watch_request(key: bytes, end: bytes, start_revision: int, omit: int | None,
     return field_bytes(1, span(key, end) + options)
 
 
+def with_watch_id(request: bytes, watch_id: int) -> bytes:
+    """Add the ID that the watch should have to a `watch_request`."""
+    _, _, start, end = next(fields(request))
+    return field_bytes(1, request[start:end] + numbered(7, watch_id))
+
+
+def watch_cancellation(watch_id: int) -> bytes:
+    return field_bytes(2, numbered(1, watch_id))
+
+
 class WatchResponse:
-    """A decoded message of a watch stream."""
+    """A message of a watch stream. Its events are decoded when they are read."""
 
     def __init__(self, data: bytes) -> None:
-        self.revision = self.compact_revision = 0
+        self.size = len(data)
+        self.cluster_id = self.revision = self.watch_id = self.compact_revision = 0
         self.created = self.canceled = False
         self.cancel_reason = ""
-        self.events: list[Event] = []
+        self._data = data
+        self._events: list[tuple[int, int]] = []
         for number, _, at, end in fields(data):
             if number == 11:
-                self.events.append(_event(data, at, end))
+                self._events.append((at, end))
             elif number == 1:
-                self.revision = header_revision(data, at, end)
+                header = {field: value for field, _, value, _ in fields(data, at, end)}
+                self.cluster_id, self.revision = header.get(1, 0), header.get(3, 0)
+            elif number == 2:
+                self.watch_id = at & EVERY_WATCH
             elif number == 3:
                 self.created = bool(at)
             elif number == 4:
@@ -123,6 +139,10 @@ class WatchResponse:
                 self.compact_revision = at
             elif number == 6:
                 self.cancel_reason = data[at:end].decode(errors="replace")
+
+    @property
+    def events(self) -> list[Event]:
+        return [_event(self._data, at, end) for at, end in self._events]
 
 
 def _event(data: bytes, start: int, stop: int) -> Event:

@@ -13,6 +13,10 @@ class EtcdError(Exception):
         self.message = message
         self.code = code
 
+    def explain(self, cause: str) -> None:
+        """Add the likely cause to the text. `message` stays as the server sent it."""
+        self.args = (f"{self.args[0]} ({cause})",)
+
 
 class Unavailable(EtcdError):
     """No member served the request in time. It had no effect, so it is safe to try again."""
@@ -36,6 +40,10 @@ class Compacted(EtcdError):
 
 class FutureRevision(EtcdError):
     """The cluster has not reached the requested revision."""
+
+
+class ClusterChanged(FutureRevision):
+    """A watch has reconnected to a cluster with another ID, where its revision means nothing."""
 
 
 class InvalidRequest(EtcdError):

@@ -20,6 +20,10 @@ PAUSE_SECONDS_MAX = 0.5
 STATUS = "/etcdserverpb.Maintenance/Status"
 _COMMITTED_FIELD, _APPLIED_FIELD = 5, 7  # of StatusResponse
 
+HTTP_STATUS = "unexpected HTTP status code received from server: "  # no member answers like that
+_NOT_FORWARDED = tuple(f"{HTTP_STATUS}{code}" for code in (30, 401, 403, 404, 405))
+_NOT_GRPC = (HTTP_STATUS, "server closed the stream without")
+
 _NOT_PROPOSED = (
     status.NO_LEADER.message,
     status.TOO_MANY_REQUESTS.message,
@@ -65,11 +69,20 @@ def is_transient(code: int, text: str) -> bool:
     """Return whether another member, or a later attempt, may succeed."""
     if text == status.UNHEALTHY.message:  # a membership change was refused
         return False
-    return code in _INTERRUPTED or text in _NOT_PROPOSED or text in _CONTEXT_ERRORS
+    return (
+        code in _INTERRUPTED or text in _NOT_PROPOSED or text in _CONTEXT_ERRORS or text.startswith(_NOT_GRPC)
+    )
+
+
+def was_turned_away(text: str) -> bool:
+    """Return whether a web server or a proxy has refused a request instead of passing it to a member."""
+    return text.startswith(_NOT_FORWARDED)
 
 
 def may_have_applied(code: int, text: str, unsent: bool) -> bool:
-    return not unsent and text not in _NOT_PROPOSED and (code == status.UNKNOWN or is_transient(code, text))
+    if unsent or text in _NOT_PROPOSED or was_turned_away(text):
+        return False
+    return code == status.UNKNOWN or is_transient(code, text)
 
 
 def is_healthy(reply: Reply | None) -> bool:

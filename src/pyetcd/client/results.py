@@ -31,12 +31,19 @@ class KeyValue(NamedTuple):
 
 
 class RangeResult(NamedTuple):
-    """Some keys of a range. `total` counts the whole range, and `more` says that a limit cut it short."""
+    """Some keys of a range. `total` counts the whole range, and `more` says that a limit cut it short.
+
+    It is true if the range has any key. Like all results it is a tuple of its fields, so `len` and `for`
+    belong on `items`, and `count` is the tuple's method.
+    """
 
     revision: int
     items: list[KeyValue]
     total: int
     more: bool
+
+    def __bool__(self) -> bool:
+        return self.total > 0 or bool(self.items)
 
     @property
     def first(self) -> KeyValue | None:
@@ -87,3 +94,7 @@ class Event(NamedTuple):
     @property
     def revision(self) -> int:
         return self.kv.mod_revision
+
+    def json(self) -> Any:
+        """Parse the value as JSON. A deletion has no value, and gives None."""
+        return None if self.type == "delete" else self.kv.json()

@@ -219,6 +219,8 @@ class TxnResult:
 
 AnyResult = RangeResult | PutResult | DeleteResult | TxnResult
 AnyOperation = Operation[AnyResult]
+# mypy types a list of mixed operations more widely than this, so `then` and `otherwise` accept any.
+_Branch = tuple[AnyOperation, ...]
 
 
 class Txn(Operation[TxnResult]):
@@ -232,13 +234,13 @@ class Txn(Operation[TxnResult]):
         writes = any(operation.writes for operation in success + failure)
         super().__init__(_TXN, request, lambda data: _txn_result(data, success, failure), writes)
 
-    def then(self, *operations: AnyOperation) -> Txn:
+    def then(self, *operations: Operation[object]) -> Txn:
         """Return a copy that also runs `operations` if all conditions hold."""
-        return Txn(self._conditions, self._success + operations, self._failure)
+        return Txn(self._conditions, self._success + cast(_Branch, operations), self._failure)
 
-    def otherwise(self, *operations: AnyOperation) -> Txn:
+    def otherwise(self, *operations: Operation[object]) -> Txn:
         """Return a copy that also runs `operations` if a condition fails."""
-        return Txn(self._conditions, self._success, self._failure + operations)
+        return Txn(self._conditions, self._success, self._failure + cast(_Branch, operations))
 
 
 def when(*conditions: Condition) -> Txn:

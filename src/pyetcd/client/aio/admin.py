@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import closing
 from typing import get_args
 
@@ -144,7 +144,7 @@ class AsyncMaintenance:
         revision = revision or response.child("header").number("revision")
         return KvHash(response.number("hash"), revision, max(0, response.number("compact_revision")))
 
-    async def snapshot(self) -> AsyncIterator[bytes]:
+    async def snapshot(self) -> AsyncGenerator[bytes]:
         """Yield a backup in pieces. Raise EtcdError if it breaks off or fails its checksum."""
         connection, digest = self._connection, SnapshotDigest()
         await self.status()  # finds a member that responds

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Literal, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Literal, Self, TypeVar, Unpack, overload
 
 from pyetcd.client import codec, errors, txn
 from pyetcd.client.aio import runtime
@@ -85,9 +85,12 @@ class AsyncClient(runtime.Startable):
         """Return a separate client for other endpoints, with this one's options as defaults."""
         return type(self)(endpoints, **merge(self.config.options, options))
 
-    async def close(self) -> None:
-        """End all watches, release all locks, revoke the leases that are kept alive, and disconnect."""
-        await self._connection.close()
+    async def close(self, *, timeout: float | None = None) -> None:
+        """End all watches, release all locks, revoke the leases that are kept alive, and disconnect.
+
+        What cannot be revoked within `timeout` is left to expire.
+        """
+        await self._connection.close(timeout)
 
     async def __aenter__(self) -> Self:
         return self
@@ -108,7 +111,11 @@ class AsyncClient(runtime.Startable):
         rpc, connection = LOCAL_RANGE if serializable else RANGE, self._connection
         return codec.first_key_value(await connection.call(rpc, request, connection.deadline(timeout)))
 
-    async def get_text(self, key: Data, default: T, *, timeout: float | None = None) -> str | T:
+    @overload
+    async def get_text(self, key: Data, *, timeout: float | None = None) -> str | None: ...
+    @overload
+    async def get_text(self, key: Data, default: T, *, timeout: float | None = None) -> str | T: ...
+    async def get_text(self, key: Data, default: object = None, *, timeout: float | None = None) -> object:
         """Return a key's value as text, or `default` if the key does not exist."""
         item = await self.get(key, timeout=timeout)
         return default if item is None else item.text
@@ -145,7 +152,7 @@ class AsyncClient(runtime.Startable):
         keys_only: bool = False,
         serializable: bool = False,
         timeout: float | None = None,
-    ) -> AsyncIterator[RangeResult]:
+    ) -> AsyncGenerator[RangeResult]:
         """Yield the keys that start with `prefix` and lie in `[start, end)`, in order, a page at a time.
 
         There is at least one page. All have the same `revision`, whatever is written meanwhile.
@@ -172,7 +179,7 @@ class AsyncClient(runtime.Startable):
             if not page.more:
                 return
 
-    async def scan(self, prefix: Data = "", **options: Unpack[PageOptions]) -> AsyncIterator[KeyValue]:
+    async def scan(self, prefix: Data = "", **options: Unpack[PageOptions]) -> AsyncGenerator[KeyValue]:
         """Like `pages`, but yield one key at a time."""
         async for page in self.pages(prefix, **options):
             for item in page.items:
@@ -184,7 +191,7 @@ class AsyncClient(runtime.Startable):
 
     async def history(
         self, key: Data, *, revision: int = 0, timeout: float | None = None
-    ) -> AsyncIterator[KeyValue]:
+    ) -> AsyncGenerator[KeyValue]:
         """Yield the versions of a key, newest first, back to its creation or to the last compaction.
 
         For a key that has been deleted, pass a `revision` at which it existed.

@@ -6,13 +6,12 @@ So the client sends a probe first if the endpoint has been quiet, or if another 
 
 from __future__ import annotations
 
-import os
 from time import monotonic
 from typing import TYPE_CHECKING, Protocol
 from weakref import WeakSet, WeakValueDictionary
 
 from pyetcd._native import Channel
-from pyetcd.client import errors, policy
+from pyetcd.client import causes, errors, forks, policy
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.arguments import to_seconds
@@ -20,7 +19,13 @@ from pyetcd.client.config import Config
 from pyetcd.client.policy import Probe, Reply, Rpc
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
-from pyetcd.proto.errors import CANCELED_CODE, DEADLINE_EXCEEDED_CODE, LEADER_CHANGED, UNAVAILABLE
+from pyetcd.proto.errors import (
+    CANCELED_CODE,
+    DEADLINE_EXCEEDED_CODE,
+    LEADER_CHANGED,
+    UNAVAILABLE,
+    UNIMPLEMENTED,
+)
 
 if TYPE_CHECKING:
     from pyetcd.proto import lite
@@ -67,6 +72,7 @@ class Connection:
     """A client's link to its cluster."""
 
     def __init__(self, config: Config) -> None:
+        forks.notice()
         self.config = config
         self.balancer = Balancer(config)
         self.closed = self._closing = False
@@ -78,12 +84,18 @@ class Connection:
     def deadline(self, timeout: float | None = None) -> Deadline:
         return Deadline(self.config.timeout if timeout is None else to_seconds(timeout))
 
+    @property
+    def has_been_served(self) -> bool:
+        return any(endpoint.has_answered for endpoint in self.balancer.endpoints)
+
     def check_open(self) -> None:
+        forks.notice()
         if self.closed:
             raise errors.ClientClosed("the client is closed", CANCELED_CODE)
 
     def adopt(self, resource: Resource) -> None:
         """End `resource` when the client closes. Raise ClientClosed if that has begun."""
+        forks.notice()
         self._resources[id(resource)] = resource
         if self._closing:
             raise errors.ClientClosed("the client is closed", CANCELED_CODE)
@@ -99,13 +111,14 @@ class Connection:
         """Return the encoded response, or raise EtcdError."""
         balancer = self.balancer
         problems: dict[str, str] = {}
-        failures = 0
+        failures = ignorant = 0
         while True:
             self.check_open()
             token = "" if rpc is AUTHENTICATE else self._token
             if token is None:
                 token = await self.token(deadline)
             endpoint, reply = balancer.current, None
+            channel = endpoint.channel()
             if not rpc.repeatable:
                 reply = await self._refusal(endpoint, rpc.needs, deadline)
             reply = reply or await self.send(endpoint, rpc, request, token, deadline)
@@ -114,17 +127,22 @@ class Connection:
                 return response
             if policy.is_transient(code, text):
                 if code != DEADLINE_EXCEEDED_CODE or monotonic() - endpoint.replied_at > QUIET_SECONDS:
-                    balancer.leave(endpoint, text)
+                    balancer.leave(endpoint, text, channel)
                 retry = True
+            elif code == UNIMPLEMENTED:  # an older member, or another gRPC server
+                ignorant += 1
+                if retry := ignorant < len(balancer.endpoints):
+                    balancer.leave(endpoint, text, channel)
             else:
                 retry = self.refresh_credentials(token, text)
             if not rpc.repeatable and policy.may_have_applied(code, text, unsent):
                 cause = f"{endpoint.url} did not confirm the write, which may or may not be applied: {text}"
                 raise errors.OutcomeUnknown(f"outcome unknown: {cause}", code)
             if not retry:
-                raise errors.from_status(code, text)
+                method = rpc.path.rpartition("/")[2]
+                raise causes.of_refusal(errors.from_status(code, text), self.config, method, request)
             if code != DEADLINE_EXCEEDED_CODE or endpoint.url not in problems:  # keeps the real cause
-                problems[endpoint.url] = text
+                problems[endpoint.url] = endpoint.explain(text)
             failures += 1
             await runtime.sleep(deadline.cap(policy.backoff(failures, len(balancer.endpoints))))
             # The second round has used the current certificate files.
@@ -132,8 +150,8 @@ class Connection:
                 map(policy.is_certificate_error, problems.values())
             )
             if rejected or deadline.passed():
-                causes = "; ".join(f"{url}: {problem}" for url, problem in problems.items())
-                raise errors.Unavailable(f"etcd is unavailable: {causes}", UNAVAILABLE)
+                listed = "; ".join(f"{url}: {problem}" for url, problem in problems.items())
+                raise errors.Unavailable(f"etcd is unavailable: {listed}", UNAVAILABLE)
 
     async def ask(
         self, rpc: Rpc, stem: str, deadline: Deadline | None = None, /, **values: lite.Value
@@ -152,7 +170,8 @@ class Connection:
         if unsettled or now - endpoint.passed_at(needs) > QUIET_SECONDS:
             probing = Rpc(needs.path, needs, repeatable=True)
             reply = await self.send(endpoint, probing, needs.request, "", deadline)
-            if not policy.is_healthy(reply):
+            # A proxy may pass on etcd's methods but not the probe's.
+            if not (policy.is_healthy(reply) or policy.was_turned_away(reply[3])):
                 return 0, None, reply[2], reply[3], True
         return (0, None, DEADLINE_EXCEEDED_CODE, retries.TOO_LATE, True) if deadline.passed() else None
 
@@ -163,9 +182,12 @@ class Connection:
         balancer, path, needs, sent_at = self.balancer, rpc.path, rpc.needs, monotonic()
         metadata = retries.metadata(token, has_leader=needs.needs_leader) if token else needs.metadata
         kind = _Exchange if path == KEEP_ALIVE else runtime.Call
-        call = kind(endpoint.channel(), path, request, metadata, deadline.left())
         try:
-            reply = await call.wait(balancer.step_seconds if balancer.can_fail_over else None)
+            call = kind(endpoint.channel(), path, request, metadata, deadline.left())
+        except OSError as error:  # such as a lack of file descriptors
+            return policy.failure(f"this process cannot make a call: {error}", unsent=True)
+        try:
+            reply = await call.wait(balancer.step_seconds)
             seen_at = NEVER
             while reply is None:
                 if needs.needs_leader and endpoint.leader_changed_at > sent_at:
@@ -181,7 +203,7 @@ class Connection:
         finally:
             call.close()
         if reply[1] is not None:
-            endpoint.replied_at = monotonic()
+            endpoint.replied_at, endpoint.has_answered = monotonic(), True
             if needs.needs_leader:
                 endpoint.had_leader_at = endpoint.replied_at
         return reply
@@ -209,8 +231,7 @@ class Connection:
             if error.message == retries.AUTH_NOT_ENABLED:
                 return ""
             if isinstance(error, errors.AuthenticationFailed) and password.endswith(("\r", "\n")):
-                cause = f"{error} (the password ends with a line break)"
-                raise errors.AuthenticationFailed(cause, error.code) from None
+                error.explain("the password ends with a line break")
             raise
         return response.text("token")
 
@@ -226,9 +247,11 @@ class Connection:
         self.discard_token(token)
         return True
 
-    async def close(self) -> None:
+    async def close(self, timeout: float | None = None) -> None:
+        forks.notice()
+        deadline = self.deadline(timeout)
         self._closing = True
-        deadline, resources = self.deadline(), self._adopted()
+        resources = self._adopted()
         try:
             for resource in resources:  # first, so that none of our waiters gets a lock that we release
                 resource._abandon()
@@ -258,9 +281,10 @@ def _after_fork() -> None:
 
 
 async def _close_all() -> None:
+    forks.notice()  # while all connections are still listed
     while _connections:
         await _connections.pop().close()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+forks.in_child(_after_fork)
 runtime.at_exit(_close_all)

@@ -7,12 +7,13 @@ cut off considers its lease lost before the server lets it expire.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from time import monotonic
 from typing import Self
+from weakref import WeakValueDictionary
 
-from pyetcd.client import errors
+from pyetcd.client import errors, forks
 from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
@@ -30,6 +31,7 @@ LIST = Rpc("Lease/LeaseLeases", repeatable=True)
 RENEWALS_PER_TTL = 3
 REVOKE_SECONDS_MIN = 1.0
 CLIENT_CLOSED = "the client was closed"
+ENDED = "it has expired or was revoked"
 
 OnLost = Callable[[errors.LeaseLost], object]
 
@@ -96,7 +98,8 @@ class AsyncLease(runtime.Startable):
     """A lease that is renewed in the background until it is revoked or lost.
 
     A loss is final. It is logged, passed to `on_lost`, and raised by `check` and at the end of a `with`
-    block. The lease belongs to the process that created it: a forked child neither renews nor revokes it.
+    block. Closing the client ends the lease without a log line or a callback. The lease belongs to the
+    process that created it: a forked child neither renews nor revokes it.
     """
 
     def __init__(self, connection: Connection, ttl: int, on_lost: OnLost | None = None) -> None:
@@ -108,7 +111,7 @@ class AsyncLease(runtime.Startable):
         self._expires_at = float("inf")
         self._ended = runtime.Flag()
         self._loss: str | None = None
-        self._inherited = False
+        self._inherited = self._is_revoked = False
         super().__init__()
 
     @property
@@ -120,6 +123,7 @@ class AsyncLease(runtime.Startable):
     @property
     def lost(self) -> bool:
         """Whether the lease has ended, or may have, other than by `revoke`. This makes no call."""
+        forks.notice()
         if monotonic() >= self._expires_at:  # the process may have been paused
             self._lose("it was not renewed within its TTL")
         return self._loss is not None
@@ -131,6 +135,7 @@ class AsyncLease(runtime.Startable):
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lease is lost or revoked, for at most `timeout` seconds. Return `lost`."""
+        forks.notice()
         await self._ended.wait(to_wait(timeout))
         return self.lost
 
@@ -140,6 +145,7 @@ class AsyncLease(runtime.Startable):
             self._ended.set()
         if self._id and not (self._inherited or self._connection.closed):
             await self._calls.revoke(self._id, timeout=timeout)
+            self._is_revoked = True
         self._connection.forget(self)
 
     async def __aenter__(self) -> Self:
@@ -165,6 +171,7 @@ class AsyncLease(runtime.Startable):
                     renewed_at = monotonic()
                     self.ttl, sent_at = await self._calls.renew(lease), renewed_at
             self._id, self._expires_at = lease, sent_at + self.ttl
+            _kept_alive[lease] = self
             runtime.spawn(self._keep_alive, "pyetcd-lease")
         return self
 
@@ -174,10 +181,11 @@ class AsyncLease(runtime.Startable):
                 await self._renew()
         finally:
             self._lose("its renewals were interrupted")
-        if self._loss is None or self._inherited:
-            return
-        if self._loss != CLIENT_CLOSED:
-            logger().warning("%s", self._error())
+        if self._loss not in (None, CLIENT_CLOSED) and not self._inherited:
+            await self._report_loss()
+
+    async def _report_loss(self) -> None:
+        logger().warning("%s", self._error())
         if self._on_lost is not None:
             try:
                 await runtime.invoke(self._on_lost, self._error())
@@ -197,7 +205,7 @@ class AsyncLease(runtime.Startable):
             # A member may hold the request for a leader that is gone, so leave time for another attempt.
             ttl = await self._calls.renew(self._id, timeout=expiry.cap(self.ttl / 3))
         except errors.LeaseNotFound:
-            self._lose("it has expired or was revoked")
+            self._lose(ENDED)
         except errors.EtcdError as error:
             await self._ended.wait(expiry.cap(max(0.0, sent_at + PAUSE_SECONDS_MAX - monotonic())))
             if expiry.passed():
@@ -210,7 +218,7 @@ class AsyncLease(runtime.Startable):
         try:
             await self._calls.renew(self._id)
         except errors.LeaseNotFound:
-            self._lose("it has expired or was revoked")
+            self._lose(ENDED)
 
     def _lose(self, reason: str) -> None:
         if not self._ended.is_set():
@@ -240,3 +248,13 @@ class AsyncLease(runtime.Startable):
     def _after_fork(self) -> None:
         self._inherited, self._ended = True, runtime.Flag()
         self._lose("it belongs to the parent process")
+
+
+_kept_alive: WeakValueDictionary[int, AsyncLease] = WeakValueDictionary()
+
+
+def report_expiry(lease_ids: Iterable[int]) -> None:
+    """Tell the holders in this process that these leases have expired. Any thread may call this."""
+    for lease_id in lease_ids:
+        if lease := _kept_alive.get(lease_id):
+            lease._lose(ENDED)

@@ -10,23 +10,23 @@ is unknown, and makes the server refuse a put that arrives late.
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import suppress
 from typing import Self
 
-from pyetcd.client import errors, txn
+from pyetcd.client import errors, forks, txn
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.key_space import AsyncKeySpace
 from pyetcd.client.aio.leases import AsyncLease, OnLost, to_callback
 from pyetcd.client.aio.watch import AsyncWatch
 from pyetcd.client.arguments import Data, to_bytes, to_integer, to_key, to_wait
+from pyetcd.client.log import logger
 from pyetcd.client.policy import PAUSE_SECONDS_MAX, Rpc
 from pyetcd.client.results import KeyValue, RangeResult
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto.errors import DEADLINE_EXCEEDED_CODE
 
 ENQUEUE = Rpc("KV/Txn", repeatable=True)  # its put depends on the key's absence
-POLL_SECONDS = 0.25  # how often a waiter checks its lease
 
 
 class _Claim(AsyncLease):
@@ -37,7 +37,9 @@ class _Claim(AsyncLease):
         self._prefix = prefix
         self._watch: AsyncWatch | None = None
         self.revision = 0
-        self.owner = runtime.current_task()
+        self.owner: object = runtime.current_task()
+        self.reporter: object = None  # the thread or task that calls `on_lost`
+        self.turn: list[runtime.Mutex] = []  # whoever pops the holder's turn releases it
         self.in_block = False
         super().__init__(client._connection, ttl)
 
@@ -49,10 +51,10 @@ class _Claim(AsyncLease):
     def guard(self) -> txn.Condition:
         return txn.create_revision(self.key) == self.revision
 
-    async def win(self, value: bytes, deadline: Deadline, on_lost: OnLost | None) -> bool:
+    async def win(self, value: bytes, deadline: Deadline) -> bool:
         """Join the queue and wait to be first. Return False if the deadline passes or the claim is lost."""
         try:
-            if not self.lost:
+            if not (self.lost or self.revision):
                 await self._enqueue(value)
         except errors.LeaseNotFound:
             self._lose("its lease has expired")
@@ -61,13 +63,16 @@ class _Claim(AsyncLease):
             if self.lost:
                 break
             if ahead.first is None:
-                self._on_lost = on_lost
-                runtime.spawn(self._monitor, "pyetcd-lock")
                 return True
             if deadline.passed():
                 break
             await self._wait_for_deletion(ahead.first.key, ahead.revision, deadline)
         return False
+
+    def hold(self, turn: runtime.Mutex, on_lost: OnLost | None) -> None:
+        self.turn.append(turn)
+        self._on_lost = on_lost
+        runtime.spawn(self._monitor, "pyetcd-lock")
 
     async def _enqueue(self, value: bytes) -> None:
         read = txn.get(self.key)
@@ -98,10 +103,12 @@ class _Claim(AsyncLease):
             async with self._client.watch(key, start_revision=after, only="delete") as watch:
                 self._watch = watch
                 while not (self._ended.is_set() or watch.closed or deadline.passed()):
-                    if await watch.next(deadline.cap(POLL_SECONDS)):
+                    if await watch.next(deadline.left()):
                         return True
         except errors.Compacted:
             pass
+        except errors.FutureRevision as error:
+            self._lose(str(error))
         return False
 
     async def _monitor(self) -> None:
@@ -124,11 +131,12 @@ class _Claim(AsyncLease):
         if not await self._client.txn(txn.when(self.guard).then(txn.get(self.key))):
             self._lose("its key was deleted")
 
-    async def revoke(self, *, timeout: float | None = None) -> None:
+    async def _keep_alive(self) -> None:
+        self.reporter = runtime.current_task()
         try:
-            await super().revoke(timeout=timeout)
+            await super()._keep_alive()
         finally:
-            if self._watch is not None:
+            if self._watch is not None:  # wakes the waiter or the monitor
                 await self._watch.close()
 
     def _error(self) -> errors.LockLost:
@@ -163,6 +171,8 @@ class AsyncLock:
         self._timeout = to_wait(timeout)
         self._on_lost = to_callback(on_lost)
         self._claim: _Claim | None = None
+        self._unrevoked: _Claim | None = None  # its key may outlast an outage
+        self._deposed: dict[object, _Claim] = {}  # lost claims that were not released, by their owner
         self._turns: dict[int, runtime.Mutex] = {}  # by process, because a fork may copy a locked mutex
 
     @property
@@ -201,8 +211,8 @@ class AsyncLock:
     async def acquire(self, timeout: float | None = None) -> int:
         """Wait for the lock and return its fencing revision.
 
-        Raise LockTimeout after `timeout` seconds, which default to those of the lock. They limit the wait for
-        other holders. If the cluster is down for the client's timeout, raise Unavailable.
+        Raise LockTimeout after `timeout` seconds, which default to those of the lock. An outage is waited out
+        for as long, and then raises Unavailable. So does a cluster that this client has never reached.
         """
         timeout = self._timeout if timeout is None else timeout
         if not await self.try_acquire(timeout):
@@ -212,11 +222,17 @@ class AsyncLock:
 
     async def try_acquire(self, timeout: float | None = 0) -> bool:
         """Like `acquire`, but return whether the lock was acquired. By default, do not wait for it."""
+        forks.notice()
         deadline, claim = Deadline(to_wait(timeout)), self._claim
-        if claim is not None and claim.owner is runtime.current_task() and not claim._inherited:
-            if claim.in_block or not claim.lost:
+        owner: object = runtime.current_task()
+        if claim is not None and not claim._inherited:
+            if claim.lost and not claim.in_block:
+                self._depose(claim)
+                if owner is claim.reporter:  # `on_lost` acts for the former holder
+                    owner = claim.owner
+                await self._end(claim, errors.LockLost)
+            elif claim.owner is owner:
                 raise RuntimeError(f"{_shown(self._prefix)} is not reentrant: release it first")
-            await self.__aexit__(errors.LockLost)
         turn = self._turns.setdefault(os.getpid(), runtime.Mutex())
         if not await turn.acquire(deadline.left()):
             return False
@@ -227,7 +243,9 @@ class AsyncLock:
             if claim is None:
                 turn.release()
             else:
-                self._claim = claim
+                self._deposed.pop(owner, None)
+                claim.owner, self._claim = owner, claim
+                claim.hold(turn, self._on_lost)
         return claim is not None
 
     async def release(self) -> None:
@@ -242,31 +260,78 @@ class AsyncLock:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *exception: object) -> None:
-        claim, self._claim = self._acquired(), None
+        claim = self._acquired()
+        self._deposed.pop(runtime.current_task(), None)
+        await self._end(claim, kind)
+
+    def _depose(self, claim: _Claim) -> None:
+        self._deposed[claim.owner] = claim
+        for owner in filter(runtime.has_ended, list(self._deposed)):
+            self._deposed.pop(owner, None)
+
+    async def _end(self, claim: _Claim, kind: type[BaseException] | None) -> None:
+        turn = None
+        with suppress(IndexError):
+            turn = claim.turn.pop()
+            self._claim = None
         if not claim._inherited:
             try:
                 await claim.__aexit__(kind)
             finally:
-                self._turns[os.getpid()].release()
+                if turn is not None:
+                    self._remember_if_unrevoked(claim)
+                    turn.release()
 
     async def _contend(self, deadline: Deadline) -> _Claim | None:
         """Return a claim that has won. A waiter that loses its place joins the queue again."""
-        while True:
-            claim = await _Claim(self._client, self._prefix, self._ttl)
-            won = False
-            try:
-                won = await claim.win(self._value, deadline, self._on_lost)
-            finally:
-                if not won:
-                    await claim._discard()
-            if won or deadline.passed():
-                return claim if won else None
+        claim, won, has_warned = None, False, False
+        try:
+            while True:
+                try:
+                    claim = claim or await _Claim(self._client, self._prefix, self._ttl)
+                    await self._revoke_leftover()
+                    won = await claim.win(self._value, deadline)
+                    if won or deadline.passed():
+                        return claim if won else None
+                except errors.Unavailable as error:
+                    if deadline.passed() or not self._client._connection.has_been_served:
+                        raise
+                    if not has_warned:
+                        has_warned = True
+                        logger().warning("still waiting for %s: %s", _shown(self._prefix), error)
+                    await runtime.sleep(deadline.cap(PAUSE_SECONDS_MAX))
+                if claim is not None and claim.lost:
+                    lost, claim = claim, None
+                    await self._give_up(lost)
+        finally:
+            if claim is not None and not won:
+                await self._give_up(claim)
+
+    async def _give_up(self, claim: _Claim) -> None:
+        await claim._discard()
+        self._remember_if_unrevoked(claim)
+
+    def _remember_if_unrevoked(self, claim: _Claim) -> None:
+        if claim.revision and not claim._is_revoked:
+            self._unrevoked = claim
+
+    async def _revoke_leftover(self) -> None:
+        """Remove our key from before an outage. A new leader restarts its TTL, and we would wait for it."""
+        if (claim := self._unrevoked) is not None:
+            await claim._discard()
+            if claim._is_revoked or claim._inherited:
+                self._unrevoked = None
 
     async def _oldest(self) -> RangeResult:
         return await self._client.range(self._prefix, prefix=True, limit=1, sort_by="create_revision")
 
     def _acquired(self) -> _Claim:
-        if (claim := self._claim) is None:
+        """Return the caller's claim. A deposed holder must not use or release that of another thread."""
+        forks.notice()
+        claim = self._claim
+        if self._deposed and (claim is None or not runtime.has_ended(claim.owner)):
+            claim = self._deposed.get(runtime.current_task(), claim)
+        if claim is None:
             raise RuntimeError(f"{_shown(self._prefix)} is not acquired")
         return claim
 
@@ -286,7 +351,7 @@ class AsyncElection(AsyncLock):
             claim._lose("its key was deleted")
             claim.check()
 
-    async def observe(self) -> AsyncIterator[KeyValue | None]:
+    async def observe(self) -> AsyncGenerator[KeyValue | None]:
         """Yield the current leader and then each change. None means that nobody leads.
 
         Changes in quick succession may be merged into the last one.

@@ -9,13 +9,13 @@ clients, and only programs that run a loop pay for it.
 
 from __future__ import annotations
 
-import os
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from pyetcd._native import Calls, Channel, Wake
+from pyetcd.client import forks
 from pyetcd.client.policy import Reply, failure
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class _Reactor:
 
 
 _reactors: WeakValueDictionary[int, _Reactor] = WeakValueDictionary()
-os.register_at_fork(after_in_child=_reactors.clear)
+forks.in_child(_reactors.clear)
 
 
 def _reactor() -> _Reactor:
@@ -59,6 +59,11 @@ def _reactor() -> _Reactor:
     if reactor is None:
         reactor = _reactors[id(loop)] = _Reactor(loop)
     return reactor
+
+
+def current_reactor() -> object:
+    """Return what the streams that can be used here belong to."""
+    return _reactor()
 
 
 class _Inbox:
@@ -126,8 +131,9 @@ class Stream:
         self._calls = reactor.calls
         self._inbox = _Inbox(reactor, self._calls.open(channel, path, metadata, timeout))
 
-    def send(self, request: bytes) -> None:
-        self._calls.send(self._inbox.number, request)
+    def send(self, request: bytes) -> bool:
+        """Queue a message. Return False if the queue is full or the stream has ended."""
+        return self._calls.send(self._inbox.number, request)
 
     def half_close(self) -> None:
         self._calls.half_close(self._inbox.number)
@@ -154,18 +160,48 @@ class Stream:
             self._inbox.close()
 
 
+class Bell:
+    """Wakes one waiting task. Its waiter must look for news before it waits."""
+
+    def __init__(self) -> None:
+        self._waiter: asyncio.Future[None] | None = None
+
+    def ring(self) -> None:
+        if self._waiter is not None and not self._waiter.done() and not self._waiter.get_loop().is_closed():
+            self._waiter.set_result(None)
+
+    async def receive(self, seconds: float | None) -> None:
+        loop = _reactor().loop
+        self._waiter = loop.create_future()
+        timer = None if seconds is None else loop.call_later(seconds, self.ring)
+        try:
+            await self._waiter
+        finally:
+            if timer is not None:
+                timer.cancel()
+
+
 class Flag:
-    """An event whose `wait` has a timeout, like `threading.Event`."""
+    """Like `threading.Event`: its `wait` has a timeout, and any thread may set it."""
 
     def __init__(self) -> None:
         import asyncio
 
         self._event = asyncio.Event()
-        self.set = self._event.set
-        self.is_set = self._event.is_set
+        self._is_set = False
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def set(self) -> None:
+        self._is_set = True
+        if self._loop is not None and not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(self._event.set)
 
     async def wait(self, seconds: float | None) -> bool:
-        return await _within(seconds, self._event.wait())
+        self._loop = _reactor().loop
+        return self._is_set or await _within(seconds, self._event.wait()) or self._is_set
 
 
 class Mutex:
@@ -220,6 +256,12 @@ def current_task() -> object:
     import asyncio
 
     return asyncio.current_task()
+
+
+def has_ended(task: object) -> bool:
+    import asyncio
+
+    return isinstance(task, asyncio.Task) and task.done()
 
 
 def is_cancellation(error: BaseException) -> bool:

@@ -1,12 +1,12 @@
 """A watch that resumes after failures, without losing or repeating an event.
 
 The server sends all events of a revision in one message. The watch remembers the first revision that it has
-not received, and starts each new stream there. It works only while its reader waits, and keeps all state in
-attributes, so a timeout or a cancellation may interrupt it at any wait. A slow reader holds back its own
-stream and no other.
+not received, and starts each new subscription there. It works only while its reader waits, and keeps all
+state in attributes, so a timeout or a cancellation may interrupt it at any wait.
 
 While its keys are quiet, the watch asks for the server's progress. Otherwise its revision would age, and a
-reconnect after a compaction would fail although no event was missed.
+reconnect after a compaction would fail although no event was missed. A server reports no progress on a stream
+where any watch starts in the future. So such a watch subscribes from now on, and drops the early events.
 """
 
 from __future__ import annotations
@@ -15,80 +15,33 @@ from collections import deque
 from time import monotonic
 from typing import Literal, Self
 
-from pyetcd.client import codec, errors, policy
+from pyetcd.client import causes, codec, errors, forks, policy
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
+from pyetcd.client.aio.watch_stream import MOVED, Subscription
+from pyetcd.client.aio.watch_stream import reports_progress_in_order as reports_progress_in_order
 from pyetcd.client.arguments import to_choice, to_integer, to_wait
 from pyetcd.client.log import logger
 from pyetcd.client.results import Event
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
-from pyetcd.proto.errors import COMPACTED, OK, OUT_OF_RANGE, UNAVAILABLE
+from pyetcd.proto.errors import COMPACTED, OUT_OF_RANGE, UNAVAILABLE
 
-WATCH = "/etcdserverpb.Watch/Watch"
 RANGE = policy.Rpc("KV/Range", repeatable=True)
-STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)
 PROGRESS_SECONDS = 5.0
-WAIT_SECONDS = 0.25
-
-
-def reports_progress_in_order(version: str) -> bool:
-    """Return whether requested progress is safe. On older servers it can overtake events."""
-    release = tuple(int(part) for part in version.partition("-")[0].split(".") if part.isdecimal())
-    return release >= (3, 5, 13) or (3, 4, 31) <= release < (3, 5)
-
-
-class _Subscription:
-    """One stream of a watch, to one member."""
-
-    def __init__(self, connection: Connection, token: str, request: bytes) -> None:
-        self._connection = connection
-        self.token = token
-        self.endpoint = connection.balancer.current
-        self.stream = runtime.Stream(self.endpoint.channel(), WATCH, retries.metadata(token, has_leader=True))
-        self.stream.send(request)
-        self.endpoint.watch_streams[id(self)] = self.stream
-        self.created = False
-        self._opened_at = self._heard_at = self._asked_at = monotonic()
-        self._look_at = self._opened_at + connection.balancer.step_seconds  # when to look at the member next
-        self._may_ask_progress: bool | None = None
-
-    async def receive(self, seconds: float) -> policy.Reply | None:
-        """Return the next reply, or None after at most `seconds`. Check on the member while it is silent."""
-        reply = await self.stream.receive(min(seconds, max(0.0, self._look_at - monotonic())))
-        now, balancer = monotonic(), self._connection.balancer
-        if reply is not None:
-            self._heard_at = self._asked_at = now
-            self._look_at = now + balancer.step_seconds
-            return reply
-        if max(self.endpoint.failed_at.values(), default=self._opened_at) > self._opened_at:
-            return policy.failure("the member has stopped serving")
-        self._look_at = now + balancer.watch_over(self.endpoint, self._heard_at)
-        if self.created and now - self._asked_at >= PROGRESS_SECONDS:
-            self._asked_at = now
-            if self._may_ask_progress is None:
-                runtime.spawn(self._check_version, "pyetcd-version")
-            elif self._may_ask_progress:
-                self.stream.send(codec.PROGRESS_REQUEST)
-        return None
-
-    async def _check_version(self) -> None:
-        from pyetcd.proto import lite
-
-        deadline = self._connection.deadline()
-        reply = await self._connection.send(self.endpoint, STATUS, b"", self.token, deadline)
-        if policy.is_healthy(reply):
-            version = lite.decode("etcdserverpb.StatusResponse", reply[1] or b"").text("version")
-            self._may_ask_progress = reports_progress_in_order(version)
+WAIT_SECONDS = 5.0  # long, because thousands of readers may wait
+COMPACTED_SECONDS = 1.0  # how long after creating a watch a server may take to report it as compacted
 
 
 class AsyncWatch(runtime.Startable):
     """An iterator over the changes of some keys, in revision order.
 
     It reconnects for as long as it takes, and ends only when it or its client is closed. If it cannot go on
-    without a gap, it raises: `Compacted`, `PermissionDenied`, or `FutureRevision` if the cluster was restored
-    to an earlier state.
+    without a gap, it raises: `Compacted`, `PermissionDenied`, `FutureRevision` if the cluster was restored
+    to an earlier state, or `ClusterChanged`.
     """
+
+    _subscription: Subscription | None = None
 
     def __init__(
         self,
@@ -104,8 +57,11 @@ class AsyncWatch(runtime.Startable):
         self._omit = None if only is None else to_choice(only, "only", ("delete", "put"))
         self._next_revision = to_integer(start_revision, "start_revision")
         self._cluster_revision = 0  # the highest that a member has reported; 0 until the watch has started
+        self._cluster_id = 0
         self._events: deque[Event] = deque()
-        self._subscription: _Subscription | None = None
+        self._first_revision = 0  # that the subscription must deliver
+        self._is_from_now = self._is_served = False
+        self._heard_at = 0.0
         self._reading = runtime.Mutex()
         self._closed = False
         self._error: errors.EtcdError | None = None
@@ -116,6 +72,10 @@ class AsyncWatch(runtime.Startable):
         self._token_is_fresh = False
         super().__init__()
 
+    def __del__(self) -> None:
+        if self._subscription is not None:
+            self._subscription.close(wake=False)
+
     @property
     def revision(self) -> int:
         """The revision up to which all events have been returned. A new watch can start at the next one."""
@@ -124,8 +84,8 @@ class AsyncWatch(runtime.Startable):
     @property
     def connected(self) -> bool:
         """Whether a member was serving the watch when it was last read."""
-        subscription = self._subscription
-        return subscription is not None and subscription.created
+        forks.notice()
+        return self._is_served and self._subscription is not None
 
     @property
     def closed(self) -> bool:
@@ -136,8 +96,8 @@ class AsyncWatch(runtime.Startable):
 
         Before etcd 3.4.31 and 3.5.13 the reply can overtake events, and a reconnect would then skip them.
         """
-        if (subscription := self._subscription) is not None and subscription.created:
-            subscription.stream.send(codec.PROGRESS_REQUEST)
+        if self.connected and (subscription := self._subscription) is not None:
+            subscription.request_progress()
 
     async def next(self, timeout: float | None = None) -> Event | None:
         """Return the next event, or None after `timeout` seconds or once the watch is closed."""
@@ -150,6 +110,7 @@ class AsyncWatch(runtime.Startable):
 
     async def close(self) -> None:
         """End the watch. This also wakes a reader that is waiting for an event."""
+        forks.notice()
         self._closed = True
         self._unsubscribe()
 
@@ -181,6 +142,7 @@ class AsyncWatch(runtime.Startable):
         return self
 
     async def _take(self, timeout: float | None, count: int | None) -> list[Event]:
+        forks.notice()
         deadline, reading = Deadline(to_wait(timeout)), self._reading
         if not await reading.acquire(deadline.left()):
             return []
@@ -199,12 +161,11 @@ class AsyncWatch(runtime.Startable):
             raise self._error
         try:
             subscription = self._subscription or await self._subscribe(deadline)
-            reply = await subscription.receive(deadline.cap(WAIT_SECONDS)) if subscription else None
-            if self._closed:
-                self._unsubscribe()
-            elif subscription is not None and reply is not None:
-                await self._handle(subscription, reply)
-                return reply[1] is not None
+            if subscription is not None and not self._closed:
+                news = await subscription.receive(deadline.cap(WAIT_SECONDS))
+                if not self._closed:
+                    return await self._handle(subscription, news)
+            self._unsubscribe()
         except errors.Unavailable as error:
             self._back_off(error.message)
         except errors.EtcdError as error:
@@ -218,20 +179,26 @@ class AsyncWatch(runtime.Startable):
             raise
         return False
 
-    async def _subscribe(self, deadline: Deadline) -> _Subscription | None:
+    async def _subscribe(self, deadline: Deadline) -> Subscription | None:
         if pause := self._retry.left():
             await runtime.sleep(deadline.cap(pause))
             return None
         self._connection.check_open()
-        token = await self._connection.token(self._connection.deadline())
-        request = codec.watch_request(*self._span, self._next_revision, self._omit, self._previous)
-        self._subscription = _Subscription(self._connection, token, request)
-        return self._subscription
+        return self._replace_subscription(await self._connection.token(self._connection.deadline()))
+
+    def _replace_subscription(self, token: str, *, from_now: bool = False) -> Subscription:
+        start = 0 if from_now else self._next_revision
+        request = codec.watch_request(*self._span, start, self._omit, self._previous)
+        subscription = Subscription(self._connection, token, request)  # first, so that the stream stays open
+        self._unsubscribe()
+        self._subscription, self._is_served = subscription, False
+        self._first_revision, self._is_from_now = self._next_revision, from_now
+        return subscription
 
     def _unsubscribe(self) -> None:
         subscription, self._subscription = self._subscription, None
         if subscription is not None:
-            subscription.stream.close()
+            subscription.close()
 
     def _back_off(self, problem: str) -> None:
         self._unsubscribe()
@@ -244,54 +211,95 @@ class AsyncWatch(runtime.Startable):
         self._problem, self._token_is_fresh = problem, False
         self._retry = Deadline(policy.backoff(self._failures, len(self._connection.balancer.endpoints)))
 
-    async def _handle(self, subscription: _Subscription, reply: policy.Reply) -> None:
-        _, message, code, text, _ = reply
-        if message is None:
-            self._ended(subscription, errors.from_status(code, text))
-            return
-        response = codec.WatchResponse(message)
-        if oldest := response.compact_revision:
-            cause = f"the watch needs revision {self._next_revision}, but can only go on from {oldest}"
-            raise errors.Compacted(f"{COMPACTED.message}: {cause}", revision=oldest)
-        if response.canceled:
-            self._ended(subscription, errors.from_cancel_reason(response.cancel_reason))
-            return
-        if response.created:
-            if response.revision < self._cluster_revision:
-                await self._check_for_restore()
-            subscription.created, self._failures, self._token_is_fresh = True, 0, False
-            self._next_revision = self._next_revision or response.revision + 1
-        elif response.events:
-            self._next_revision = response.events[-1].revision + 1
-            self._events += response.events
+    async def _handle(
+        self, subscription: Subscription, news: codec.WatchResponse | errors.EtcdError | None
+    ) -> bool:
+        if news is None:
+            if self._is_served and monotonic() - self._heard_at >= PROGRESS_SECONDS:
+                subscription.stream.refresh_progress(PROGRESS_SECONDS)
+        elif isinstance(news, errors.EtcdError):
+            self._ended(subscription, news)
+        elif oldest := news.compact_revision:
+            raise self._compacted(oldest)
+        elif news.canceled:
+            self._ended(subscription, errors.from_cancel_reason(news.cancel_reason))
+        elif news.created:
+            await self._begin(subscription, news)
         else:
-            self._next_revision = max(self._next_revision, response.revision + 1)
-        self._cluster_revision = max(self._cluster_revision, response.revision, 1)
+            self._record(news)
+        return isinstance(news, codec.WatchResponse)
 
-    def _ended(self, subscription: _Subscription, error: errors.EtcdError) -> None:
-        """Prepare a new stream, or raise `error` if that would fail too."""
-        connection = self._connection
-        if error.code == OK or policy.is_transient(error.code, error.message):
-            connection.balancer.leave(subscription.endpoint, error.message)
-            self._back_off(f"{subscription.endpoint.url}: {error}")
-        elif connection.refresh_credentials(subscription.token, error.message):
+    async def _begin(self, subscription: Subscription, created: codec.WatchResponse) -> None:
+        try:
+            if self._cluster_id and created.cluster_id not in (0, self._cluster_id):  # a proxy may send 0
+                raise await self._other_cluster(subscription, created)
+            if created.revision < self._cluster_revision:
+                await self._check_for_restore()
+        except BaseException:
+            self._unsubscribe()  # the next subscription repeats the checks
+            raise
+        self._cluster_id = self._cluster_id or created.cluster_id
+        starts_in_future = 0 < created.revision < self._next_revision
+        if starts_in_future != self._is_from_now:
+            self._replace_subscription(subscription.stream.token, from_now=starts_in_future)
+            return
+        self._is_served, self._failures, self._token_is_fresh = True, 0, False
+        self._next_revision = self._next_revision or created.revision + 1
+        self._cluster_revision = max(self._cluster_revision, created.revision, 1)
+        self._heard_at = monotonic()
+
+    def _record(self, response: codec.WatchResponse) -> None:
+        events = response.events
+        if not events:
+            self._next_revision = max(self._next_revision, response.revision + 1)
+        elif events[-1].revision >= self._first_revision:
+            if events[0].revision < self._first_revision:
+                events = [event for event in events if event.revision >= self._first_revision]
+            self._next_revision = events[-1].revision + 1
+            self._events += events
+        self._cluster_revision = max(self._cluster_revision, response.revision)
+        if events:
+            self._heard_at = monotonic()
+
+    def _compacted(self, oldest: int) -> errors.Compacted:
+        cause = f"the watch needs revision {self._next_revision}, but can only go on from {oldest}"
+        return errors.Compacted(f"{COMPACTED.message}: {cause}", revision=oldest)
+
+    async def _other_cluster(
+        self, subscription: Subscription, created: codec.WatchResponse
+    ) -> errors.EtcdError:
+        """Return the error to raise. A restore with `--mark-compacted` asks watches to list again."""
+        deadline, news = Deadline(COMPACTED_SECONDS), None
+        while news is None and created.revision > self._next_revision and not deadline.passed():
+            news = await subscription.receive(deadline.cap(WAIT_SECONDS))
+        if isinstance(news, codec.WatchResponse) and news.compact_revision:
+            return self._compacted(news.compact_revision)
+        url, ids = subscription.stream.endpoint.url, f"{created.cluster_id:x}, not {self._cluster_id:x}"
+        cause = f"{url} now serves cluster {ids}: it was restored or replaced, or the endpoints mix clusters"
+        return errors.ClusterChanged(cause, OUT_OF_RANGE)
+
+    def _ended(self, subscription: Subscription, error: errors.EtcdError) -> None:
+        """Prepare a new subscription, or raise `error` if that would fail too."""
+        connection, token = self._connection, subscription.stream.token
+        if error is MOVED:
+            self._unsubscribe()
+        elif policy.is_transient(error.code, error.message) or connection.refresh_credentials(
+            token, error.message
+        ):
             self._back_off(error.message)
         elif connection.config.user and not self._token_is_fresh:
             # Older servers report an expired token as "permission denied".
-            connection.discard_token(subscription.token)
+            connection.discard_token(token)
             self._token_is_fresh = True
             self._unsubscribe()
         else:
-            raise error
+            own = errors.from_status(error.code, error.message)  # a stream's watches all get `error`
+            raise causes.of_refusal(own, connection.config, "Watch", subscription.request)
 
     async def _check_for_restore(self) -> None:
         """Raise if the whole cluster, not just one lagging member, is behind what the watch has seen."""
         connection = self._connection
-        try:
-            response = await connection.call(RANGE, codec.span(self._span[0], b""), connection.deadline())
-        except BaseException:
-            self._unsubscribe()  # the next stream repeats the check
-            raise
+        response = await connection.call(RANGE, codec.span(self._span[0], b""), connection.deadline())
         revision = codec.range_result(response).revision
         if revision < self._cluster_revision:
             cause = f"the cluster went back from revision {self._cluster_revision} to {revision}"

@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Sequence
 from contextlib import closing
 from typing import get_args
 
@@ -145,7 +145,7 @@ class Maintenance:
         revision = revision or response.child("header").number("revision")
         return KvHash(response.number("hash"), revision, max(0, response.number("compact_revision")))
 
-    def snapshot(self) -> Iterator[bytes]:
+    def snapshot(self) -> Generator[bytes]:
         """Yield a backup in pieces. Raise EtcdError if it breaks off or fails its checksum."""
         connection, digest = self._connection, SnapshotDigest()
         self.status()  # finds a member that responds

@@ -13,12 +13,16 @@ that each take a third of `failover_timeout`:
 Calls that can move leave a failed member. A write that was sent cannot. It waits for as long as the member
 may be applying it: the member responds, has a leader, and does not report that it has applied everything.
 
-An idle watch is a call that always waits. While one is being read, its member is probed after each step in
+An idle watch is a call that always waits. While one is open, its member is probed after each step in
 which it has answered nothing. All watches of a client share these probes. They are requests, which servers
 do not limit as they limit HTTP/2 pings.
 
 A follower loses the writes that it has forwarded to a failed leader, and tells their callers only after about
 7 s. The check ends them as soon as a new leader serves.
+
+One address may be a load balancer before several members. So the client leaves a member by dropping its
+connection too, and with a single endpoint, the "other members" of a check are new connections to it. Those
+may lead to the same member, so that check is slower, and never ends a write.
 
 Threads share this state without locks. A race costs at most one more probe or connection.
 """
@@ -31,7 +35,7 @@ from time import monotonic
 from weakref import WeakValueDictionary
 
 from pyetcd._native import Channel
-from pyetcd.client import policy
+from pyetcd.client import causes, policy
 from pyetcd.client.blocking import runtime
 from pyetcd.client.config import Config
 from pyetcd.client.log import logger
@@ -43,6 +47,8 @@ from pyetcd.proto import retries
 NEVER = float("-inf")
 CHECK_STEPS = 2.3  # the two steps of a check, and a margin
 POLLS_PER_STEP = 5  # how often a check looks at the other members' replies
+ONE_ADDRESS_PATIENCE = 4  # how many times longer the steps are with a single endpoint
+REDIAL_SECONDS = 0.25  # the least age at which a working connection is dropped
 PING_SECONDS = 10.0  # by default, etcd disconnects clients that ping more often than every 5 s
 
 
@@ -54,6 +60,8 @@ class Endpoint:
         self._target = target
         self._config = config
         self._channel: Channel | None = open_channel(target, config.tls, config.dial_timeout, PING_SECONDS)
+        self.opened_at = monotonic()
+        self.has_answered = False
         self.replied_at = self.leader_changed_at = NEVER
         self.had_leader_at = NEVER  # the last reply to a call that needs a leader
         self.watch_streams: WeakValueDictionary[int, runtime.Stream] = WeakValueDictionary()
@@ -66,8 +74,23 @@ class Endpoint:
         channel, config = self._channel, self._config
         if channel is None:
             channel = open_channel(self._target, config.reload_tls(), config.dial_timeout, PING_SECONDS)
-            self._channel = channel
+            self._channel, self.opened_at = channel, monotonic()
         return channel
+
+    def twin(self) -> Endpoint:
+        """Return the same address with a connection of its own."""
+        return Endpoint(self._target, self._config)
+
+    def take_connection(self, twin: Endpoint) -> None:
+        self.reset()
+        self._channel, self.opened_at = twin._channel, monotonic()
+
+    def uses(self, channel: Channel) -> bool:
+        return self._channel is channel
+
+    def explain(self, problem: str) -> str:
+        speaks_tls = self._target.speaks_tls(self._config.tls is not None)
+        return causes.of_endpoint(problem, speaks_tls=speaks_tls, has_answered=self.has_answered)
 
     def probe(self, probe: Probe, deadline: Deadline) -> runtime.Call:
         return runtime.Call(self.channel(), probe.path, probe.request, probe.metadata, deadline.left())
@@ -113,13 +136,19 @@ class Balancer:
         self.endpoints = [Endpoint(target, config) for target in config.targets]
         self.current = self.endpoints[int.from_bytes(os.urandom(2)) % len(self.endpoints)]  # spreads the load
         self.moved_at = NEVER
-        self.can_fail_over = len(self.endpoints) > 1
-        self.step_seconds = config.failover_timeout / 3
-        self._check_seconds = config.failover_timeout + config.dial_timeout
+        self.can_fail_over = True
+        self._has_one_address = len(self.endpoints) == 1
+        failover_seconds = config.failover_timeout * (ONE_ADDRESS_PATIENCE if self._has_one_address else 1)
+        self.step_seconds = failover_seconds / 3
+        self._check_seconds = failover_seconds + config.dial_timeout
+        # With slow steps, a member notices a partition about as soon as a read would.
+        self._idle_probe = policy.HAS_LEADER if self._has_one_address else HAS_QUORUM
 
-    def leave(self, endpoint: Endpoint, reason: str) -> None:
-        """Move on to the next endpoint after a failure, unless another call has done so."""
-        if not reason.startswith("etcdserver: "):  # otherwise the connection itself works
+    def leave(self, endpoint: Endpoint, reason: str, channel: Channel | None = None) -> None:
+        """Move on after a failure on `channel`, unless another call has done so."""
+        connection_works = reason.startswith("etcdserver: ")
+        is_too_new = connection_works and monotonic() - endpoint.opened_at < REDIAL_SECONDS
+        if (channel is None or endpoint.uses(channel)) and not is_too_new:
             endpoint.reset()
         if self.current is endpoint:
             self.current = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
@@ -130,10 +159,10 @@ class Balancer:
         """Check an idle watch's member if that is due, and return the seconds until the next call."""
         step = self.step_seconds
         quiet_at = max(heard_at, endpoint.had_leader_at) + step
-        left = max(quiet_at, endpoint.next_check_at.get(HAS_QUORUM, NEVER)) - monotonic()
+        left = max(quiet_at, endpoint.next_check_at.get(self._idle_probe, NEVER)) - monotonic()
         if left > 0:
             return min(left, step)
-        self.suspect(endpoint, HAS_QUORUM)
+        self.suspect(endpoint, self._idle_probe)
         return step
 
     def suspect(self, endpoint: Endpoint, probe: Probe) -> None:
@@ -147,10 +176,12 @@ class Balancer:
             try:
                 if found := self._find_better(endpoint, probe):
                     better, is_busy = found
-                    if self.current is endpoint:
+                    if self._has_one_address:
+                        endpoint.take_connection(better)
+                    elif self.current is endpoint:
                         self.current = better
                     self.moved_at = monotonic()
-                    endpoint.fail(probe, is_busy=is_busy)
+                    endpoint.fail(probe, is_busy=is_busy or self._has_one_address)
                     logger().info("%s has stopped serving; failing over to %s", endpoint.url, better.url)
             finally:
                 endpoint.next_check_at[probe] = now + self.step_seconds
@@ -176,6 +207,9 @@ class Balancer:
             others = {endpoint: send(endpoint) for endpoint in self.endpoints if endpoint is not suspect}
             better, is_busy, polls = None, False, 0
             while better is None:
+                if self._has_one_address and polls % POLLS_PER_STEP == 0:
+                    twin = suspect.twin()
+                    others[twin] = send(twin)
                 runtime.sleep(poll_seconds)
                 if deadline.passed() or not self.can_fail_over:
                     return None

@@ -4,9 +4,9 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Literal, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Literal, Self, TypeVar, Unpack, overload
 
 from pyetcd.client import codec, errors, txn
 from pyetcd.client.arguments import (
@@ -86,9 +86,12 @@ class Client(runtime.Startable):
         """Return a separate client for other endpoints, with this one's options as defaults."""
         return type(self)(endpoints, **merge(self.config.options, options))
 
-    def close(self) -> None:
-        """End all watches, release all locks, revoke the leases that are kept alive, and disconnect."""
-        self._connection.close()
+    def close(self, *, timeout: float | None = None) -> None:
+        """End all watches, release all locks, revoke the leases that are kept alive, and disconnect.
+
+        What cannot be revoked within `timeout` is left to expire.
+        """
+        self._connection.close(timeout)
 
     def __enter__(self) -> Self:
         return self
@@ -109,7 +112,11 @@ class Client(runtime.Startable):
         rpc, connection = LOCAL_RANGE if serializable else RANGE, self._connection
         return codec.first_key_value(connection.call(rpc, request, connection.deadline(timeout)))
 
-    def get_text(self, key: Data, default: T, *, timeout: float | None = None) -> str | T:
+    @overload
+    def get_text(self, key: Data, *, timeout: float | None = None) -> str | None: ...
+    @overload
+    def get_text(self, key: Data, default: T, *, timeout: float | None = None) -> str | T: ...
+    def get_text(self, key: Data, default: object = None, *, timeout: float | None = None) -> object:
         """Return a key's value as text, or `default` if the key does not exist."""
         item = self.get(key, timeout=timeout)
         return default if item is None else item.text
@@ -146,7 +153,7 @@ class Client(runtime.Startable):
         keys_only: bool = False,
         serializable: bool = False,
         timeout: float | None = None,
-    ) -> Iterator[RangeResult]:
+    ) -> Generator[RangeResult]:
         """Yield the keys that start with `prefix` and lie in `[start, end)`, in order, a page at a time.
 
         There is at least one page. All have the same `revision`, whatever is written meanwhile.
@@ -173,7 +180,7 @@ class Client(runtime.Startable):
             if not page.more:
                 return
 
-    def scan(self, prefix: Data = "", **options: Unpack[PageOptions]) -> Iterator[KeyValue]:
+    def scan(self, prefix: Data = "", **options: Unpack[PageOptions]) -> Generator[KeyValue]:
         """Like `pages`, but yield one key at a time."""
         for page in self.pages(prefix, **options):
             yield from page.items
@@ -182,7 +189,7 @@ class Client(runtime.Startable):
         """Return all keys that start with `prefix`, as of one revision. The options are those of `pages`."""
         return [item for page in self.pages(prefix, **options) for item in page.items]
 
-    def history(self, key: Data, *, revision: int = 0, timeout: float | None = None) -> Iterator[KeyValue]:
+    def history(self, key: Data, *, revision: int = 0, timeout: float | None = None) -> Generator[KeyValue]:
         """Yield the versions of a key, newest first, back to its creation or to the last compaction.
 
         For a key that has been deleted, pass a `revision` at which it existed.

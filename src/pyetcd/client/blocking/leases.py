@@ -8,12 +8,13 @@ cut off considers its lease lost before the server lets it expire.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from time import monotonic
 from typing import Self
+from weakref import WeakValueDictionary
 
-from pyetcd.client import errors
+from pyetcd.client import errors, forks
 from pyetcd.client.admin_results import LeaseInfo
 from pyetcd.client.arguments import HasLeaseId, to_integer, to_lease_id, to_wait
 from pyetcd.client.blocking import runtime
@@ -31,6 +32,7 @@ LIST = Rpc("Lease/LeaseLeases", repeatable=True)
 RENEWALS_PER_TTL = 3
 REVOKE_SECONDS_MIN = 1.0
 CLIENT_CLOSED = "the client was closed"
+ENDED = "it has expired or was revoked"
 
 OnLost = Callable[[errors.LeaseLost], object]
 
@@ -97,7 +99,8 @@ class Lease(runtime.Startable):
     """A lease that is renewed in the background until it is revoked or lost.
 
     A loss is final. It is logged, passed to `on_lost`, and raised by `check` and at the end of a `with`
-    block. The lease belongs to the process that created it: a forked child neither renews nor revokes it.
+    block. Closing the client ends the lease without a log line or a callback. The lease belongs to the
+    process that created it: a forked child neither renews nor revokes it.
     """
 
     def __init__(self, connection: Connection, ttl: int, on_lost: OnLost | None = None) -> None:
@@ -109,7 +112,7 @@ class Lease(runtime.Startable):
         self._expires_at = float("inf")
         self._ended = runtime.Flag()
         self._loss: str | None = None
-        self._inherited = False
+        self._inherited = self._is_revoked = False
         super().__init__()
 
     @property
@@ -121,6 +124,7 @@ class Lease(runtime.Startable):
     @property
     def lost(self) -> bool:
         """Whether the lease has ended, or may have, other than by `revoke`. This makes no call."""
+        forks.notice()
         if monotonic() >= self._expires_at:  # the process may have been paused
             self._lose("it was not renewed within its TTL")
         return self._loss is not None
@@ -132,6 +136,7 @@ class Lease(runtime.Startable):
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lease is lost or revoked, for at most `timeout` seconds. Return `lost`."""
+        forks.notice()
         self._ended.wait(to_wait(timeout))
         return self.lost
 
@@ -141,6 +146,7 @@ class Lease(runtime.Startable):
             self._ended.set()
         if self._id and not (self._inherited or self._connection.closed):
             self._calls.revoke(self._id, timeout=timeout)
+            self._is_revoked = True
         self._connection.forget(self)
 
     def __enter__(self) -> Self:
@@ -166,6 +172,7 @@ class Lease(runtime.Startable):
                     renewed_at = monotonic()
                     self.ttl, sent_at = self._calls.renew(lease), renewed_at
             self._id, self._expires_at = lease, sent_at + self.ttl
+            _kept_alive[lease] = self
             runtime.spawn(self._keep_alive, "pyetcd-lease")
         return self
 
@@ -175,10 +182,11 @@ class Lease(runtime.Startable):
                 self._renew()
         finally:
             self._lose("its renewals were interrupted")
-        if self._loss is None or self._inherited:
-            return
-        if self._loss != CLIENT_CLOSED:
-            logger().warning("%s", self._error())
+        if self._loss not in (None, CLIENT_CLOSED) and not self._inherited:
+            self._report_loss()
+
+    def _report_loss(self) -> None:
+        logger().warning("%s", self._error())
         if self._on_lost is not None:
             try:
                 runtime.invoke(self._on_lost, self._error())
@@ -198,7 +206,7 @@ class Lease(runtime.Startable):
             # A member may hold the request for a leader that is gone, so leave time for another attempt.
             ttl = self._calls.renew(self._id, timeout=expiry.cap(self.ttl / 3))
         except errors.LeaseNotFound:
-            self._lose("it has expired or was revoked")
+            self._lose(ENDED)
         except errors.EtcdError as error:
             self._ended.wait(expiry.cap(max(0.0, sent_at + PAUSE_SECONDS_MAX - monotonic())))
             if expiry.passed():
@@ -211,7 +219,7 @@ class Lease(runtime.Startable):
         try:
             self._calls.renew(self._id)
         except errors.LeaseNotFound:
-            self._lose("it has expired or was revoked")
+            self._lose(ENDED)
 
     def _lose(self, reason: str) -> None:
         if not self._ended.is_set():
@@ -241,3 +249,13 @@ class Lease(runtime.Startable):
     def _after_fork(self) -> None:
         self._inherited, self._ended = True, runtime.Flag()
         self._lose("it belongs to the parent process")
+
+
+_kept_alive: WeakValueDictionary[int, Lease] = WeakValueDictionary()
+
+
+def report_expiry(lease_ids: Iterable[int]) -> None:
+    """Tell the holders in this process that these leases have expired. Any thread may call this."""
+    for lease_id in lease_ids:
+        if lease := _kept_alive.get(lease_id):
+            lease._lose(ENDED)

@@ -8,7 +8,6 @@ them and gevent can patch them.
 from __future__ import annotations
 
 import atexit
-import os
 import queue
 import select
 import threading
@@ -17,6 +16,7 @@ from collections.abc import Callable, Sequence
 from typing import Self, TypeVar
 
 from pyetcd._native import Calls, Channel, Wake
+from pyetcd.client import forks
 from pyetcd.client.policy import Reply, failure
 
 T = TypeVar("T")
@@ -79,7 +79,12 @@ def _replace_reactor() -> None:
 
 
 _reactor = _Reactor()
-os.register_at_fork(after_in_child=_replace_reactor)
+forks.in_child(_replace_reactor)
+
+
+def current_reactor() -> object:
+    """Return what the streams that can be used here belong to."""
+    return _reactor
 
 
 class Call:
@@ -130,8 +135,9 @@ class Stream:
             self._number = self._calls.open(channel, path, metadata, timeout)
             _reactor.inboxes[self._number] = self._inbox
 
-    def send(self, request: bytes) -> None:
-        self._calls.send(self._number, request)
+    def send(self, request: bytes) -> bool:
+        """Queue a message. Return False if the queue is full or the stream has ended."""
+        return self._calls.send(self._number, request)
 
     def half_close(self) -> None:
         self._calls.half_close(self._number)
@@ -149,8 +155,9 @@ class Stream:
         return reply
 
     def interrupt(self) -> None:
-        """Make a waiting `receive`, or else a later one, return None."""
-        self._inbox.put(None)
+        """Make a waiting `receive`, or else the next one, return at once."""
+        if self._inbox.empty():
+            self._inbox.put(None)
 
     def close(self) -> None:
         self._cancel()
@@ -163,6 +170,23 @@ class Stream:
     def __del__(self) -> None:
         if hasattr(self, "_number"):
             self._cancel()
+
+
+class Bell:
+    """Wakes one waiting thread, or else the next one that waits."""
+
+    def __init__(self) -> None:
+        self._rings: queue.SimpleQueue[None] = queue.SimpleQueue()
+
+    def ring(self) -> None:
+        if self._rings.empty():
+            self._rings.put(None)
+
+    def receive(self, seconds: float | None) -> None:
+        try:
+            self._rings.get(timeout=seconds)
+        except queue.Empty:
+            pass
 
 
 class Mutex:
@@ -189,6 +213,10 @@ class Startable:
 
 def sleep(seconds: float) -> None:
     time.sleep(seconds)  # looked up on each call, because gevent may patch it after our import
+
+
+def has_ended(task: object) -> bool:
+    return isinstance(task, threading.Thread) and not task.is_alive()
 
 
 def is_cancellation(error: BaseException) -> bool:

@@ -49,7 +49,9 @@ def connected(call: Invocation, *more_formats: str) -> Iterator[tuple[Client, Pr
     try:
         with typed_client(settings) as client:
             yield client, printer_for(settings)
-    except (EtcdError, Refused) as error:
+    except EtcdError as error:
+        raise Exit(ERROR, error.message) from None  # as the other commands print it
+    except Refused as error:
         raise Exit(ERROR, str(error)) from None
 
 

@@ -1,0 +1,301 @@
+"""Carries many watches on one stream, because a member may limit the streams of a connection.
+
+A background pump owns each stream. Readers leave orders for it, and it sorts the responses into their
+subscriptions, so no state needs a lock. The pump never waits for a reader: it ends a subscription that has
+too much unread, and that watch subscribes again when it has caught up. A stream ends with its last watch.
+
+A client needs a further stream for each new token or connection, and after an unanswered request for
+progress. That answer names no watch, so a watch that joined later would take it for its own and skip events.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from time import monotonic
+from weakref import WeakValueDictionary
+
+from pyetcd.client import codec, errors, policy
+from pyetcd.client.aio import runtime
+from pyetcd.client.aio.connection import Connection
+from pyetcd.proto import retries
+from pyetcd.proto.errors import CANCELED_CODE, OK, UNAVAILABLE, UNIMPLEMENTED
+
+WATCH = "/etcdserverpb.Watch/Watch"
+STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)
+STREAMS_MAX = 8  # of one endpoint
+CREATIONS_MAX = 256  # unanswered ones on a stream
+UNREAD_BYTES_MAX = 16 << 20  # of one subscription
+STREAM_UNREAD_BYTES_MAX = 512 << 20  # which the subscriptions of a stream share equally
+RESPONSE_OVERHEAD_BYTES = 400
+IDLE_SECONDS = 1.0  # how soon a pump notices watches that were garbage-collected
+
+MOVED = errors.EtcdError("the watch must subscribe again", CANCELED_CODE)
+"""Ends a subscription that has not failed."""
+
+
+def reports_progress_in_order(version: str) -> bool:
+    """Return whether requested progress is safe. On older servers it can overtake events."""
+    release = tuple(int(part) for part in version.partition("-")[0].split(".") if part.isdecimal())
+    return release >= (3, 5, 13) or (3, 4, 31) <= release < (3, 5)
+
+
+class Subscription:
+    """One watch's place on a stream."""
+
+    def __init__(self, connection: Connection, token: str, request: bytes) -> None:
+        self.request = request
+        self.watch_id: int | None = None  # while the member has it
+        self.is_closed = self.wants_progress = False
+        self.end: errors.EtcdError | None = None
+        self.progress: codec.WatchResponse | None = None  # only the latest matters
+        self.bell = runtime.Bell()
+        self._responses: deque[codec.WatchResponse] = deque()
+        self._put_bytes = self._taken_bytes = 0  # two counters, so that each has one writer
+        self._taken_progress: codec.WatchResponse | None = None
+        self.stream = _stream_for(connection, token)
+        self.stream.order(self)
+
+    @property
+    def unread_bytes(self) -> int:
+        return self._put_bytes - self._taken_bytes
+
+    def put(self, response: codec.WatchResponse) -> None:
+        self._put_bytes += response.size + RESPONSE_OVERHEAD_BYTES
+        self._responses.append(response)
+        self.bell.ring()
+
+    async def receive(self, seconds: float) -> codec.WatchResponse | errors.EtcdError | None:
+        """Return the next response, or why none will follow, or None after at most `seconds`."""
+        if news := self._take():
+            return news
+        if self.stream.reactor is not runtime.current_reactor():
+            return MOVED
+        await self.bell.receive(seconds)
+        return self._take()
+
+    def _take(self) -> codec.WatchResponse | errors.EtcdError | None:
+        end, progress = self.end or self.stream.end, self.progress  # read first: they follow all responses
+        if self._responses:
+            response = self._responses.popleft()
+            self._taken_bytes += response.size + RESPONSE_OVERHEAD_BYTES
+            return response
+        if progress is not self._taken_progress:
+            self._taken_progress = progress
+            return progress
+        return end
+
+    def request_progress(self) -> None:
+        self.wants_progress = True
+        self.stream.request_progress()
+
+    def close(self, *, wake: bool = True) -> None:
+        """Leave the stream. Without `wake`, this is safe in a finalizer, which may run in any thread."""
+        self.is_closed = True
+        self.stream.order(self, wake=wake)
+        if wake:
+            self.bell.ring()
+
+
+class WatchStream:
+    """One stream to one member, and its pump."""
+
+    def __init__(self, connection: Connection, token: str) -> None:
+        self.token = token
+        self.endpoint = connection.balancer.current
+        self.reactor = runtime.current_reactor()
+        self.end: errors.EtcdError | None = None
+        self.takes_more = True
+        self._connection = connection
+        self._channel = self.endpoint.channel()
+        self._stream = runtime.Stream(self._channel, WATCH, retries.metadata(token, has_leader=True))
+        self._orders: deque[Subscription] = deque()  # to create, or to cancel if closed
+        self._waiting: deque[Subscription] = deque()
+        self._creating: dict[int, Subscription] = {}  # by the ID that we have asked for
+        self._created: dict[int, Subscription] = {}
+        self._unsent: deque[bytes] = deque()
+        self._last_id = 0  # a server that chooses IDs starts at 0, so it never picks the one that we ask for
+        # Go's gRPC proxy chooses its own IDs and answers out of order, so it gets one creation at a time.
+        self._takes_our_ids = False
+        self._was_used = self._wants_progress = self._must_end = False
+        self._unanswered_progress = 0
+        self._progress_is_safe: bool | None = None
+        self._opened_at = self._asked_at = monotonic()
+        self.endpoint.watch_streams[id(self)] = self._stream
+
+    @property
+    def size(self) -> int:
+        return len(self._orders) + len(self._waiting) + len(self._creating) + len(self._created)
+
+    def order(self, subscription: Subscription, *, wake: bool = True) -> None:
+        self._orders.append(subscription)
+        if wake:
+            self._stream.interrupt()
+
+    def evict(self) -> None:
+        """Make all its watches subscribe again."""
+        self.takes_more, self._must_end = False, True
+        self._stream.interrupt()
+
+    def request_progress(self) -> None:
+        self._wants_progress = True
+        self._stream.interrupt()
+
+    def refresh_progress(self, seconds: float) -> None:
+        """Request progress for all its watches, if that is safe and was last done `seconds` ago."""
+        if monotonic() - self._asked_at >= seconds:
+            self._asked_at = monotonic()
+            if self._progress_is_safe is None:
+                runtime.spawn(self._check_version, "pyetcd-version")
+            elif self._progress_is_safe:
+                self.request_progress()
+
+    async def _check_version(self) -> None:
+        from pyetcd.proto import lite
+
+        deadline = self._connection.deadline()
+        reply = await self._connection.send(self.endpoint, STATUS, b"", self.token, deadline)
+        if policy.is_healthy(reply):
+            version = lite.decode("etcdserverpb.StatusResponse", reply[1] or b"").text("version")
+            self._progress_is_safe = reports_progress_in_order(version)
+
+    async def pump(self) -> None:
+        end = MOVED
+        try:
+            end = await self._serve()
+        finally:
+            self.takes_more, self.end = False, end
+            self._stream.close()
+            for group in (
+                self._orders.copy(),
+                self._waiting,
+                self._creating.values(),
+                self._created.values(),
+            ):
+                for subscription in group:
+                    subscription.bell.ring()
+            self._waiting, self._creating, self._created = deque(), {}, {}
+
+    async def _serve(self) -> errors.EtcdError:
+        """Sort responses, and check on the member while it is silent. Return why the stream ends."""
+        balancer, heard_at = self._connection.balancer, self._opened_at
+        while True:
+            self._take_orders()
+            self._send()
+            if self._must_end or (self._was_used and not self.size):
+                return MOVED
+            reply = await self._stream.receive(
+                min(balancer.watch_over(self.endpoint, heard_at), IDLE_SECONDS)
+            )
+            if reply is None:
+                if max(self.endpoint.failed_at.values(), default=self._opened_at) > self._opened_at:
+                    return self._failure(UNAVAILABLE, "the member has stopped serving")
+            elif reply[1] is None:
+                return self._failure(reply[2], reply[3])
+            else:
+                heard_at, self.endpoint.has_answered = monotonic(), True
+                self._sort(codec.WatchResponse(reply[1]))
+
+    def _failure(self, code: int, text: str) -> errors.EtcdError:
+        if code not in (OK, UNIMPLEMENTED) and not policy.is_transient(code, text):
+            return errors.from_status(code, text)
+        self._connection.balancer.leave(self.endpoint, text, self._channel)
+        return errors.Unavailable(f"{self.endpoint.url}: {self.endpoint.explain(text)}", UNAVAILABLE)
+
+    def _take_orders(self) -> None:
+        while self._orders:
+            subscription = self._orders.popleft()
+            if subscription.is_closed:
+                self._cancel(subscription)
+            else:
+                self._waiting.append(subscription)
+            self._was_used = True
+
+    def _send(self) -> None:
+        while self._waiting and len(self._creating) < (CREATIONS_MAX if self._takes_our_ids else 1):
+            subscription = self._waiting.popleft()
+            if self._unanswered_progress:
+                self.takes_more = False
+                self._dismiss(subscription)
+            elif not subscription.is_closed:
+                self._last_id += 1
+                self._creating[self._last_id] = subscription
+                self._unsent.append(codec.with_watch_id(subscription.request, self._last_id))
+        if self._wants_progress:
+            self._wants_progress = False
+            self._unanswered_progress += 1
+            self._unsent.append(codec.PROGRESS_REQUEST)
+        while self._unsent and self._stream.send(self._unsent[0]):
+            self._unsent.popleft()
+
+    def _sort(self, response: codec.WatchResponse) -> None:
+        if response.created:
+            self._acknowledge(response)
+        elif response.watch_id == codec.EVERY_WATCH:
+            self._share_progress(response)
+        elif subscription := self._created.get(response.watch_id):
+            if subscription.unread_bytes > min(UNREAD_BYTES_MAX, STREAM_UNREAD_BYTES_MAX // self.size):
+                self._dismiss(subscription)
+                return
+            subscription.put(response)
+            if response.canceled or response.compact_revision:
+                self._cancel(subscription)  # Go keeps a compacted watcher, and then reports no progress
+
+    def _acknowledge(self, response: codec.WatchResponse) -> None:
+        is_ours = response.watch_id in self._creating
+        self._takes_our_ids |= is_ours
+        # A refusal names no watch, and comes in the order of the requests.
+        asked_id = response.watch_id if is_ours else next(iter(self._creating), 0)
+        if subscription := self._creating.pop(asked_id, None):
+            if not response.canceled:
+                subscription.watch_id = response.watch_id
+                self._created[response.watch_id] = subscription
+            subscription.put(response)
+            if subscription.is_closed:
+                self._cancel(subscription)
+
+    def _share_progress(self, response: codec.WatchResponse) -> None:
+        self._unanswered_progress -= 1
+        for subscription in self._created.values():
+            if subscription.wants_progress:
+                subscription.wants_progress, subscription.progress = False, response
+                subscription.bell.ring()
+            elif self._progress_is_safe:
+                subscription.progress = response
+
+    def _cancel(self, subscription: Subscription) -> None:
+        watch_id, subscription.watch_id = subscription.watch_id, None
+        if watch_id is not None:
+            del self._created[watch_id]
+            self._unsent.append(codec.watch_cancellation(watch_id))
+
+    def _dismiss(self, subscription: Subscription) -> None:
+        self._cancel(subscription)
+        subscription.end = MOVED
+        subscription.bell.ring()
+
+
+_newest: WeakValueDictionary[object, WatchStream] = WeakValueDictionary()
+_streams: WeakValueDictionary[int, WatchStream] = WeakValueDictionary()
+
+
+def _stream_for(connection: Connection, token: str) -> WatchStream:
+    """Return the stream for a new subscription. A race between threads costs one more stream."""
+    endpoint, reactor = connection.balancer.current, runtime.current_reactor()
+    key = (endpoint.channel(), token, reactor)
+    stream = _newest.get(key)
+    if stream is None or not stream.takes_more:
+        streams = [each for reference in _streams.valuerefs() if (each := reference()) is not None]
+        rivals = [each for each in streams if each.endpoint is endpoint and each.reactor is reactor]
+        rivals = sorted(
+            (each for each in rivals if each.end is None), key=lambda each: each.size, reverse=True
+        )
+        for smallest in rivals[STREAMS_MAX - 1 :]:
+            smallest.evict()
+        stream = WatchStream(connection, token)
+        _newest[key] = _streams[id(stream)] = stream
+        try:
+            runtime.spawn(stream.pump, "pyetcd-watches")
+        except RuntimeError:  # no thread can start
+            stream.takes_more, stream.end = False, MOVED
+            raise
+    return stream

@@ -1,0 +1,144 @@
+"""Watches share streams, and still behave as if each had its own."""
+
+import asyncio
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+from client_harness import PATIENCE, only_pyetcd, until
+from go_programs import go_program
+from ports import free_port
+from servers import Etcd
+
+import pyetcd
+from pyetcd.client.blocking import watch_stream
+
+LONG = 600
+
+with_progress = pytest.mark.parametrize("server", ["pyetcd", "etcd3.7"], indirect=True)
+
+
+@pytest.fixture(scope="module")
+def narrow(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("narrow")
+    with closing(Etcd(directory, unsafe_no_fsync="true", max_concurrent_streams=100)) as server:
+        yield server
+
+
+def test_ten_thousand_watches_fit_into_a_hundred_streams(narrow):
+    async def main():
+        async with pyetcd.connect_async(narrow.client_url, timeout=2 * PATIENCE) as client:
+            watches = await asyncio.gather(*[client.watch(f"k{number % 10}") for number in range(10_000)])
+            for number in range(10):
+                await client.put(f"k{number}", str(number))
+            assert [int((await anext(watch)).value) for watch in watches] == [*range(10)] * 1000
+            assert (await client.get("k7")).text == "7"
+
+    asyncio.run(main())
+
+
+def test_lock_waiters_leave_streams_for_other_calls(narrow, connect):
+    def work(_):
+        with client.lock("job", ttl=LONG) as lock:
+            return lock.revision
+
+    client = connect(narrow.client_url)
+    with ThreadPoolExecutor(110) as pool:
+        with client.lock("job", ttl=LONG):
+            revisions = pool.map(work, range(110))
+            until(lambda: client.count("job/") == 111)
+        assert len(set(revisions)) == 110
+
+
+def test_a_watch_that_is_not_read_holds_back_no_other_and_loses_nothing(client, other, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.UNREAD_BYTES_MAX", 5000)
+    slow, quick = client.watch("k"), client.watch("k")
+    for version in range(1, 41):
+        other.put("k", "v" * 1000)
+        assert next(quick).kv.version == version
+    assert getattr(slow, "_target", slow)._subscription.unread_bytes < 10_000
+    assert [next(slow).kv.version for _ in range(40)] == list(range(1, 41))
+    assert slow.next(0) is None
+
+
+def test_a_watch_that_ends_leaves_the_others_running(client, other):
+    staying, closed = client.watch("k"), client.watch("k")
+    first = other.put("k", "a").revision
+    other.compact(other.put("k", "b").revision)
+    closed.close()
+    with pytest.raises(pyetcd.Compacted):
+        next(client.watch("k", start_revision=first))
+    with pytest.raises(pyetcd.InvalidRequest):
+        client.watch("z", end="a")
+    other.put("k", "c")
+    assert [next(staying).text for _ in range(3)] == ["a", "b", "c"]
+
+
+@with_progress
+def test_a_watch_of_the_future_skips_the_present_and_blocks_no_progress(client, other):
+    quiet = client.watch("quiet")
+    future = client.watch("k", start_revision=other.put("k", "before").revision + 3)
+    revision = other.put("k", "early").revision
+
+    def has_progressed():
+        quiet.request_progress()
+        return quiet.next(0.01) is None and quiet.revision == revision
+
+    until(has_progressed)
+    other.put("k", "early")
+    other.put("k", "in time")
+    assert next(future).text == "in time"
+
+
+@only_pyetcd
+def test_progress_that_was_requested_earlier_never_reaches_a_new_watch(connect, relay, other):
+    first = other.put("k", "v").revision
+    client = connect(relay.url)
+    asking = client.watch("k")
+    stream = getattr(asking, "_target", asking)._subscription.stream
+    stream._unanswered_progress += 1  # as if its answer were still on the way
+    replaying = client.watch("k", start_revision=first)
+    assert getattr(replaying, "_target", replaying)._subscription.stream is not stream
+    assert next(replaying).revision == first
+
+
+@only_pyetcd
+def test_new_connections_and_tokens_do_not_pile_up_streams(other):
+    watches = []
+    for _ in range(3 * watch_stream.STREAMS_MAX):
+        watches.append(other.watch("k"))
+        other._connection.balancer.current.reset()
+    streams = [watch._subscription.stream for watch in watches]
+    until(lambda: sum(stream.end is None for stream in streams) <= watch_stream.STREAMS_MAX)
+    revision = other.put("k", "v").revision
+    assert {next(watch).revision for watch in watches} == {revision}
+
+
+@only_pyetcd
+@pytest.mark.timeout(900)  # real etcd may have to be built
+def test_each_watch_gets_its_own_events_through_gos_proxy(server, other, tmp_path):
+    async def main():
+        async with pyetcd.connect_async(address, timeout=PATIENCE) as client:
+            keys = [f"k{number % 5}" for number in range(20)]
+            start = (await client.put("other", "v")).revision + 1
+            starts = [start * (number % 2) for number in range(20)]
+            watches = await asyncio.gather(
+                *[client.watch(key, start_revision=first) for key, first in zip(keys, starts, strict=True)]
+            )
+            for key in keys[:5]:
+                await client.put(key, "v")
+            assert [(await watch.next(PATIENCE)).key_text for watch in watches] == keys
+
+    address = f"127.0.0.1:{free_port()}"
+    flags = [
+        f"--endpoints={server.client_url}",
+        f"--listen-addr={address}",
+        f"--advertise-client-url={address}",
+    ]
+    with subprocess.Popen([go_program("etcd"), "grpc-proxy", "start", *flags], cwd=tmp_path) as proxy:
+        try:
+            asyncio.run(main())
+        finally:
+            proxy.kill()
