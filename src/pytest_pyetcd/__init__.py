@@ -53,8 +53,9 @@ def etcd_session(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 @pytest.fixture
 def etcd_client(etcd: Server) -> Iterator[Client]:
     """A client of the member `etcd`."""
-    with etcd.client() as client:
-        yield client
+    client = etcd.client()
+    yield client
+    etcd._close_client(client)
 
 
 @pytest.fixture(scope=scope_of)

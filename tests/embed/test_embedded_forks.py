@@ -92,3 +92,15 @@ threading.Thread(target=work).start()
 atexit.register(lambda: print(member.stop(), member.failure))
 """
     assert run(tmp_path, program) == "2\nNone None\n"
+
+
+def test_a_child_of_a_fork_from_c_does_not_wait_for_the_member(tmp_path: Path) -> None:
+    program = """
+import ctypes
+sys.setswitchinterval(60)  # or the child may wait to hand the GIL to a thread that it does not have
+if (child := ctypes.PyDLL(None).fork()) == 0:
+    os._exit(member.running)
+print(os.waitpid(child, 0)[1], member.running)
+member.stop()
+"""
+    assert run(tmp_path, program) == "0 True\n"

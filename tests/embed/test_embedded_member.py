@@ -18,7 +18,7 @@ import grpc
 import pytest
 from ports import free_port
 
-from pyetcd import OutcomeUnknown, embed, logs
+from pyetcd import OutcomeUnknown, embed, logs, testing
 from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
 
@@ -248,3 +248,34 @@ def test_a_member_serves_without_the_calls_that_macos_lacks(
         with urllib.request.urlopen(f"{member.client_url}/metrics", timeout=SECONDS) as answer:
             assert b"\nprocess_resident_memory_bytes 0\n" in answer.read()
     assert member.failure is None
+
+
+@pytest.mark.parametrize("kind", [embed.Member, testing.Server])
+@pytest.mark.parametrize(("wal_dir", "made"), [(None, ["data"]), ("log", ["data", "log"])])
+def test_relative_paths_outlast_a_change_of_directory(
+    kind: type[embed.Member],
+    wal_dir: str | None,
+    made: list[str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    first, second = tmp_path / "first", tmp_path / "second"
+    first.mkdir()
+    second.mkdir()
+    monkeypatch.chdir(first)
+    with kind("data", wal_dir=wal_dir, unsafe_no_fsync=True) as member, member.client(timeout=60) as client:
+        monkeypatch.chdir(second)
+        client.put("k", "v")
+        client.maintenance.defragment()
+        member.stop()
+        member.start()
+        assert client.exists("k")
+    assert (sorted(os.listdir(first)), os.listdir(second)) == (made, [])
+
+
+def test_a_member_that_loses_its_directory_leaves_nothing_locked(tmp_path: Path) -> None:
+    with embed.Member(tmp_path / "data", unsafe_no_fsync=True) as member, member.client(timeout=60) as client:
+        client.put("k", "v")
+        (tmp_path / "data").rename(tmp_path / "moved")
+    with embed.Member(tmp_path / "moved") as member, member.client(timeout=60) as client:
+        assert client.exists("k")

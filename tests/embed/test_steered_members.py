@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 import os
+import queue
 import select
 import socket
 import subprocess
@@ -161,3 +163,26 @@ def test_no_process_outlives_a_killed_test_run(tmp_path: Path) -> None:
         run.kill()
     assert select.select([ended], [], [], SECONDS)[0]
     os.close(ended)
+
+
+def test_holders_know_of_their_loss_when_time_has_advanced(etcd: Server) -> None:
+    async def lose_beside_the_loop() -> None:
+        async with etcd.async_client(timeout=SECONDS) as client:
+            lease = await client.lease(1000)
+            assert (await asyncio.gather(lease.wait_lost(), asyncio.to_thread(etcd.advance, 1000)))[0]
+
+    client, losses = etcd.client(timeout=SECONDS), queue.SimpleQueue[Exception]()
+    short, long, lock = client.lease(1000, on_lost=losses.put), client.lease(9000), client.lock("l", ttl=1000)
+    lock.acquire()
+    etcd.advance(1000)
+    assert (short.lost, long.lost, lock.held) == (True, False, False)
+    assert "expired" in str(losses.get(timeout=SECONDS))
+    asyncio.run(lose_beside_the_loop())
+
+
+def test_closing_does_not_wait_to_revoke_leases_without_a_quorum(tmp_path: Path) -> None:
+    with cluster(tmp_path, 2) as members:
+        for owner in (members, *members):
+            owner.client(timeout=3600).lease(3600)  # beyond the limit of a test
+        members[0].kill()
+    assert not members[1].running

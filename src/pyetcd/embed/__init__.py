@@ -5,6 +5,7 @@
 
 * The settings are the executable's flags, with underscores for dashes, read by the same parser:
   `quota_backend_bytes=1 << 30`, `auto_compaction_retention="1h"`. `ETCD_*` variables are ignored.
+  None stands for the default. Relative paths start at the working directory at the time of construction.
 * By default, the member listens on free ports of 127.0.0.1.
 * The separate loop lets the member send heartbeats while the program computes, and keeps it from blocking the
   program's loop. Both share the GIL, so holding it for longer than the election timeout delays elections.
@@ -38,7 +39,7 @@ from pyetcd.embed.daemon_pool import DaemonPool
 from pyetcd.embed.forks import kept_from_children
 from pyetcd.runtime.loop import Loop
 from pyetcd.server.data_dir import DataDirLayoutError, look_at_data_dir
-from pyetcd.server.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, command_line
+from pyetcd.server.launching import PORT_TAKEN, PORTS_TRIED_MAX, Addressed, Setting, anchored, command_line
 from pyetcd.server.log_setup import set_up_logs
 from pyetcd.server.run import run
 from pyetcd.storage.files import OsFiles
@@ -59,14 +60,16 @@ class Member(Addressed):
 
     def __init__(self, data_dir: str | os.PathLike[str], **flags: Setting) -> None:
         super().__init__(flags)
-        self.data_dir: Final = os.fspath(data_dir)
+        self.data_dir: Final = anchored(data_dir)
         self._thread: threading.Thread | None = None
         self._host = _Thread()
         self._has_served = False
+        self._pid = 0  # of the process that runs the thread
 
     @property
     def running(self) -> bool:
-        return self._thread is not None and self._thread.is_alive()
+        # After a fork from C, Python still takes the parent's threads for alive.
+        return self._thread is not None and self._thread.is_alive() and self._pid == os.getpid()
 
     def start(self, timeout_seconds: float = START_SECONDS) -> Self:
         """Start and wait until the member serves. Raise StartFailed, or TimeoutError (say, for no quorum)."""
@@ -88,7 +91,7 @@ class Member(Addressed):
     def _launch(self) -> None:
         assert not self.running, "it has been started"
         config = configured(self._arguments())
-        self._host = _Thread()
+        self._host, self._pid = _Thread(), os.getpid()
         self._thread = threading.Thread(target=self._host.run, args=(config,), name="pyetcd", daemon=True)
         self._thread.start()
 
@@ -103,7 +106,7 @@ class Member(Addressed):
     def stop(self, timeout_seconds: float = STOP_SECONDS) -> None:
         """Transfer leadership, end open requests and shut down. Raise TimeoutError if that takes too long."""
         thread = self._thread
-        if thread is None or not thread.is_alive():  # in a forked child, the thread is not alive
+        if thread is None or not self.running:
             return
         self._host.end()
         thread.join(timeout_seconds)

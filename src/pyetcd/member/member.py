@@ -630,7 +630,9 @@ class Member:
         await self.background.cancel_tasks()
         self.leases.stop()
         await self.store.close()
-        await self.backend.close()
-        await in_thread(self._opened.executor, self._opened.wal.close)
+        try:
+            await self.backend.close()
+        finally:  # an embedded member's process lives on, and would keep the log locked
+            await in_thread(self._opened.executor, self._opened.wal.close)
         if self.archive is not None:
             await self.archive.close()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Mapping
 from os import PathLike
@@ -12,10 +13,12 @@ if TYPE_CHECKING:
     from pyetcd.client.blocking.client import Client
     from pyetcd.client.config import Options
 
-Setting = str | int | float | bool | PathLike[str]
+Setting = str | int | float | bool | PathLike[str] | None
 
 PORT_TAKEN: Final = "address already in use"  # part of the server's error message
 PORTS_TRIED_MAX: Final = 5
+_PATH_ENDINGS: Final = ("_dir", "_file", "_path", "discovery_cert", "discovery_key", "discovery_cacert")
+_NAMED_OUTPUTS: Final = ("default", "stdout", "stderr", "systemd/journal")
 
 
 def free_port() -> int:
@@ -26,11 +29,28 @@ def free_port() -> int:
         return port
 
 
+def anchored(path: str | PathLike[str]) -> str:
+    """Return a path that still means the same after `os.chdir`."""
+    text = os.fspath(path)
+    return text if not text or os.path.isabs(text) else os.path.join(os.getcwd(), text)
+
+
+def _anchored_setting(name: str, value: Setting) -> Setting:
+    if name.endswith(_PATH_ENDINGS) or (name == "archive" and "://" not in _text(value)):
+        return anchored(_text(value))
+    if name == "log_outputs":
+        outputs = _text(value).split(",")
+        return ",".join(output if output in _NAMED_OUTPUTS else anchored(output) for output in outputs)
+    return value
+
+
 class Addressed:
     """The listen URLs of a member: those in its flags, or free ports on 127.0.0.1."""
 
     def __init__(self, flags: Mapping[str, Setting]) -> None:
-        self._flags: Final = flags
+        self._flags: Final = {
+            name: _anchored_setting(name, value) for name, value in flags.items() if value is not None
+        }
         self._choose_ports()
 
     def _choose_ports(self) -> None:
@@ -61,8 +81,9 @@ class Addressed:
 
 
 def command_line(settings: Mapping[str, Setting]) -> list[str]:
-    """Turn settings, named with underscores for dashes, into flags."""
-    return [f"--{name.replace('_', '-')}={_text(value)}" for name, value in settings.items()]
+    """Turn settings, named with underscores for dashes, into flags. None stands for the default."""
+    given = {name: value for name, value in settings.items() if value is not None}
+    return [f"--{name.replace('_', '-')}={_text(value)}" for name, value in given.items()]
 
 
 def _text(value: Setting) -> str:

@@ -37,7 +37,12 @@ class Cluster(list[Server]):
         """Return a new client that fails over between all members. `close` closes it."""
         from pyetcd.client.blocking.client import connect
 
-        return self._clients.enter_context(connect([each.client_url for each in self._members], **options))
+        client = connect([each.client_url for each in self._members], **options)
+        self._clients.callback(self._close_client, client)
+        return client
+
+    def _close_client(self, client: Client) -> None:
+        client.close(timeout=None if any(member._has_quorum for member in self._members) else 0)
 
     def async_client(self, **options: Unpack[Options]) -> AsyncClient:
         """Return a new asyncio client of all members, for `async with`."""

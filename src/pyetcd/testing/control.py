@@ -76,12 +76,12 @@ class Control(OwnProcess):
                 return False
         return lessor.is_primary
 
-    async def advance(self, seconds: float) -> bool:
-        """Age the leases, and wait until the expired ones are revoked. Return False unless we still lead."""
+    async def advance(self, seconds: float) -> list[int] | None:
+        """Age the leases, and return the expired ones once they are revoked, or None unless we still lead."""
         leases = self._member.leases
-        if leases.lessor.is_primary:
-            for lease_id in leases.lessor.age(seconds):
-                ended = asyncio.Event()
-                leases.when_ended(lease_id, ended.set)
-                await ended.wait()
-        return leases.lessor.is_primary
+        expired = leases.lessor.age(seconds) if leases.lessor.is_primary else []
+        for lease_id in expired:
+            ended = asyncio.Event()
+            leases.when_ended(lease_id, ended.set)
+            await ended.wait()
+        return expired if leases.lessor.is_primary else None

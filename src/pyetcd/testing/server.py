@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Final, Self, Unpack
+from typing import TYPE_CHECKING, Final, Self, Unpack, cast
 
-from pyetcd.server.launching import Addressed, Setting, command_line, free_port
+from pyetcd.server.launching import Addressed, Setting, anchored, command_line, free_port
 from pyetcd.testing.channel import READY
 from pyetcd.testing.process import NoAnswer, NotReady, Process
 
@@ -41,8 +41,8 @@ class Server(Addressed):
         self._ports: Final = ExitStack()
         weakref.finalize(self, self._ports.close)
         super().__init__(flags)
-        self.data_dir: Final = Path(data_dir)
-        self.name: Final = str(flags.get("name", "default"))
+        self.data_dir: Final = Path(anchored(data_dir))
+        self.name: Final = str(self._flags.get("name", "default"))
         self._clients: Final = ExitStack()
         self._process: Process | None = None
         self._last_log = ""
@@ -79,7 +79,18 @@ class Server(Addressed):
 
     def client(self, **options: Unpack[Options]) -> Client:
         """Return a new client of this member. `close` closes it."""
-        return self._clients.enter_context(super().client(**options))
+        client = super().client(**options)
+        self._clients.callback(self._close_client, client)
+        return client
+
+    def _close_client(self, client: Client) -> None:
+        """Close a client of this member. Without a quorum, do not wait to revoke its leases."""
+        client.close(timeout=None if self._has_quorum else 0)
+
+    @property
+    def _has_quorum(self) -> bool:
+        reached = [each for each in self._members if each.running and each.peer_url not in self._cut_off]
+        return self.running and 2 * len(reached) > len(self._members)
 
     # Starting and stopping
 
@@ -165,11 +176,20 @@ class Server(Addressed):
     # Steering
 
     def advance(self, seconds: float) -> None:
-        """Let `seconds` pass for every lease, without a renewal. Expired leases are gone on return."""
+        """Let `seconds` pass for every lease, without a renewal. Expired leases are gone on return.
+
+        Their holders in this process know it by then.
+        """
+        from pyetcd.client.aio import leases as async_leases
+        from pyetcd.client.blocking import leases
+
         if not seconds >= 0:
             raise ValueError(f"time cannot advance by {seconds} seconds")
-        if not self._leader(LEADER_SECONDS)._ask("advance", float(seconds)):
+        expired = cast("list[int] | None", self._leader(LEADER_SECONDS)._ask("advance", float(seconds)))
+        if expired is None:
             raise RuntimeError("the leader stopped or changed while time advanced")
+        leases.report_expiry(expired)
+        async_leases.report_expiry(expired)
 
     def compact(self, revision: int | None = None, **options: Unpack[Options]) -> int:
         """Discard the history before `revision`, by default the current one, and return that revision."""

@@ -487,9 +487,11 @@ class Wal:
                 self._name(cut)
             self._write_last()
         finally:
-            self._close_next()
-            for segment in self._segments:
-                seg.close(self._files, segment)
+            try:
+                self._close_next()
+            finally:
+                for segment in self._segments:
+                    seg.close(self._files, segment)
 
     def _write_last(self) -> None:
         """Write a final mark and any held hard state, without syncing."""
@@ -511,5 +513,7 @@ class Wal:
         if upcoming is None or upcoming.exception() is not None:
             return
         path, fd = upcoming.result()
-        self._files.unlink(path)
-        self._files.close(fd)
+        try:
+            self._files.unlink(path)
+        finally:
+            self._files.close(fd)
