@@ -35,9 +35,11 @@ WITHOUT_OBJECT = {"v2-deprecation"}  # etcd ignores it too; it has its own warni
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcd]:
-    """A member at log level debug with an archive, because some paths and metrics exist only then."""
+    """A member at log level debug with an archive and the autopilot. Some paths and metrics need them."""
     directory = tmp_path_factory.mktemp("member")
-    etcd = Etcd(directory, metrics="extensive", log_level="debug", archive=directory / "archive")
+    etcd = Etcd(
+        directory, metrics="extensive", log_level="debug", autopilot="true", archive=directory / "archive"
+    )
     yield etcd
     etcd.close()
 

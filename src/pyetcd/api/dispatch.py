@@ -113,6 +113,7 @@ class Outbox:
         self.replies: list[tuple[int, Body]] = []
         self.on_slow: OnSlow = lambda event, body, seconds, code, message: None
         self.on_stream_end: OnStreamEnd | None = None
+        self.on_damage: Callable[[BaseException], None] = lambda error: None
         self.failures = Failures()
         self._loop = loop
         self._ends: list[tuple[int, int, str]] = []
@@ -156,6 +157,7 @@ class Outbox:
             return
         if isinstance(error, DatabaseError):
             _log.error("a request read damaged data from the database; replace this member", {"error": error})
+            self.on_damage(error)
             self.finish(call, errors.CORRUPT.code, errors.CORRUPT.message)
             return
         self.failures.note(error)

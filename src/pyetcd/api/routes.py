@@ -129,6 +129,7 @@ PATHS: Final = (
     HttpPath("/debug/requests", Port.CLIENT, Need.ROOT),  # shows every user's keys
     HttpPath("/debug/events", Port.CLIENT, Need.ROOT),
     HttpPath("/config/local/log", Port.CLIENT, Need.ROOT),
+    HttpPath("/autopilot", Port.CLIENT, Need.ROOT),  # its sentences name prefixes of keys
     HttpPath("/raft", Port.PEER, Need.PEER),
     HttpPath("/raft/probing", Port.PEER, Need.PEER),
     HttpPath("/raft/snapshot", Port.PEER, Need.PEER),
@@ -138,6 +139,7 @@ PATHS: Final = (
     HttpPath("/members/hashkv", Port.PEER, Need.PEER),
     HttpPath("/leases", Port.PEER, Need.PEER),
     HttpPath("/leases/internal", Port.PEER, Need.PEER),
+    HttpPath("/pyetcd/autopilot/", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/defrag", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/leases", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/release", Port.PEER, Need.PEER),

@@ -93,6 +93,7 @@ class ClientServer:
         config = member.config
         self._member = member
         self._wake = wake
+        self._actions: Callable[[], Sequence[object]] = list
         self._loop = loop
         self._observers = observers = CallObservers(member, tracing, audit_lines, loop.time)
         self._server = Server(
@@ -249,7 +250,14 @@ class ClientServer:
             recent=self._observers.recent,
             ignores_names=lambda: member.auth.enabled and config.client_tls.client_cert_auth,
             failures=outbox.failures,
+            autopilot=lambda: {"enabled": config.autopilot, "actions": self._actions()},
         )
+
+    def report_to_autopilot(
+        self, actions: Callable[[], Sequence[object]], on_damage: Callable[[BaseException], None]
+    ) -> None:
+        """Show `actions` at `/autopilot`, and call `on_damage` when a request reads a damaged page."""
+        self._actions, self._outbox.on_damage = actions, on_damage
 
     def _count_calls(self, registry: Registry, metrics: MemberMetrics) -> None:
         server = self._server

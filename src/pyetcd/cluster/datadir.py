@@ -5,6 +5,7 @@
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
     <data-dir>/member/unanswered           exists until a peer confirms that this member is new
     <data-dir>/member/forgotten            if present, the reason why this member must not rejoin its cluster
+    <data-dir>/member.aside-<time>/        what `member` held before the autopilot healed this member
 
 The log records the member's identity and the newest snapshot marker. The database records the last applied
 index. A log without a database can be replayed only if it reaches back to the first entry. A database without
@@ -21,6 +22,7 @@ from pyetcd import logs
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage import wal
 from pyetcd.storage.files import DIRECTORY_MODE, Files
+from pyetcd.storage.wal.segments import ASIDE
 
 _log = logs.get("cluster")
 
@@ -34,6 +36,10 @@ class DataDirError(Exception):
 
 class Forgotten(DataDirError):
     """The member has lost entries that it had acknowledged."""
+
+
+class Incomplete(DataDirError):
+    """The log or the database is missing, or they do not fit together."""
 
 
 class DataDir(NamedTuple):
@@ -96,7 +102,7 @@ def prepare(files: Files, place: DataDir) -> Found:
     if found.has_log:
         _touch(files, place.wal, "WAL directory")
     elif found.has_database:
-        raise DataDirError(
+        raise Incomplete(
             f"the database {place.database} is there, but its write-ahead log {place.wal} is missing: "
             "refusing to start a new cluster with old data. Put the log back, or restore a snapshot elsewhere"
         )
@@ -176,7 +182,7 @@ def check_database(
     else:
         gone = f"database file ({place.database}) of the backend is missing or empty"
         why = f"{gone}; the log needs it from {marker_index} on"
-    raise DataDirError(f"{missing}: {why}")
+    raise Incomplete(f"{missing}: {why}")
 
 
 def received_databases(files: Files, place: DataDir) -> list[int]:
@@ -206,6 +212,32 @@ def discard_unused(files: Files, place: DataDir) -> None:
         if name.endswith(".wal"):
             files.unlink(f"{place.wal}/{name}")
     files.fsync_dir(place.wal)
+
+
+def move_aside(files: Files, place: DataDir, unix_seconds: int) -> str | None:
+    """Durably rename the member's files, so that the next start finds none. Return their new directory.
+
+    Nothing leaves its directory, because either may be a mount point. The member directory goes last, with
+    the marker files that keep a start from using the rest.
+    """
+    while files.exists(f"{place.member}{ASIDE}{unix_seconds}"):
+        unix_seconds += 1
+    suffix = f"{ASIDE}{unix_seconds}"
+    if place.wal_dir and files.is_dir(place.wal):
+        for name in files.listdir(place.wal):
+            if name.endswith((".wal", ".tmp", ".broken")):
+                files.rename(f"{place.wal}/{name}", f"{place.wal}/{name}{suffix}")
+        files.fsync_dir(place.wal)
+    if not files.exists(place.member):
+        return None
+    files.rename(place.member, place.member + suffix)
+    files.fsync_dir(place.path)
+    return place.member + suffix
+
+
+def kept_aside(files: Files, place: DataDir) -> int:
+    """Count the directories that `move_aside` has made."""
+    return sum(ASIDE in name for name in files.listdir(place.path)) if files.is_dir(place.path) else 0
 
 
 def _touch(files: Files, path: str, what: str) -> None:

@@ -52,6 +52,7 @@ def validate(config: ServerConfig) -> None:
     if not 0 < config.auto_defrag_free_percent < 100:
         percent = config.auto_defrag_free_percent
         raise ConfigError(f"--auto-defrag-free-percent must be between 1 and 99 (set to {percent})")
+    prefix_quotas(config)
     _check_tracing(config)
     _check_features(config)
     if config.compact_hash_check_time_seconds <= 0:
@@ -98,20 +99,38 @@ def compaction_retention_bytes(config: ServerConfig) -> int:
     given, quota = config.auto_compaction_retention, config.quota_limit_bytes
     flag = f"--auto-compaction-retention {logs.quote(given)}"
     size = "50%" if given in ("", "0") else given.lower()
-    match = re.fullmatch(r"([0-9]{1,18}(?:\.[0-9]+)?) ?(%|[a-z]*)", size)
-    if match is None or match[2] not in ("%", *_BYTE_UNITS):
-        raise ConfigError(f"{flag} is not a size, such as 500MB, 2GiB or 50% (of the quota)")
-    if match[2] != "%":
-        limit = int(float(match[1]) * _BYTE_UNITS[match[2]])
-    elif quota is not None:
-        limit = int(float(match[1]) * quota / 100)
-    else:
-        raise ConfigError(f"{flag} must be a size such as 2GiB, because the quota is disabled")
+    limit = _size_bytes(flag, size, quota)
     if limit < _RETENTION_BYTES_MIN:  # probably hours or revisions, left over from another mode
         raise ConfigError(f"{flag} is {limit} bytes, but size mode needs at least {_RETENTION_BYTES_MIN}")
     if quota is not None and limit >= quota:
         raise ConfigError(f"{flag} must be less than --quota-backend-bytes ({quota})")
     return limit
+
+
+def prefix_quotas(config: ServerConfig) -> dict[bytes, int]:
+    """`--prefix-quota`: bytes by prefix. Raises ConfigError."""
+    found: dict[bytes, int] = {}
+    for given in filter(None, config.prefix_quota):
+        flag = f"--prefix-quota {logs.quote(given)}"
+        text, _, size = given.rpartition("=")
+        prefix = text.encode("utf-8", "surrogateescape")
+        if not prefix:
+            raise ConfigError(f"{flag} is not PREFIX=SIZE, such as /logs/=100MB")
+        if prefix in found:
+            raise ConfigError(f"{flag} repeats a prefix")
+        found[prefix] = _size_bytes(flag, size.lower(), config.quota_limit_bytes)
+    return found
+
+
+def _size_bytes(flag: str, size: str, quota: int | None) -> int:
+    match = re.fullmatch(r"([0-9]{1,18}(?:\.[0-9]+)?) ?(%|[a-z]*)", size)
+    if match is None or match[2] not in ("%", *_BYTE_UNITS):
+        raise ConfigError(f"{flag} is not a size, such as 500MB, 2GiB or 50% (of the quota)")
+    if match[2] != "%":
+        return int(float(match[1]) * _BYTE_UNITS[match[2]])
+    if quota is None:
+        raise ConfigError(f"{flag} must be a size such as 2GiB, because the quota is disabled")
+    return int(float(match[1]) * quota / 100)
 
 
 def compaction_retention_ns(config: ServerConfig) -> int:

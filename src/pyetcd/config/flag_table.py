@@ -711,6 +711,22 @@ _FEATURE_FLAGS: Final = (
         "Time between two checks of a downgrade in progress.",
     ),
     (
+        "autopilot",
+        _B,
+        "autopilot",
+        "false",
+        "Look after the cluster: keep the database below its quota, heal a member that has lost its data, "
+        "move the leader off a slow disk, promote learners and renew generated certificates. Not in etcd.",
+    ),
+    (
+        "prefix-quota",
+        ValueKind.STRINGS,
+        "prefix_quota",
+        "",
+        "Comma-separated PREFIX=SIZE, such as /logs/=100MB: refuse writes that would let the live keys and "
+        "values under the prefix exceed the size. Not in etcd.",
+    ),
+    (
         "auto-defrag",
         _B,
         "auto_defrag",

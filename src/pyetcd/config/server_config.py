@@ -185,6 +185,8 @@ class ServerConfig:
     warning_apply_duration_seconds: float = 0.1
     warning_unary_request_duration_seconds: float = 0.3
     downgrade_check_time_seconds: float = 5.0
+    autopilot: bool = False
+    prefix_quota: tuple[str, ...] = ()
     auto_disarm: bool = False
     auto_defrag: bool = False
     auto_defrag_free_percent: int = 50
@@ -277,6 +279,12 @@ class ServerConfig:
         if self.quota_backend_bytes < 0:
             return None
         return self.quota_backend_bytes or DEFAULT_QUOTA_BYTES
+
+    @property
+    def chooses_compaction(self) -> bool:
+        """Whether automatic compaction has been set or turned off, which overrides the autopilot."""
+        is_set = self.auto_compaction_mode == "size" or self.auto_compaction_retention not in ("", "0")
+        return is_set or "auto-compaction-retention" in self.explicit
 
     @property
     def max_receive_bytes(self) -> int:

@@ -1,8 +1,12 @@
-"""Lists the loops that run for as long as a member does, and the settings that switch them on."""
+"""Lists the loops that run for as long as a member does, and the settings that switch them on.
+
+The autopilot runs some of them itself.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterator, Mapping
+from functools import partial
 
 from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.config.server_config import ServerConfig
@@ -18,7 +22,6 @@ from pyetcd.member.applying.state import (
 )
 from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.replication.retention import Retention
-from pyetcd.mvcc.store import Store
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.defrag import DefragState
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -44,19 +47,13 @@ def chores(
     yield versions.end_downgrades()
     yield retention.purge_for_ever()
     quota = config.quota_limit_bytes
-    if config.auto_disarm and quota is not None:
+    if config.auto_disarm and quota is not None and not config.autopilot:
         yield Disarming(
             node.id, quota, state.alarms, state.backend, upkeep.defragment, writes.send_alarm, clock
         ).for_ever()
-    if config.auto_defrag:
-
-        async def ask_peers() -> Mapping[int, DefragState]:
-            peers = [member for member in state.cluster.list() if member.id != node.id]
-            return await calls.defrag_states(peers, config.request_timeout_seconds)
-
-        percent = config.auto_defrag_free_percent
-        yield upkeep.auto_defrag.for_ever(percent, node.id, lambda: node.lead, ask_peers)
-    if config.auto_promote_learners:
+    if config.auto_defrag and not config.autopilot:
+        yield defragmenting(config, state, node, upkeep, calls)
+    if config.auto_promote_learners and not config.autopilot:
         yield promote_learners(reconfiguration.ready_learners, reconfiguration.promote_here)
     yield corruption.check_late()
     if config.corrupt_check_time_seconds:
@@ -64,22 +61,38 @@ def chores(
     if config.feature("CompactHashCheck"):
         yield corruption.check_compactions_for_ever(config.compact_hash_check_time_seconds)
     if config.auto_compaction_mode == "size" or compaction_retention_ns(config):
-        yield _compactor(config, state.store, node, writes, upkeep).run()
+        yield _compactor(config, state, node, writes, upkeep).run()
+
+
+async def defragmenting(
+    config: ServerConfig,
+    state: ReplicatedState,
+    node: Node,
+    upkeep: Upkeep,
+    calls: Calls,
+    on_done: Callable[[], None] = lambda: None,
+) -> None:
+    async def ask_peers() -> Mapping[int, DefragState]:
+        peers = [member for member in state.cluster.list() if member.id != node.id]
+        return await calls.defrag_states(peers, config.request_timeout_seconds)
+
+    percent = config.auto_defrag_free_percent
+    await upkeep.auto_defrag.for_ever(percent, node.id, lambda: node.lead, ask_peers, on_done)
+
+
+async def compact_at(writes: Writes, revision: int) -> None:
+    request = CompactionRequest(revision=revision)
+    await writes.request(InternalRaftRequest.COMPACTION_FIELD_NUMBER, request.SerializeToString(), request)
 
 
 def _compactor(
-    config: ServerConfig, store: Store, node: Node, writes: Writes, upkeep: Upkeep
+    config: ServerConfig, state: ReplicatedState, node: Node, writes: Writes, upkeep: Upkeep
 ) -> Periodic | ByRevision | Size:
-    async def compact(revision: int) -> None:
-        request = CompactionRequest(revision=revision)
-        await writes.request(
-            InternalRaftRequest.COMPACTION_FIELD_NUMBER, request.SerializeToString(), request
-        )
-
-    arguments = (lambda: store.revision, compact, lambda: node.is_leader)
+    store = state.store
+    arguments = (lambda: store.revision, partial(compact_at, writes), lambda: node.is_leader)
     if config.auto_compaction_mode == "size":
-        limit = compaction_retention_bytes(config)
-        return Size(*arguments, limit, lambda: store.compact_revision, upkeep.used_bytes)
+        limit, used = compaction_retention_bytes(config), upkeep.used_bytes
+        return Size(*arguments, limit, lambda: store.compact_revision, used, lambda: state.alarms.no_space)
     kept = compaction_retention_ns(config)
     if config.auto_compaction_mode == "revision":
         return ByRevision(*arguments, kept)

@@ -251,6 +251,18 @@ class Store:
             return None
         return self._reader.record_at(key, bound_of(revision))
 
+    def keys_from(self, start: bytes, limit: int) -> list[bytes]:
+        """Return the first live keys that are not before `start`."""
+        return self._index.keys.slice(start, None, limit)
+
+    def latest_records(self, keys: Sequence[bytes]) -> Job[list[bytes]]:
+        """Return the records of those of a few `keys` that exist, without adding them to the cache."""
+        while True:
+            revisions = self._index.now([key for key in keys if key in self._index.keys])
+            if self._reader.has(revisions):
+                return self._reader.records(revisions)
+            yield
+
     def previous_record(self, change: Change) -> bytes | None:
         """Return the record that `change` replaced, which is its event's prev_kv.
 

@@ -44,6 +44,7 @@ VERSION: Final = "/version"
 LEASES: Final = "/leases"
 LEASES_INTERNAL: Final = "/leases/internal"
 DOWNGRADE_ENABLED: Final = "/downgrade/enabled"
+AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilot.pleas`
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
 
 ANSWER_BYTES_MAX: Final = 4 << 20

@@ -8,6 +8,7 @@ from pyetcd import logs
 from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage.files import Files
+from pyetcd.storage.wal.segments import ASIDE
 
 _log = logs.get("etcdmain")
 
@@ -31,7 +32,7 @@ def look_at_data_dir(files: Files, path: str) -> bool:
         why = f"open {path}: {os_error(error)}"
         raise DataDirLayoutError("failed to list data directory", {"dir": path, "error": why}) from None
     for name in names:
-        if name not in ("member", "proxy"):
+        if name not in ("member", "proxy") and ASIDE not in name:
             _log.warn("found invalid file under data directory", {"filename": name, "data-dir": path})
     if "member" in names and "proxy" in names:
         raise DataDirLayoutError("invalid datadir; both member and proxy directories exist", {})

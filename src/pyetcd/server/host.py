@@ -11,10 +11,14 @@ import os
 import signal
 import socket
 from collections.abc import Callable
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from pyetcd.server.descriptors import raise_limit
 from pyetcd.server.systemd import notify_ready, passed_sockets
+
+if TYPE_CHECKING:
+    from pyetcd.member.member import Member
+    from pyetcd.peer.wire import PeerWire
 
 End = Callable[[int], None]
 
@@ -41,6 +45,14 @@ class Host(Protocol):
 
     def failed(self, error: BaseException) -> None:
         """Receive the error that prevented the start or stopped the member. It is already logged."""
+
+
+@runtime_checkable
+class Controller(Protocol):
+    """A host that also steers its member, as the test fixtures do."""
+
+    def opened(self, member: Member, wire: PeerWire) -> None:
+        """Receive the member before it contacts its peers."""
 
 
 class OwnProcess:

@@ -8,9 +8,9 @@ import random
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -22,13 +22,13 @@ from pyetcd.api.server import ClientServer
 from pyetcd.api.telemetry import http2_debug
 from pyetcd.api.telemetry.http2_debug import Authorities
 from pyetcd.api.tls.certificates import Certificates
-from pyetcd.api.tls.self_signed import CannotGenerate, with_certificates
+from pyetcd.api.tls.self_signed import CannotGenerate, renewer, with_certificates
 from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
 from pyetcd.member.bootstrap.initial import Initial
-from pyetcd.member.bootstrap.joining import find_cluster, find_initial
+from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
@@ -40,12 +40,13 @@ from pyetcd.member.telemetry.process_metrics import ProcessMetrics
 from pyetcd.metrics import Registry
 from pyetcd.net.listen import Sockets
 from pyetcd.peer import replies
+from pyetcd.peer.calls import AUTOPILOT
 from pyetcd.peer.endpoints import PeerHandlers
-from pyetcd.peer.port import PeerPort
+from pyetcd.peer.port import PeerPort, Response
 from pyetcd.peer.wire import RAFT_PATH, PeerWire
 from pyetcd.server.audit_log import open_audit
 from pyetcd.server.descriptors import RESERVED, TOO_LOW, ConnectionLimits, TooFewDescriptors, connections
-from pyetcd.server.host import Host
+from pyetcd.server.host import Controller, Host
 from pyetcd.server.local_address import local_address
 from pyetcd.server.refusals import REFUSALS, UNFORESEEN, heading, told
 from pyetcd.server.taking_over import once_free
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
     from pyetcd.api.telemetry.audit_writer import AuditWriter
     from pyetcd.api.telemetry.tracing import Tracing
+    from pyetcd.autopilot.pilot import Autopilot
 
 _log = logs.get("etcd")
 
@@ -69,18 +71,25 @@ REMOVED = "the member has been permanently removed from the cluster"
 KEEP_REMOVED = "Move the directory aside, and keep it until the other members are known to be healthy."
 
 
-@runtime_checkable
-class Controller(Protocol):
-    """A host that also steers its member, as the test fixtures do."""
-
-    def opened(self, member: Member, wire: PeerWire) -> None:
-        """Receive the member before it contacts its peers."""
-
-
 async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] | None = None) -> int:
     """Serve until the host stops the member or the disk fails. Return the exit code or the negated signal."""
-    files = OsFiles()
-    pool = pool or ThreadPoolExecutor
+    files, pool = OsFiles(), pool or ThreadPoolExecutor
+    if not (config.autopilot or config.prefix_quota):
+        return await _run_once(config, host, files, pool, None)
+    from pyetcd.autopilot.pilot import Autopilot
+    from pyetcd.server.healing_host import HealingHost
+
+    pilot = Autopilot(config, files, time.time, random.SystemRandom())
+    if pilot.rejoining is None:
+        return await _run_once(config, host, files, pool, pilot)
+    with closing(HealingHost(host, pilot.rejoining)) as healing:
+        return await healing.run(lambda: _run_once(config, healing, files, pool, pilot))
+
+
+async def _run_once(
+    config: ServerConfig, host: Host, files: Files, pool: type[ThreadPoolExecutor], pilot: Autopilot | None
+) -> int:
+    """Start the member, serve, and stop. The autopilot does that again to heal it."""
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as undo:
         executor = undo.enter_context(pool(4, "etcd-io"))
@@ -110,9 +119,22 @@ async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] |
             if audit is not None:
                 undo.push_async_callback(audit.close)
             outside = _Outside(
-                host, undo, files, executor, hashing, certificates, entrances, allowed, local, tracing, audit
+                host,
+                undo,
+                files,
+                executor,
+                hashing,
+                certificates,
+                entrances,
+                allowed,
+                local,
+                tracing,
+                audit,
+                pilot,
             )
             return await _serve(config, initial, outside, pool)
+        except Interrupted:
+            return 0
         except TooFewDescriptors as error:
             _log.fatal(TOO_LOW, {"limit": error.limit, "recommended-limit": RESERVED})
             host.failed(error)
@@ -142,6 +164,7 @@ class _Outside(NamedTuple):
     local: str | None
     tracing: Tracing | None
     audit: AuditWriter | None
+    pilot: Autopilot | None
 
 
 class _Ending:
@@ -223,7 +246,18 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     appender = Appender(wake)
     undo.callback(appender.close)
     chance = random.Random()
-    beginning = await find_cluster(config, files, peer_wire, executor, initial=initial)
+    pilot = outside.pilot
+    rejoining = None if pilot is None else pilot.rejoining
+    if rejoining is None:
+        beginning = await find_cluster(config, files, peer_wire, executor, initial=initial)
+    else:
+        beginning = await rejoining.find_cluster(peer_wire, outside.entrances.peers, executor, initial)
+
+    def removed() -> None:
+        if rejoining is not None:
+            rejoining.removed(member)
+        ending.removed()
+
     tokens = make_tokens(
         config.auth_token,
         config.auth_token_ttl_seconds,
@@ -241,10 +275,11 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     opened.backend.pause_commits()
     try:
         unix_ms = int(time.time() * 1000)
-        member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, ending.removed, tokens)
+        member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, removed, tokens)
         endpoints = PeerHandlers(PeerService(member))
         guard = partial(peer_refusal, member.identity, member.cluster_id)
-        peer_port = PeerPort(peer_wire, member.transport, {}, {"/": endpoints.handle}, guard)
+        prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
+        peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard)
         peer_port.listen(outside.entrances.peers)
         if initial is None and config.feature("InitialCorruptCheck") and not config.force_new_cluster:
             await _compare(member, peer_wire, peer_port)
@@ -269,6 +304,9 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
             outside.audit,
             Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None,
         )
+        if pilot is not None:
+            pilot.logbook.export(registry)
+            server.report_to_autopilot(pilot.logbook.actions, pilot.damaged)
         server.listen(outside.entrances)
         peer_wire.run_turn = member.turn.run
     except (BadLease, DecodeError, ValueError) as error:
@@ -300,6 +338,9 @@ async def _serve(
     member.wait_by(paging)
     paging.start()
     member.start()
+    if outside.pilot is not None:
+        renew = partial(loop.run_in_executor, executor, renewer(outside.files, config, time.time))
+        outside.pilot.start(member, peer_wire, renew, lambda: ending.end(0))
     certificates.start(loop, executor)
     lag.start()
     publishing = loop.create_task(_get_ready(member))
@@ -355,6 +396,10 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort) -> None:
         raise
     finally:
         wire.on_request = serve
+
+
+async def _without_autopilot(request: HttpRequest, meta: Meta) -> Response:
+    return 412, replies.TEXT, b"the autopilot does not run"
 
 
 async def _get_ready(member: Member) -> None:

@@ -86,7 +86,8 @@ class HttpRoutes:
     `recent` `/debug/requests`. `variables` maps each key of `/debug/vars` to a callable with a
     JSON-serializable result. `gateway` handles the paths under `/v3/`. Without `access`, the port is
     metrics-only. `is_secure` says whether a request came over TLS. `ignores_names` says whether a
-    certificate's name identifies a user over gRPC, which it does not through the gateway.
+    certificate's name identifies a user over gRPC, which it does not through the gateway. `autopilot` gives
+    the body of `/autopilot`.
     """
 
     def __init__(
@@ -104,6 +105,7 @@ class HttpRoutes:
         is_secure: Callable[[Meta], bool] = lambda meta: meta.is_secure,
         ignores_names: Callable[[], bool] = lambda: False,
         failures: Failures | None = None,
+        autopilot: Callable[[], object] | None = None,
     ) -> None:
         self._server = server
         self._member = member
@@ -117,6 +119,7 @@ class HttpRoutes:
         self._recent = recent
         self._is_secure = is_secure
         self._ignores_names = ignores_names
+        self._autopilot = autopilot
         self._failures = failures or Failures()
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -203,6 +206,8 @@ class HttpRoutes:
             if request.method != "GET":
                 return lambda: NOT_ALLOWED
             return self._version if path == "/version" else self._vars
+        if path == "/autopilot" and self._autopilot is not None:
+            return partial(_json, self._autopilot) if request.method == "GET" else lambda: NOT_ALLOWED
         if path == http_log_level.PATH:
             return partial(self._change_log_level, request, meta)
         if self._profiles is not None and path.startswith(self._profiles.prefix):
@@ -252,6 +257,10 @@ class HttpRoutes:
         )
         body = ("{\n" + ",\n".join(rows) + "\n}\n").encode()
         return Reply(200, (("Content-Type", "application/json; charset=utf-8"),), body)
+
+
+def _json(read: Callable[[], object]) -> Reply:
+    return Reply(200, (("Content-Type", "application/json"),), json.dumps(read()).encode())
 
 
 def _not_a_health_method(path: str) -> Reply:

@@ -10,7 +10,7 @@ Rules that hold here, all etcd's (client/pkg/transport and server/embed):
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from pyetcd import logs
@@ -37,6 +37,19 @@ def with_certificates(files: Files, config: ServerConfig, now_seconds: float) ->
     served = (*config.listen_client_urls, *config.listen_client_http_urls)
     clients = _side(files, config, config.client_tls, "client", served, now_seconds)
     return replace(config, peer_tls=peers, client_tls=clients)
+
+
+def renewer(files: Files, config: ServerConfig, unix: Callable[[], float]) -> Callable[[], list[str]]:
+    """Return a function that renews the generated certificates that end soon, and names their files."""
+    sides = [side for side in (config.peer_tls, config.client_tls) if side.self_signed]
+    if not sides:
+        return list
+    from pyetcd.api.tls.new_certificate import renew
+
+    years = config.self_signed_cert_validity_years
+    return lambda: [
+        each.cert_file for each in sides if renew(files, each.cert_file, each.key_file, years, unix())
+    ]
 
 
 def _side(

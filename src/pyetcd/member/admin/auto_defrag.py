@@ -43,7 +43,12 @@ class AutoDefrag:
         self._defragment = defragment
 
     async def for_ever(
-        self, free_percent: int, member_id: int, leader: Callable[[], int], ask_peers: AskPeers
+        self,
+        free_percent: int,
+        member_id: int,
+        leader: Callable[[], int],
+        ask_peers: AskPeers,
+        on_done: Callable[[], None] = lambda: None,
     ) -> None:
         while True:
             await asyncio.sleep(CHECK_SECONDS)
@@ -56,7 +61,7 @@ class AutoDefrag:
             elif _is_next(member_id, leader(), await ask_peers()):
                 self.state = DefragState.RUNNING
                 if _is_next(member_id, leader(), await ask_peers()):
-                    await self._run_and_rest()
+                    await self._run_and_rest(on_done)
                 else:
                     self.state = DefragState.DUE
 
@@ -65,7 +70,7 @@ class AutoDefrag:
         free = size - self._backend.size_in_use_bytes
         return free >= FREE_BYTES_MIN and free * 100 >= size * free_percent
 
-    async def _run_and_rest(self) -> None:
+    async def _run_and_rest(self, on_done: Callable[[], None]) -> None:
         _log.info("starting auto defragmentation", {"current-db-size-bytes": self._backend.size_bytes})
         try:
             await self._defragment()
@@ -73,6 +78,7 @@ class AutoDefrag:
             _log.warn("failed auto defragmentation; check the disk's free space", {"error": str(error)})
         else:
             _log.info("completed auto defragmentation", {"current-db-size-bytes": self._backend.size_bytes})
+            on_done()
         self.state = DefragState.IDLE
         await asyncio.sleep(DEFRAGMENT_SECONDS)
 

@@ -22,6 +22,7 @@ from pyetcd.storage.bolt import DatabaseError
 
 DISARM_CHECK_SECONDS = 1.0
 ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
+EARLY_FREE_SHARE = 0.05  # of the file
 FIRST_PAUSE_SECONDS = 1.0  # after a defragmentation that made no room
 DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-defrag`
 
@@ -61,13 +62,16 @@ class Disarming:
         self._pause_seconds = FIRST_PAUSE_SECONDS
         self._paused_until = clock()
 
-    async def for_ever(self) -> None:
+    async def for_ever(self, check_seconds: float = DISARM_CHECK_SECONDS, *, is_early: bool = False) -> None:
+        """With `is_early`, defragment before the alarm too, if that makes enough room."""
         while True:
-            await asyncio.sleep(DISARM_CHECK_SECONDS)
+            await asyncio.sleep(check_seconds)
             if self._backend.size_bytes <= self._room_bytes:
                 self._pause_seconds = FIRST_PAUSE_SECONDS
             alarms = self._alarms.active(NOSPACE)
-            if not alarms or self._backend.size_in_use_bytes > self._room_bytes:
+            used = self._backend.size_in_use_bytes
+            is_worthwhile = is_early and used < self._backend.size_bytes * (1 - EARLY_FREE_SHARE)
+            if not (alarms or is_worthwhile) or used > self._room_bytes:
                 continue
             try:
                 if self._backend.size_bytes > self._room_bytes:
@@ -76,7 +80,7 @@ class Disarming:
                     await self._disarm()
             except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
                 text = error.message if isinstance(error, EtcdError) else str(error)
-                _log.warn("failed to clear the alarm NOSPACE; will try again", {"error": text})
+                _log.warn("failed to clear or avert the alarm NOSPACE; will try again", {"error": text})
 
     async def _give_back(self) -> None:
         if self._clock() < self._paused_until:

@@ -6,12 +6,14 @@ per interval. Revision mode checks every five minutes.
 
 Size mode, which etcd lacks, compacts the older half of the history for as long as the database is too large.
 It spares the last few seconds, which watchers and paged reads still need. If that is not enough it warns, and
-slows down, because every compaction visits all keys.
+slows down, because every compaction visits all keys. The alarm NOSPACE ends that pause. The autopilot also
+names an urgent size, beyond which nothing is spared.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import timedelta
@@ -25,7 +27,8 @@ HOUR = 3600.0
 NOTES_PER_INTERVAL = 10
 REVISION_INTERVAL_SECONDS = 300.0
 SIZE_CHECK_SECONDS = 1.0
-SIZE_CHECKS_KEPT = 5  # the history of this many checks is never compacted
+SIZE_CHECKS_KEPT = 5
+SIZE_KEPT_SECONDS = SIZE_CHECKS_KEPT * SIZE_CHECK_SECONDS  # this much history is spared
 SIZE_RETRY_SECONDS = 30.0  # the pause after a compaction that could not reach the size
 SIZE_RETRY_GROWTH = 1.05  # growth by this factor ends the pause
 
@@ -121,37 +124,48 @@ class Size(_Compactor):
         limit_bytes: int,
         compact_revision: Callable[[], int],
         used_bytes: Callable[[], Awaitable[int]],
+        is_alarmed: Callable[[], bool] = lambda: False,
+        urgent_bytes: float = math.inf,
     ) -> None:
         """`used_bytes` waits until earlier compactions have freed their pages."""
         super().__init__(revision, compact, is_leader)
         self._limit_bytes = limit_bytes
         self._compact_revision = compact_revision
         self._used_bytes = used_bytes
+        self._is_alarmed = is_alarmed
+        self._urgent_bytes = urgent_bytes
 
-    async def run(self) -> None:
+    async def run(self, check_seconds: float = SIZE_CHECK_SECONDS) -> None:
         loop = asyncio.get_running_loop()
         setting = {"size-compaction-retention-bytes": self._limit_bytes}
-        noted: deque[int] = deque([0], maxlen=SIZE_CHECKS_KEPT)
-        excess_bytes, retry_at = 0, 0.0  # an excess that is tolerated until then
+        noted: deque[int] = deque([0], maxlen=round(SIZE_KEPT_SECONDS / check_seconds))
+        least_bytes, retry_at = 0, 0.0  # what the last compaction of all that it may take has left
+        spared_until = 0.0  # a second urgent compaction before this time spares nothing
         while True:
             noted.append(self._revision())
-            await asyncio.sleep(SIZE_CHECK_SECONDS)
-            allowed = self._limit_bytes + (excess_bytes if loop.time() < retry_at else 0)
-            if not self._is_leader() or await self._used_bytes() <= allowed:
+            await asyncio.sleep(check_seconds)
+            if not self._is_leader() or (used := await self._used_bytes()) <= self._limit_bytes:
                 continue
-            oldest = max(self._compact_revision(), 0)
-            target = min((oldest + self._revision() + 1) // 2, noted[0])
-            if target <= oldest or not await self._try(target, "size", setting, SIZE_CHECK_SECONDS):
+            least_bytes = min(least_bytes, used)
+            is_pressed = used > least_bytes * SIZE_RETRY_GROWTH or self._is_alarmed()
+            if loop.time() < retry_at and not is_pressed:
                 continue
-            if target == noted[0] and (used := await self._used_bytes()) > self._limit_bytes:
+            oldest, newest = max(self._compact_revision(), 0), noted[0]
+            target = min((oldest + self._revision() + 1) // 2, newest)
+            if is_pressed and used > self._urgent_bytes:
+                has_spared = newest <= oldest or loop.time() < spared_until
+                target = newest = self._revision() if has_spared else newest
+                spared_until = loop.time() + SIZE_KEPT_SECONDS
+            if target <= oldest or not await self._try(target, "size", setting, check_seconds):
+                continue
+            if target == newest and (used := await self._used_bytes()) > self._limit_bytes:
                 fields = {
                     **setting,
                     "current-db-size-in-use-bytes": used,
-                    "remedy": "Delete keys, or raise --auto-compaction-retention.",
+                    "remedy": "Delete keys, or raise --auto-compaction-retention and the quota.",
                 }
                 _log.warn("current values and recent history exceed the auto compaction size", fields)
-                excess_bytes = int(used * SIZE_RETRY_GROWTH) - self._limit_bytes
-                retry_at = loop.time() + SIZE_RETRY_SECONDS
+                least_bytes, retry_at = used, loop.time() + SIZE_RETRY_SECONDS
 
 
 __getattr__ = renamed(globals(), Revision="ByRevision")

@@ -21,7 +21,7 @@ as in etcd, unless that is configured too (`ServerConfig.feature`).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -41,6 +41,8 @@ from pyetcd.storage.bolt import DatabaseError
 UNREADABLE = (DatabaseError, BackendFailed, OSError)  # errors from reading this member's own data
 AGAIN_SECONDS = 1.0  # delay before a mismatch is checked again
 REFUSAL_SECONDS = 0.02  # peers that have not refused by then are hashing, so a starting member does too
+APPLYING_SECONDS = 0.2  # for the others to reach a revision of this member
+HASHING_SECONDS = 60.0  # for a large database
 LATE_SECONDS = 30.0  # retry interval if the initial check found no peer to compare with
 
 _log = logs.get("member")
@@ -371,6 +373,25 @@ class Corruption:
                 "quorum-exist": majority is not None,
             }
             _log.error("Detected compaction hash mismatch", {**leader, **fields})
+
+    async def hashes_of(self, ids: Collection[int]) -> dict[int, int]:
+        """Return this member's hash at its present revision, and the comparable ones of these members.
+
+        Raises EtcdError, or one of UNREADABLE.
+        """
+        revision, others = self._revision(), [member for member in self._others() if member.id in ids]
+        await asyncio.sleep(APPLYING_SECONDS)
+        asks = asyncio.gather(*(self._ask(member, revision, HASHING_SECONDS) for member in others))
+        try:
+            own = await self._hash_kv(revision)
+            answers = await asks
+        finally:
+            asks.cancel()
+        hashes = {self._cluster.local_id: own.hash}
+        for member, theirs, _ in answers:
+            if theirs is not None and theirs.compact_revision == own.compact_revision:
+                hashes[member.id] = theirs.hash if own.certain else own.hash
+        return hashes
 
     # Requests to peers
 

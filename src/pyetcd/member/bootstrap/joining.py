@@ -58,6 +58,10 @@ FIRST_RECORDS_BYTES = 256 << 10  # a log that goes further has begun
 _log = logs.get("member")
 
 
+class Interrupted(Exception):
+    """The start ends before the member is opened, and nothing has failed. The autopilot raises it."""
+
+
 async def find_cluster(
     config: ServerConfig,
     files: Files,
@@ -82,6 +86,14 @@ async def find_cluster(
     if config.is_new_cluster:
         return await joining.new(initial)
     return await joining.existing(initial)
+
+
+async def join_listed(
+    config: ServerConfig, files: Files, requests: Requests, executor: Executor, info: ClusterInfo, id: int
+) -> Beginning:
+    """Begin as the unused member `id` of a running cluster, whatever the flags list. Raises BadCluster."""
+    named = [each._replace(name=config.name if each.id == id else each.hex_id) for each in info.members]
+    return await _Joining(config, Calls(requests), files, executor).join(named, info, frozenset())
 
 
 async def find_initial(config: ServerConfig, executor: Executor) -> Initial:
@@ -232,13 +244,13 @@ class _Joining:
         async for info in self._member_lists(_remote_urls(flagged.members, flagged.named(config.name))):
             published.update(member.id for member in info.members if member.client_urls)
             try:
-                return await self._join(flagged.members, info, published)
+                return await self.join(flagged.members, info, published)
             except BadCluster as refusal:
                 refusals.append(refusal)
         why = "could not retrieve cluster information from the given URLs"
         raise refusals[0] if refusals else BadCluster(NO_MEMBER_LIST + why)
 
-    async def _join(self, flagged: Sequence[Member], info: ClusterInfo, published: Set[int]) -> Beginning:
+    async def join(self, flagged: Sequence[Member], info: ClusterInfo, published: Set[int]) -> Beginning:
         config = self._config
         if not info.members:
             raise BadCluster(NO_MEMBER_LIST + "failed to get raft cluster member(s) from the given URLs")

@@ -70,6 +70,7 @@ class Quota:
     def __init__(self, backend: Backend, limit: int | None, max_request_bytes: int) -> None:
         self.limit_bytes = limit
         self.on_exceeded: Callable[[], None] = lambda: None
+        self.admit: Callable[[Request], None] | None = None  # the autopilot's; raises EtcdError to refuse
         self._backend = backend
         self._dearest = dearest(max_request_bytes)
         self._room = 0

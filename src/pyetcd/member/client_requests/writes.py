@@ -118,6 +118,8 @@ class Writes:
                 size += 2 + len(caller.encoded)
         if size > self._max_request_bytes:
             self._check_size(kind, payload, caller)
+        if self._quota.admit is not None:
+            self._quota.admit(request)
         tag = self._tags.get(kind)
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)

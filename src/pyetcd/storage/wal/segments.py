@@ -25,6 +25,7 @@ SEGMENT_BYTES = 64 * 1000 * 1000
 READY_NAMES = ("ready-0.tmp", "ready-1.tmp")
 LEFTOVER_NAMES = (*READY_NAMES, "0.tmp", "1.tmp")
 FIRST_NAME = ".first.tmp"  # hidden, because start scripts ask `ls` whether there is a log
+ASIDE = ".aside-"  # in the names of a former member's files, which are kept
 OF_THE_FILE_SYSTEM = ("lost+found", ".snapshot", ".zfs")  # found at the root of a volume
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 
@@ -56,7 +57,7 @@ def list_segments(files: Files, directory: str) -> list[Segment]:
         match = _NAME.fullmatch(name)
         if match is not None:
             found.append(Segment(f"{directory}/{name}", int(match[1], 16), int(match[2], 16)))
-        elif not name.endswith((".tmp", ".broken")) and name not in OF_THE_FILE_SYSTEM:
+        elif not name.endswith(".broken") and not _is_harmless(name):
             _log.warn("ignored file in WAL directory", {"path": name})
     if not found:
         raise WalMissing(f"wal: file not found: no segments in {directory}")
@@ -156,6 +157,10 @@ def locker(files: Files) -> Callable[[Segment], int]:
     return descriptor
 
 
+def _is_harmless(name: str) -> bool:
+    return name.endswith(".tmp") or ASIDE in name or name in OF_THE_FILE_SYSTEM
+
+
 def check_leftovers(files: Files, directory: str) -> None:
     """Raise WalError unless the directory is missing, or holds nothing that might be somebody's data."""
     if not files.exists(directory):
@@ -163,7 +168,7 @@ def check_leftovers(files: Files, directory: str) -> None:
     if not files.is_dir(directory):
         raise WalError(f"wal: {directory} is not a directory")
     for name in files.listdir(directory):
-        if not directory.endswith(".tmp") and not name.endswith(".tmp") and name not in OF_THE_FILE_SYSTEM:
+        if not directory.endswith(".tmp") and not _is_harmless(name):
             raise WalError(
                 f"wal: {directory} holds no log, but {name}: not overwritten. Choose a directory of the "
                 "log's own (--wal-dir), or move that file elsewhere"

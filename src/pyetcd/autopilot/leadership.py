@@ -1,0 +1,72 @@
+"""Moves the leadership away from a slow disk. (`member/replication/slow_disks.py` deals with one that hangs.)
+
+The leader times single entries from their append until its own log and each voter acknowledge them. So Go
+members are measured too. A voter's time includes the network, which errs on the side of staying.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from statistics import median
+
+from pyetcd.autopilot.decisions import PROBES, Probe, heir
+from pyetcd.autopilot.logbook import Action, Logbook
+from pyetcd.member.member import Member
+from pyetcd.proto.errors import EtcdError
+
+PAUSE_SECONDS = 0.5  # between probes
+LOOK_SECONDS = 0.02  # the resolution of a probe
+IDLE_SECONDS = 10.0  # so long a probe waits for an entry
+REST_SECONDS = 120.0  # after an attempt to move
+
+
+async def leave_slow_disks(member: Member, logbook: Logbook) -> None:
+    node = member.consensus.node
+    probes: deque[Probe] = deque(maxlen=PROBES)
+    term = last = 0
+    while True:
+        await asyncio.sleep(PAUSE_SECONDS)
+        if not node.is_leader or node.term != term:
+            probes.clear()
+        has_written, term, last = node.last_index != last, node.term, node.last_index
+        if not has_written or len(member.cluster.members) < 2 or (probe := await _probe(member)) is None:
+            continue
+        probes.append(probe)
+        if (id := heir(probes)) is None:
+            continue
+        why = f"its own syncs took {1000 * median(each.own_seconds for each in probes):.0f} ms, far longer"
+        try:
+            await member.transfer.move(id)
+        except EtcdError as error:
+            logbook.note(
+                Action.WAIT, f"could not hand the leadership to {id:x} ({error.message}), though {why}"
+            )
+        else:
+            logbook.note(Action.MOVE_LEADER, f"handed the leadership to {id:x}, because {why}")
+        probes.clear()
+        await asyncio.sleep(REST_SECONDS)
+
+
+async def _probe(member: Member) -> Probe | None:
+    """Time the next entry. Return None if none comes, or if this member does not lead."""
+    node, clock = member.consensus.node, asyncio.get_running_loop().time
+    last, before = node.last_index, clock()
+    end = before + IDLE_SECONDS
+    while node.last_index == last:
+        before = clock()
+        if before > end or not node.is_leader:
+            return None
+        await asyncio.sleep(LOOK_SECONDS)
+    # The leader's time is rounded down and the others' up, so that a late look blames no disk.
+    seen, own_seconds = clock(), 0.0
+    others: dict[int, float] = {}
+    while node.id in (progress := node.progress()):
+        for id, each in progress.items():
+            if id != node.id and each.match > last and not each.is_learner:
+                others.setdefault(id, clock() - before)
+        if progress[node.id].match > last:
+            return Probe(own_seconds, others)
+        own_seconds = clock() - seen
+        await asyncio.sleep(LOOK_SECONDS)
+    return None

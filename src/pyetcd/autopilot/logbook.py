@@ -1,0 +1,77 @@
+"""Records what the autopilot does: one sentence in the log, a count in the metrics, and a row in a report."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable
+from datetime import UTC, datetime
+from enum import Enum
+
+from pyetcd import logs
+from pyetcd.metrics import Registry
+
+KEPT_PER_ACTION = 20  # so that frequent actions do not displace rare ones
+REPEAT_SECONDS = 60.0  # between two equal sentences about a lasting state
+LASTING_MAX = 100
+
+_log = logs.get("autopilot")
+
+
+class Action(Enum):
+    """The value is the metric's label."""
+
+    COMPACT = "compact"
+    DEFRAGMENT = "defragment"
+    DISARM = "disarm"
+    REFUSE = "refuse"
+    THROTTLE = "throttle"
+    WAIT = "wait"
+    MOVE_ASIDE = "move-aside"
+    JOIN = "join"
+    REMOVE = "remove"
+    ADD = "add"
+    PROMOTE = "promote"
+    MOVE_LEADER = "move-leader"
+    RENEW = "renew"
+
+
+_ROUTINE = frozenset((Action.COMPACT, Action.DEFRAGMENT, Action.PROMOTE, Action.RENEW))
+
+
+class Logbook:
+    """The actions since the process started. `unix` gives seconds since 1970, and `clock` is the loop's."""
+
+    def __init__(self, unix: Callable[[], float], clock: Callable[[], float]) -> None:
+        self._unix = unix
+        self._clock = clock
+        self._counts: Counter[Action] = Counter()
+        self._rows = {action: deque[tuple[int, dict[str, str]]](maxlen=KEPT_PER_ACTION) for action in Action}
+        self._told: dict[str, float] = {}
+
+    def note(self, action: Action, sentence: str) -> None:
+        write = _log.info if action in _ROUTINE else _log.warn
+        write(sentence, {"autopilot-action": action.value})
+        self._counts[action] += 1
+        time = datetime.fromtimestamp(self._unix(), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        row = {"time": time, "action": action.value, "reason": sentence}
+        self._rows[action].append((self._counts.total(), row))
+
+    def note_lasting(self, action: Action, sentence: str) -> None:
+        """Like `note`, unless the same was said within the last minute."""
+        now = self._clock()
+        if sentence in self._told and now - self._told[sentence] < REPEAT_SECONDS:
+            return
+        if len(self._told) >= LASTING_MAX:
+            self._told.clear()
+        self._told[sentence] = now
+        self.note(action, sentence)
+
+    def actions(self) -> list[dict[str, str]]:
+        """Return the latest actions of each kind, the oldest first."""
+        return [row for _, row in sorted(numbered for rows in self._rows.values() for numbered in rows)]
+
+    def export(self, registry: Registry) -> None:
+        family = registry.rows(
+            "pyetcd_autopilot_actions_total", "counter", "What the autopilot has done.", ("action",)
+        )
+        family.rows = lambda: [((action.value,), self._counts[action]) for action in Action]

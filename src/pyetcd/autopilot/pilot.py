@@ -1,0 +1,89 @@
+"""Assembles the autopilot around a member. It outlasts the member, which starts again to be healed."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING
+
+from pyetcd.autopilot import pleas
+from pyetcd.autopilot.gate import Gate
+from pyetcd.autopilot.leadership import leave_slow_disks
+from pyetcd.autopilot.logbook import Action, Logbook
+from pyetcd.autopilot.pleas import Plea
+from pyetcd.autopilot.rejoining import Rejoining
+from pyetcd.autopilot.replacing import Replacing
+from pyetcd.autopilot.space import Space
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.member import Member
+from pyetcd.peer.port import Response
+from pyetcd.peer.wire import PeerWire
+from pyetcd.storage.files import Files
+
+if TYPE_CHECKING:
+    from pyetcd._native import HttpRequest, Meta
+
+RENEW_SECONDS = 3600.0  # between two looks at the certificates
+
+Renew = Callable[[], Awaitable[Sequence[str]]]  # renews the certificates that end soon, and names them
+
+
+class Autopilot:
+    """One process's autopilot. With `--prefix-quota` alone, only its gate works."""
+
+    def __init__(
+        self, config: ServerConfig, files: Files, unix: Callable[[], float], chance: random.Random
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._unix = unix
+        self._chance = chance
+        self._replacing: Replacing | None = None
+        self.logbook = Logbook(unix, self._loop.time)
+        self.rejoining = Rejoining(config, files, self.logbook, unix, chance) if config.autopilot else None
+
+    def start(self, member: Member, wire: PeerWire, renew: Renew, end: Callable[[], None]) -> None:
+        """Start the work beside a member. It ends with the member, which `end` stops."""
+        logbook, clock = self.logbook, self._loop.time
+        gate = Gate(member, logbook, clock, self._chance)
+        member.quota.admit = gate.admit
+        chores = list(gate.chores())
+        if self.rejoining is not None:
+            self._replacing = Replacing(member, wire, logbook, clock, self._unix)
+            chores += Space(member, logbook, clock).chores()
+            chores += self._replacing.chores()
+            chores += self.rejoining.chores(member, wire, end)
+            chores += leave_slow_disks(member, logbook), self._renew_for_ever(renew)
+        for chore in chores:
+            member.background.spawn(chore)
+
+    def damaged(self, error: BaseException) -> None:
+        """Note that a request has read damaged data."""
+        if self.rejoining is not None:
+            self.rejoining.damaged(error)
+
+    async def handle(self, request: HttpRequest, meta: Meta) -> Response:
+        """Answer a peer's request below `peer.calls.AUTOPILOT`."""
+        if self.rejoining is None or self._replacing is None:
+            return pleas.text(412 if self.rejoining is None else 503, "the autopilot does not run")
+        if request.target == pleas.CONFIRM:
+            return await self.rejoining.confirm(request, meta)
+        if request.method == "GET":
+            return pleas.text(pleas.OK, "the autopilot runs")
+        plea = Plea.decoded(request.body) if request.target == pleas.PLEA else None
+        if plea is None:
+            return pleas.text(400, "that is no plea")
+        if self.rejoining.is_troubled:
+            return pleas.text(pleas.NOT_LEADER, "another member needs healing too")
+        return await self._replacing.answer(plea)
+
+    async def _renew_for_ever(self, renew: Renew) -> None:
+        while True:
+            try:
+                for path in await renew():
+                    self.logbook.note(
+                        Action.RENEW, f"renewed the certificate {path}, because its end was near"
+                    )
+            except (OSError, ValueError) as error:
+                self.logbook.note(Action.WAIT, f"could not renew a generated certificate yet: {error}")
+            await asyncio.sleep(RENEW_SECONDS)

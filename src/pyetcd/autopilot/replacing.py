@@ -1,0 +1,224 @@
+"""The leader's side of healing: it gives a new ID to a member that asks, promotes it, and clears its alarms.
+
+A replacement has these steps, and `decisions.objection` is asked before each that changes anything:
+
+1. A linearizable read shows that this member leads a quorum.
+2. The other voters compute their hashes.
+3. The claimant confirms its plea, and durably gives up its old ID.
+4. The old ID is removed.
+5. A learner is added with the same peer URLs.
+
+Nothing is remembered between the steps but the member list. If the leader dies, the claimant asks the next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterator, Set
+
+from pyetcd.autopilot import pleas
+from pyetcd.autopilot.decisions import Claimant, objection
+from pyetcd.autopilot.logbook import Action, Logbook
+from pyetcd.autopilot.pleas import Plea
+from pyetcd.member.admin.auto_promote import promote_learners
+from pyetcd.member.admin.corruption import UNREADABLE
+from pyetcd.member.admin.reconfigure import HEALTH_SECONDS
+from pyetcd.member.applying.alarms import name_of
+from pyetcd.member.member import Member
+from pyetcd.peer.calls import AUTOPILOT, CallFailed, Requests
+from pyetcd.peer.port import Response
+from pyetcd.proto import errors
+from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.rpc_pb2 import CORRUPT, AlarmRequest
+
+LOOK_SECONDS = 0.5
+REST_SECONDS = 1.0  # after a failed attempt, and three times its duration, because hashing is work
+LEADING_SECONDS = 30.0  # between two attempts to take the leadership
+ADDITIONS_MAX = 3  # for one claimant within ADDITIONS_SECONDS
+ADDITIONS_SECONDS = 600.0
+WORKING = "the leader is checking the other members"
+
+
+class _Objection(Exception):
+    """The text says what the claimant waits for."""
+
+
+class Replacing:
+    """Answers the pleas that reach one member."""
+
+    def __init__(
+        self,
+        member: Member,
+        requests: Requests,
+        logbook: Logbook,
+        clock: Callable[[], float],
+        unix: Callable[[], float],
+    ) -> None:
+        self._member = member
+        self._node = member.consensus.node
+        self._cluster = member.cluster
+        self._requests = requests
+        self._logbook = logbook
+        self._clock = clock
+        self._unix = unix
+        self._is_busy = False
+        self._resting_until = self._may_lead_at = clock()
+        self._trouble = WORKING  # of the last attempt
+        self._additions: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=100)
+        self._has_removed = False  # a member, during the present alarm CORRUPT
+        self._committed = 0  # at the last look for learners
+
+    def chores(self) -> Iterator[Coroutine[None, None, None]]:
+        config = self._member.config
+        yield self._clear_alarms_for_ever()
+        if config.auto_promote_learners or "auto-promote-learners" not in config.explicit:
+            yield promote_learners(self._ready_learners, self._promote)
+
+    async def answer(self, plea: Plea) -> Response:
+        """Say what the claimant waits for, and start its replacement if nothing speaks against it."""
+        why = self._objection(plea.claimant, self._connected())
+        if not self._node.is_leader:
+            if not why:
+                await self._lead_if_needed()
+            return pleas.text(pleas.NOT_LEADER, why or "no member that runs the autopilot leads")
+        if not why and not self._is_busy and self._clock() >= self._resting_until:
+            self._is_busy = True
+            self._member.background.spawn(self._attempt(plea))
+        return pleas.text(pleas.OK, why or self._trouble)
+
+    async def _lead_if_needed(self) -> None:
+        """Take the leadership from a member that cannot heal, such as Go's."""
+        member, node = self._member, self._node
+        leader = self._cluster.members.get(node.lead)
+        if leader is None or not leader.peer_urls or member.is_learner or self._clock() < self._may_lead_at:
+            return
+        status, _ = await pleas.ask(self._requests, leader.peer_urls[0], "GET", AUTOPILOT)
+        if status in (404, 412) and node.lead == leader.id and self._clock() >= self._may_lead_at:
+            self._may_lead_at = self._clock() + LEADING_SECONDS
+            node.transfer_leader(member.id)
+            member.turn.soon()
+            sentence = (
+                f"asked {leader.hex_id} for the leadership, because it cannot heal a member that needs it"
+            )
+            self._logbook.note(Action.MOVE_LEADER, sentence)
+
+    # Observations
+
+    def _connected(self) -> set[int]:
+        """The members that have been connected for a while, and this one."""
+        since, transport = self._clock() - HEALTH_SECONDS, self._member.transport
+        times = {id: transport.active_since(id) for id in self._cluster.members}
+        return {
+            id for id, time in times.items() if id == self._node.id or (time is not None and time < since)
+        }
+
+    def _having(self, index: int) -> set[int]:
+        """The connected members that have acknowledged this entry. There are none unless this one leads."""
+        return {id for id, each in self._node.progress().items() if each.match >= index} & self._connected()
+
+    async def _agreeing(self, without: int = 0) -> set[int]:
+        """The voters that are connected and current, and have this member's hash."""
+        await self._member.current()
+        index = self._member.applied_index
+        voters = {member.id for member in self._cluster.voters()} - {without}
+        hashes = await self._member.corruption.hashes_of(voters & self._connected())
+        return {id for id in voters if hashes.get(id) == hashes[self._node.id]} & self._having(index)
+
+    def _objection(self, claimant: Claimant, healthy: Set[int]) -> str:
+        since = self._clock() - ADDITIONS_SECONDS
+        if sum(at > since and urls == claimant.peer_urls for at, urls in self._additions) >= ADDITIONS_MAX:
+            return f"it has been healed {ADDITIONS_MAX} times within {ADDITIONS_SECONDS / 60:.0f} minutes"
+        return objection(claimant, self._cluster.list(), healthy, self._member.config.max_learners)
+
+    # Replacing
+
+    async def _attempt(self, plea: Plea) -> None:
+        began = self._clock()
+        try:
+            await self._replace(plea)
+            self._trouble = WORKING
+        except (_Objection, EtcdError, *UNREADABLE) as error:
+            self._trouble = error.message if isinstance(error, EtcdError) else str(error)
+        finally:
+            self._is_busy = False
+            self._resting_until = self._clock() + REST_SECONDS + 3 * min(self._clock() - began, 10.0)
+
+    async def _replace(self, plea: Plea) -> None:
+        claimant, changes = plea.claimant, self._member.reconfiguration
+        await self._member.current()
+        old = claimant.among(self._cluster.list())
+        urls = claimant.peer_urls if old is None else old.peer_urls or ()
+        healthy = await self._agreeing(without=0 if old is None else old.id)
+
+        def check(expected: object) -> None:
+            if not self._node.is_leader or claimant.among(self._cluster.list()) != expected:
+                raise _Objection("the cluster has changed meanwhile")
+            if why := self._objection(claimant, healthy & self._connected()):
+                raise _Objection(why)
+
+        check(old)
+        if not await pleas.is_confirmed(self._requests, urls, plea):
+            raise _Objection(f"the leader does not reach this member at {', '.join(urls)}")
+        if old is not None:
+            check(old)
+            await changes.remove(old.id)
+            self._has_removed = self._member.alarms.corrupt
+            sentence = f"removed member {old.hex_id} ({claimant.name}), because it has no usable data"
+            self._logbook.note(Action.REMOVE, sentence)
+        check(None)
+        new, _ = await changes.add(urls, True, int(self._unix()))
+        self._additions.append((self._clock(), claimant.peer_urls))
+        self._logbook.note(
+            Action.ADD, f"added {claimant.name} as learner {new.hex_id}, because it asked to join"
+        )
+
+    # Promoting
+
+    def _ready_learners(self) -> list[int]:
+        """The learners that have all that was committed at the last look."""
+        index, self._committed = self._committed, self._node.committed_index
+        return [id for id in self._member.reconfiguration.ready_learners() if id in self._having(index)]
+
+    async def _promote(self, id: int) -> None:
+        """A quorum that answers now, and a learner that does, are a quorum afterwards."""
+        member = self._member
+        await member.current()
+        if id not in self._cluster.members:
+            raise errors.MEMBER_NOT_FOUND
+        try:
+            await member.calls.version_of(self._cluster.members[id], pleas.ANSWER_SECONDS)
+        except CallFailed:
+            raise errors.LEARNER_NOT_READY from None
+        await member.reconfiguration.promote_here(id)
+        self._logbook.note(Action.PROMOTE, f"promoted the learner {id:x}, because it has caught up")
+
+    # Alarms that nobody else would clear
+
+    async def _clear_alarms_for_ever(self) -> None:
+        while True:
+            await asyncio.sleep(LOOK_SECONDS)
+            self._has_removed = self._has_removed and self._member.alarms.corrupt
+            began = self._clock()
+            try:
+                if self._node.is_leader:
+                    await self._clear_alarms()
+            except (EtcdError, *UNREADABLE) as error:
+                self._logbook.note_lasting(Action.WAIT, f"could not clear an alarm yet: {error}")
+            await asyncio.sleep(3 * (self._clock() - began))
+
+    async def _clear_alarms(self) -> None:
+        """Clear the alarms of removed members. CORRUPT may also name a member that differed from one."""
+        for alarm in self._member.alarms.active():
+            is_corrupt = alarm.alarm == CORRUPT
+            if alarm.memberID not in self._cluster.removed and not (is_corrupt and self._has_removed):
+                continue
+            why = "that member has been removed"
+            if is_corrupt:
+                if await self._agreeing() != {member.id for member in self._cluster.voters()}:
+                    continue
+                why = "a member has been removed, and all other voters agree"
+            request = AlarmRequest(memberID=alarm.memberID, action=AlarmRequest.DEACTIVATE, alarm=alarm.alarm)
+            await self._member.writes.send_alarm(request)
+            sentence = f"cleared the alarm {name_of(alarm)} of {alarm.memberID:x}, because {why}"
+            self._logbook.note(Action.DISARM, sentence)

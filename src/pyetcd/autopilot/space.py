@@ -1,0 +1,85 @@
+"""Runs the compactor, the defragmentation and the disarming of `member/admin` so that they work together.
+
+A flag that the operator has given for one of them overrides this module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterator
+
+from pyetcd.autopilot.decisions import COMPACTING_LEVEL, CROWDED_LEVEL
+from pyetcd.autopilot.logbook import Action, Logbook
+from pyetcd.logs.gotext import decimal_size
+from pyetcd.member.admin.auto_disarm import Disarming
+from pyetcd.member.admin.compactor import Size
+from pyetcd.member.chores import compact_at, defragmenting
+from pyetcd.member.member import Member
+from pyetcd.proto.rpc_pb2 import AlarmRequest
+
+LOOK_SECONDS = 0.1
+FOLLOWER_LEVEL = 0.75  # a follower compacts here, in case its leader has a larger quota or no autopilot
+
+
+class Space:
+    """Keeps one member's database below its quota."""
+
+    def __init__(self, member: Member, logbook: Logbook, clock: Callable[[], float]) -> None:
+        self._member = member
+        self._backend = member.backend
+        self._logbook = logbook
+        self._clock = clock
+        self._quota_bytes = member.config.quota_limit_bytes or 0
+
+    def chores(self) -> Iterator[Coroutine[None, None, None]]:
+        member, quota = self._member, self._quota_bytes
+        config, store = member.config, member.store
+        may_defragment = config.auto_defrag or "auto-defrag" not in config.explicit
+        if may_defragment:
+            why = f"{config.auto_defrag_free_percent}% of it or more were free"
+            node = member.consensus.node
+            yield defragmenting(
+                config, member.state, node, member.upkeep, member.calls, lambda: self._shrunk(why)
+            )
+        if quota and (config.auto_disarm or "auto-disarm" not in config.explicit):
+            yield Disarming(
+                member.id, quota, member.alarms, self._backend, self._defragment, self._disarm, self._clock
+            ).for_ever(LOOK_SECONDS, is_early=may_defragment)
+        if quota and not config.chooses_compaction:
+            yield Size(
+                lambda: store.revision,
+                self._compact,
+                self._is_responsible,
+                int(COMPACTING_LEVEL * quota),
+                lambda: store.compact_revision,
+                member.upkeep.used_bytes,
+                lambda: member.alarms.no_space,
+                urgent_bytes=int(CROWDED_LEVEL * quota),
+            ).run(LOOK_SECONDS)
+
+    def _is_responsible(self) -> bool:
+        """Whether to measure the database, which costs a commit."""
+        member = self._member
+        level = COMPACTING_LEVEL if member.consensus.node.is_leader else FOLLOWER_LEVEL
+        is_able = member.leader != 0 and not member.is_learner and not member.alarms.corrupt
+        return is_able and self._backend.size_in_use_bytes > level * self._quota_bytes
+
+    async def _compact(self, revision: int) -> None:
+        percent = 100 * self._backend.size_in_use_bytes // self._quota_bytes
+        await compact_at(self._member.writes, revision)
+        sentence = (
+            f"compacted the history before revision {revision}, because {percent}% of the quota was in use"
+        )
+        self._logbook.note(Action.COMPACT, sentence)
+
+    async def _defragment(self) -> None:
+        percent = 100 * self._backend.size_bytes // self._quota_bytes
+        await self._member.upkeep.defragment()
+        self._shrunk(f"its file took {percent}% of the quota")
+
+    def _shrunk(self, why: str) -> None:
+        size = decimal_size(self._backend.size_bytes)
+        self._logbook.note(Action.DEFRAGMENT, f"defragmented the database to {size}, because {why}")
+
+    async def _disarm(self, request: AlarmRequest) -> None:
+        await self._member.writes.send_alarm(request)
+        self._logbook.note(Action.DISARM, "cleared the alarm NOSPACE, because there is room again")
