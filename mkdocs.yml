@@ -56,6 +56,7 @@ nav:
   - Migrating: migrating.md
   - Operations:
       - operations/index.md
+      - The autopilot: operations/autopilot.md
       - Clusters: operations/clusters.md
       - Backup and recovery: operations/backup.md
       - Continuous archive: operations/archive.md

@@ -83,6 +83,7 @@ class Member:
         )
         self.peer_url = self.listen_peer_url
         self.flags = dict(flags)
+        self.variables: dict[str, str] = {}  # added to its environment
         self.process: subprocess.Popen[str] | None = None
         self.client = Client(f"127.0.0.1:{self.port}")
         self._frozen = False
@@ -119,7 +120,8 @@ class Member:
         self.process = subprocess.Popen(
             [str(executable(self.kind)), *(f"--{name}={value}" for name, value in flags.items())],
             cwd=self.directory,  # where the sockets of Unix peer URLs lie, as etcd resolves them
-            env={name: value for name, value in os.environ.items() if not name.startswith("ETCD_")},
+            env={name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
+            | self.variables,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
