@@ -14,7 +14,12 @@ HERE = Path(__file__).parent
 SCRIPT = HERE / "schedules.py"
 NAMES = [
     name
-    for file in (*sorted(HERE.glob("past_*.py")), HERE / "promises.py", HERE / "archiving.py")
+    for file in (
+        *sorted(HERE.glob("past_*.py")),
+        HERE / "promises.py",
+        HERE / "archiving.py",
+        HERE / "piloting.py",
+    )
     for name in re.findall(r"^async def (\w+)\(stage: Stage\)", file.read_text(), re.MULTILINE)
 ]
 

@@ -1,0 +1,77 @@
+"""Schedules in which the autopilot heals, and costs no quorum, no write and no last copy. See `schedules`."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from pyetcd.cluster.datadir import DataDir, note
+from pyetcd.storage.files import OsFiles
+from simulator.machine import Machine
+from simulator.stage import Schedule, Stage
+
+PILOTED = {"autopilot": True}
+
+
+def votes_anew(stage: Stage, machine: Machine, old_id: int) -> bool:
+    stage.cluster.look()
+    listed = stage.cluster.listed(machine)
+    return listed is not None and listed.id != old_id and not listed.is_learner
+
+
+async def spoiled(stage: Stage, /) -> tuple[Machine, Machine, Machine, int]:
+    """Write a key, and stop a follower with unusable data. Return it, the leader, the third and its ID."""
+    leader = await stage.leader()
+    victim, third = stage.others(leader)
+    await stage.put(leader, b"key", b"value")
+    await asyncio.sleep(6.0)
+    stage.cluster.look()
+    victim.kill()
+    place = DataDir(victim.data_dir)
+    note(OsFiles(), place, place.forgotten, "spoiled")
+    return victim, leader, third, victim.member_id
+
+
+async def healed(stage: Stage, victim: Machine, old_id: int) -> None:
+    await stage.until(lambda: votes_anew(stage, victim, old_id), "it is not healed", 60.0, 0.1)
+    assert len(stage.cluster.roster) == 3
+    found = await stage.get(victim, b"key")
+    assert found is not None
+    assert found.value == b"value"
+    assert any(b"value" in log.read_bytes() for log in Path(victim.data_dir).glob("member.aside-*/wal/*.wal"))
+    await stage.all_alike()
+
+
+async def healing_waits_for_a_quorum(stage: Stage) -> None:
+    """While another voter is down, nobody is removed and the data stays where it is."""
+    victim, _, third, old_id = await spoiled(stage)
+    third.kill()
+    stage.start_again(victim)
+    await asyncio.sleep(20.0)
+    stage.cluster.look()
+    assert not stage.cluster.removed
+    assert not list(Path(victim.data_dir).glob("member.aside-*"))
+    stage.start_again(third)
+    await healed(stage, victim, old_id)
+
+
+async def healing_outlasts_power_cuts(stage: Stage) -> None:
+    """The leader loses power at the removal, and the member in its first writes, again and again."""
+    victim, leader, _, old_id = await spoiled(stage)
+    stage.start_again(victim)
+    first = leader.member
+    assert first is not None
+    await stage.until(lambda: old_id in first.cluster.removed, "it is not removed", step=0.0005)
+    leader.lose_power()
+    stage.start_again(leader)
+    for changes in range(1, 8):
+        victim.disk.cut_after = changes
+        await stage.until(lambda: not victim.is_up, "it does not write", 40.0)
+        stage.start_again(victim)
+    await healed(stage, victim, old_id)
+
+
+SCHEDULES = (
+    Schedule(healing_waits_for_a_quorum, settings=PILOTED),
+    Schedule(healing_outlasts_power_cuts, settings=PILOTED),
+)
