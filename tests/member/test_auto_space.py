@@ -134,7 +134,7 @@ def test_useless_defragmentations_become_rare(fails: bool) -> None:
     assert not database.cleared
 
 
-def compactions(live_bytes: int, leads: bool = True) -> list[tuple[int, int]]:
+def compactions(live_bytes: int, leads: bool = True, alarmed: bool = False) -> list[tuple[int, int]]:
     """Write 1 MB a second for 300 s, with a limit of 100 MB. Return each compaction's second and revision."""
     done = [(0, 0)]
 
@@ -144,7 +144,15 @@ def compactions(live_bytes: int, leads: bool = True) -> list[tuple[int, int]]:
     async def used_bytes() -> int:
         return live_bytes + (round(now()) - done[-1][1]) * MB
 
-    size = Size(lambda: round(now()), compact, lambda: leads, 100 * MB, lambda: done[-1][1], used_bytes)
+    size = Size(
+        lambda: round(now()),
+        compact,
+        lambda: leads,
+        100 * MB,
+        lambda: done[-1][1],
+        used_bytes,
+        lambda: alarmed,
+    )
     run(for_seconds(300, size.run()))
     return done[1:]
 
@@ -158,6 +166,11 @@ def test_current_values_above_the_size_cost_neither_recent_history_nor_constant_
     done = compactions(1000 * MB)
     assert min(second - revision for second, revision in done) == 5
     assert len(done) < 45
+
+
+def test_the_compactor_does_not_rest_during_the_alarm() -> None:
+    seconds = [second for second, _ in compactions(1000 * MB, alarmed=True)]
+    assert max(later - earlier for earlier, later in pairwise(seconds)) == 1
 
 
 @pytest.mark.parametrize(

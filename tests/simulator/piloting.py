@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 
 from pyetcd.cluster.datadir import DataDir, note
+from pyetcd.storage import schema
 from pyetcd.storage.files import OsFiles
 from simulator.machine import Machine
 from simulator.stage import Schedule, Stage
@@ -71,7 +72,23 @@ async def healing_outlasts_power_cuts(stage: Stage) -> None:
     await healed(stage, victim, old_id)
 
 
+async def a_leader_that_differs_heals(stage: Stage) -> None:
+    """The leader blames a follower for the difference. The leader is replaced, and the alarm is cleared."""
+    leader = await stage.leader()
+    await stage.put(leader, b"key", b"value")
+    await asyncio.sleep(6.0)
+    member, around = leader.member, leader.around
+    assert member is not None
+    assert around is not None
+    [(revision, record)] = member.backend.scan(schema.KEY, b"", None, 1)
+    around.loop.call_soon(member.backend.put, schema.KEY, revision, record.replace(b"value", b"wrong"))
+    await healed(stage, leader, member.id)
+    await stage.put(leader, b"other")
+    assert stage.cluster.removed == {member.id}
+
+
 SCHEDULES = (
+    Schedule(a_leader_that_differs_heals, settings={**PILOTED, "corrupt_check_time_seconds": 3.0}),
     Schedule(healing_waits_for_a_quorum, settings=PILOTED),
     Schedule(healing_outlasts_power_cuts, settings=PILOTED),
 )

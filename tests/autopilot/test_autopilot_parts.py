@@ -1,0 +1,75 @@
+"""The autopilot's decisions, `--prefix-quota` and the renewal of certificates."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+
+import pyetcd
+from pyetcd import testing
+from pyetcd.api.tls.new_certificate import make, renew
+from pyetcd.autopilot.decisions import Claimant, Probe, Write, differs_alone, heir, objection, refused_prefix
+from pyetcd.cluster.members import Member
+from pyetcd.config.checks import ConfigError, prefix_quotas
+from pyetcd.config.server_config import ServerConfig
+from pyetcd.storage.files import OsFiles
+
+THREE = [Member(id, (f"http://m{id}:1",), name=f"m{id}") for id in (1, 2, 3)]
+THIRD = Claimant("m3", ("http://m3:1",))
+DAY = 86400
+
+
+def test_a_member_is_replaced_only_beside_a_healthy_quorum_and_no_other_learner() -> None:
+    assert objection(THIRD, THREE, {1, 2}, 1) == ""
+    assert "quorum" in objection(THIRD, THREE, {1, 3}, 1)
+    assert "promoted" in objection(THIRD, [*THREE, Member(4, ("http://m4:1",), True)], {1, 2}, 2)
+    assert "no room" in objection(THIRD, [*THREE, Member(4, ("http://m4:1",), True, "shadow:a")], {1, 2}, 1)
+
+
+def test_only_a_quorum_with_one_hash_proves_a_member_wrong() -> None:
+    assert differs_alone(3, {1: 7, 2: 7, 3: 8}, THREE)
+    assert not differs_alone(1, {1: 7, 2: 7, 3: 8}, THREE)
+    assert not differs_alone(3, {1: 6, 2: 7, 3: 8}, THREE)
+    assert not differs_alone(3, {1: 7, 3: 8}, THREE)
+
+
+def test_the_leadership_stays_when_all_disks_are_slow() -> None:
+    assert heir([Probe(0.3, {2: 0.02})] * 10) == 2
+    assert heir([Probe(0.6, {2: 0.3})] * 10) is None
+    assert heir([Probe(0.3, {2: 0.02})] * 9) is None
+
+
+def test_heartbeats_and_leader_elections_pass_a_refused_prefix() -> None:
+    fillers = [b"/registry/"]
+    assert refused_prefix(Write(b"/registry/events/a", 500, True, True), 0.95, fillers) == b"/registry/"
+    assert refused_prefix(Write(b"/registry/minions/a", 20, False, False), 0.95, fillers) is None
+    assert refused_prefix(Write(b"/registry/leases/a", 500, True, False), 0.95, fillers) is None
+
+
+def test_a_prefix_quota_refuses_only_growth_under_its_prefix(tmp_path: Path) -> None:
+    with testing.Server(tmp_path, prefix_quota="/a/=10kb") as server, server.client() as client:
+        client.put("/a/1", bytes(6000))
+        with pytest.raises(pyetcd.EtcdError, match="space exceeded"):
+            client.put("/a/2", bytes(6000))
+        client.put("/a/1", bytes(6000))
+        client.put("/b", bytes(60_000))
+
+
+@pytest.mark.parametrize("given", ["/a", "=5mb", "/a=big", "/a=1,/a=2"])
+def test_a_malformed_prefix_quota_is_refused(given: str) -> None:
+    with pytest.raises(ConfigError, match="--prefix-quota"):
+        prefix_quotas(ServerConfig(prefix_quota=tuple(given.split(","))))
+
+
+def test_a_certificate_is_renewed_in_time_with_its_key_and_names(tmp_path: Path) -> None:
+    cert, key, now = tmp_path / "cert.pem", str(tmp_path / "key.pem"), time.time()
+    make(OsFiles(), str(cert), key, ["127.0.0.1:1"], 1, now)
+    old = x509.load_pem_x509_certificate(cert.read_bytes())
+    assert not renew(OsFiles(), str(cert), key, 1, now + 300 * DAY)
+    assert renew(OsFiles(), str(cert), key, 1, now + 310 * DAY)
+    new = x509.load_pem_x509_certificate(cert.read_bytes())
+    assert (new.not_valid_after_utc - old.not_valid_after_utc).days == 310
+    assert (new.public_key(), list(new.extensions)) == (old.public_key(), list(old.extensions))
