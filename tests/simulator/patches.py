@@ -85,6 +85,7 @@ def install(level: str = "warn") -> None:
     run.Appender = lambda wake: Appender(current(), wake)  # type: ignore[attr-defined, assignment]
     run.Sockets = _Sockets  # type: ignore[attr-defined, misc]
     run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)  # type: ignore[attr-defined, assignment]
+    run._run_once = _run_once
     run.open_member = _open_member  # type: ignore[attr-defined]
     loop_lag.INTERVAL_SECONDS = LAG_SECONDS  # type: ignore[misc]
     run.Member = _member  # type: ignore[attr-defined, assignment, misc]
@@ -123,6 +124,13 @@ def _aside() -> Iterator[None]:
 
 def _open_member(*arguments: Any, **options: Any) -> Opened:
     return open_member(*arguments, **options, segment_bytes=current().machine.segment_bytes)
+
+
+async def _run_once(*arguments: Any, real: Any = run._run_once) -> int:
+    """Forget the member of an earlier start in this process, which the autopilot has ended."""
+    machine = current().machine
+    machine.member, machine.is_ready = None, False
+    return await real(*arguments)
 
 
 def _member(*arguments: Any) -> Member:

@@ -6,9 +6,10 @@ what needs a rare one, or what needs their absence.
 
 from __future__ import annotations
 
+import os
 import random
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from pyetcd.config.features import FeatureGates
@@ -95,7 +96,7 @@ def draw(seed: int, seconds: float) -> Plan:
         lowered["lease.revoker.COMMIT_WINDOW"] = 1
     value_bytes_max = choice.choice((20, 500, 500, 500, 20_000, settings["max_request_bytes"]))
     has_quotas = value_bytes_max <= 500 and choice.random() < 0.3
-    return Plan(
+    plan = Plan(
         size=choice.choice((1, 1, 2, 3, 3, 3, 3, 3, 3, 5)),
         settings=settings,
         own_settings=[_own_settings(choice, has_quotas) for _ in range(MACHINES)],
@@ -107,6 +108,27 @@ def draw(seed: int, seconds: float) -> Plan:
         value_bytes_max=value_bytes_max,
         disaster=disaster,
         schedule=faults.schedule_of(choice, seconds, has_fsync=not settings["unsafe_no_fsync"]),
+    )
+    return _piloted(plan, choice, seconds) if os.environ.get("SIMULATE_AUTOPILOT") else plan
+
+
+def _piloted(plan: Plan, choice: random.Random, seconds: float) -> Plan:
+    """The same world, in which members lose their data more often, and no operator replaces them."""
+    kinds = choice.choices(("disk emptied", "disk rolled back"), k=6)
+    losses = [
+        faults.Fault(
+            choice.random() * seconds, kind, tuple(choice.sample(range(MACHINES), MACHINES)), 2.0, 0.5
+        )
+        for kind in kinds
+    ]
+    return replace(
+        plan,
+        size=max(plan.size, 3),
+        settings={**plan.settings, "autopilot": True},
+        own_settings=[{**own, "quota_backend_bytes": 0} for own in plan.own_settings],
+        loads=plan.loads - {"membership"},
+        disaster="",
+        schedule=[*plan.schedule, *losses],
     )
 
 
