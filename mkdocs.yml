@@ -57,6 +57,7 @@ nav:
   - Operations:
       - operations/index.md
       - The doctor: operations/doctor.md
+      - The autopilot: operations/autopilot.md
       - Clusters: operations/clusters.md
       - Backup and recovery: operations/backup.md
       - Continuous archive: operations/archive.md

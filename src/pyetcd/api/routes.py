@@ -131,6 +131,7 @@ PATHS: Final = (
     HttpPath("/debug/events", Port.CLIENT, Need.ROOT),
     HttpPath("/config/local/log", Port.CLIENT, Need.ROOT),
     HttpPath(ARCHIVE_BASE, Port.CLIENT, Need.ROOT),
+    HttpPath("/autopilot", Port.CLIENT, Need.ROOT),  # its sentences name prefixes of keys
     HttpPath("/raft", Port.PEER, Need.PEER),
     HttpPath("/raft/probing", Port.PEER, Need.PEER),
     HttpPath("/raft/snapshot", Port.PEER, Need.PEER),
@@ -140,6 +141,7 @@ PATHS: Final = (
     HttpPath("/members/hashkv", Port.PEER, Need.PEER),
     HttpPath("/leases", Port.PEER, Need.PEER),
     HttpPath("/leases/internal", Port.PEER, Need.PEER),
+    HttpPath("/pyetcd/autopilot/", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/defrag", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/leases", Port.PEER, Need.PEER),
     HttpPath("/pyetcd/release", Port.PEER, Need.PEER),

@@ -127,6 +127,8 @@ class Writes:
         connection = THIS_MEMBER if meta is None else meta.connection
         if self._waiters.bytes > self._budget_bytes // 4 or len(self._waiters) > MAX_WAITING // 2:
             self._check_share(connection, size)
+        if self._quota.admit is not None:
+            self._quota.admit(request)
         tag = self._tags.get(kind)
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
