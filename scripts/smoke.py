@@ -65,6 +65,7 @@ def main(expected: str) -> None:
     assert found == expected, f"{hot.__file__} is {found}, not {expected}"
     for program in ("etcd", "etcdctl", "etcdutl"):
         assert SERVER_VERSION in run(program, "--version" if program == "etcd" else "version")
+    assert ("build is slow" in run("etcd", "--version")) == (expected == "interpreted")
     with serving("first") as url:
         assert run("etcdctl", f"--endpoints={url}", "put", "greeting", "hello") == "OK\n"
         assert run("etcdctl", f"--endpoints={url}", "get", "greeting") == "greeting\nhello\n"

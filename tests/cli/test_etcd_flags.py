@@ -15,6 +15,7 @@ from pyetcd.config.assemble import with_fields
 from pyetcd.config.flag_table import BY_NAME, FLAGS, SECTIONS, ValueKind
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.mvcc import store
 from pyetcd.server.host import Host
 
 CLIENT = ["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:0"]
@@ -446,8 +447,25 @@ def test_version_begins_with_etcds_line(etcd: Etcd) -> None:
     assert etcd("--version") == 0
     first, *rest = etcd.out.splitlines()
     assert first == "etcd Version: 3.7.5"
-    assert [line.partition(":")[0] for line in rest] == ["Git SHA", "Go Version", "Go OS/Arch"]
+    assert [line.partition(":")[0] for line in rest] == [
+        "Git SHA",
+        "Go Version",
+        "Go OS/Arch",
+        *([] if is_compiled() else ["Warning"]),
+    ]
     assert etcd.err == ""
+
+
+def test_only_a_slow_build_says_so_and_names_the_way_to_the_fast_one(etcd: Etcd) -> None:
+    etcd("--version")
+    printed = [line for line in etcd.out.splitlines() if "slow" in line and "make setup" in line]
+    etcd.started()
+    logged = [line["level"] for line in etcd.objects() if "make setup" in str(line.get("remedy"))]
+    assert (len(printed), logged) == ((0, []) if is_compiled() else (1, ["warn"]))
+
+
+def is_compiled() -> bool:
+    return store.__file__.endswith(".so")
 
 
 def test_every_flag_has_a_field_of_its_kind() -> None:

@@ -78,6 +78,7 @@ def test_every_module_loads_and_the_hot_ones_are_compiled(bare: Machine) -> None
     assert bare.run("python3", "-c", IMPORT_ALL).endswith(".so")
     assert "/usr/share/zoneinfo" in bare.run("python3", "-c", "import zoneinfo; print(zoneinfo.TZPATH)")
     assert f"(pyetcd {project.VERSION})" in bare.run("etcd", "--version")
+    assert "slow" not in bare.run("etcd", "--version")
 
 
 def test_it_carries_data_files_and_licences_but_no_path_of_this_machine(bare: Machine) -> None:

@@ -26,6 +26,7 @@ from pyetcd.config.flags import (
 from pyetcd.config.no_effect import warn_of_no_effect
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import os_error
+from pyetcd.server import slow_build
 from pyetcd.server.log_setup import set_up_logs
 
 if TYPE_CHECKING:
@@ -93,6 +94,8 @@ def _configured(settings: Settings, argv: Sequence[str], variables: Mapping[str,
             _log.warn("advertise client URLs are not set", {"error": failure})
         return 1
     warn_of_no_effect(config)
+    if slow_build.is_slow():
+        _log.warn(slow_build.SLOW, {"remedy": slow_build.REMEDY})
     return config
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import FLAGS, SECTIONS, UNSAFE
 from pyetcd.runtime.version import IN_PLACE_OF_GO, OS, PROCESSOR, SERVER_VERSION
+from pyetcd.server import slow_build
 
 USAGE = """Usage:
 
@@ -58,8 +59,9 @@ def feature_lines() -> list[str]:
 
 
 def version_text(build: str) -> str:
-    """The first line is etcd's, for the scripts that read it; `build` names this program and its version."""
-    return f"etcd Version: {SERVER_VERSION}\nGit SHA: {build}\n{in_place_of_go()}"
+    """The first four lines are etcd's, for the scripts that read them. `build` names pyetcd's version."""
+    warning = f"Warning: {slow_build.SLOW}; {slow_build.REMEDY}\n" if slow_build.is_slow() else ""
+    return f"etcd Version: {SERVER_VERSION}\nGit SHA: {build}\n{in_place_of_go()}{warning}"
 
 
 def in_place_of_go() -> str:
