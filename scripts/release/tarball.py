@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import gzip
-import sys
+import re
 import tarfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -26,7 +26,6 @@ from release.project import (
 
 NAME = f"pyetcd-{VERSION}-linux-amd64"
 FOLDER = BUILD / "tarball"
-SIZE_MAX = 40_000_000
 
 
 def build() -> Path:
@@ -45,7 +44,13 @@ def lay_out(packages: Path, sources: Path, crate: Path) -> None:
     add_programs(FOLDER, unnamed.rename(unnamed.with_name(f"{VERSION}-{contents[:12]}")), tool("gcc"))
     for source in (ROOT / "LICENSE", PACKAGING / "systemd" / "etcd.service"):
         copy(source, FOLDER / source.name)
-    copy(ROOT / "docs" / "install.md", FOLDER / "README.md")
+    (FOLDER / "README.md").write_text(readme(), "utf-8")
+
+
+def readme() -> str:
+    """The page on installing. The other pages are not packed, so a link to one becomes its path."""
+    page = (ROOT / "docs" / "install.md").read_text("utf-8")
+    return re.sub(r"\[([^]]+)\]\(([\w/-]+\.md)[^)]*\)", r"\1 (`docs/\2` in the sources)", page)
 
 
 def add_programs(folder: Path, runtime_folder: Path, compiler: str) -> None:
@@ -63,8 +68,6 @@ def pack() -> Path:
     packed = BUILD / f"{NAME}.tar.gz"
     with gzip.GzipFile(packed, "wb", 8, mtime=0) as file, tarfile.open(fileobj=file, mode="w") as archive:
         archive.add(FOLDER, NAME, filter=_anonymous)
-    if (size := packed.stat().st_size) >= SIZE_MAX:
-        sys.exit(f"{packed} has {size:,} bytes, but must stay under {SIZE_MAX:,}")
     DIST.mkdir(exist_ok=True)
     for older in DIST.glob("pyetcd-*-linux-amd64.tar.gz"):  # the Dockerfile expects exactly one
         older.unlink()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -188,3 +189,11 @@ def test_everything_has_the_version_of_pyproject(unpacked: Path) -> None:
     assert chart["version"] == crate["version"] == project.VERSION
     copied = next(rest for word, rest in instructions() if word == "COPY").split()[0]
     assert Path("dist", f"{tarball.NAME}.tar.gz").match(copied)
+
+
+def test_the_tarballs_readme_links_to_no_file_that_it_lacks() -> None:
+    readme = tarball.readme()
+    assert [to for to in re.findall(r"\]\((.*?)\)", readme) if not to.startswith(("#", "https://"))] == []
+    pages = re.findall(r"`(docs/.*?)` in the sources", readme)
+    assert "docs/migrating.md" in pages
+    assert [page for page in pages if not (project.ROOT / page).exists()] == []
