@@ -10,7 +10,7 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 BYTECODE = $(PY) -m compileall -q src/pyetcd
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons fuzz simulate simulate-coverage simulate-proof mutate lint tarball deb image test-packages wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons fuzz simulate simulate-coverage simulate-proof mutate lint tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
@@ -96,6 +96,9 @@ image: tarball  ## build the container image pyetcd:VERSION (needs Docker, or EN
 
 test-packages: deb current  ## test the tarball, the package and the image in chroots (needs root and debootstrap)
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
+
+test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
+	$(PY) -m pytest tests/chart/proof_chart.py --timeout=900 $(ARGS)
 
 wheel: setup  ## build the wheels in dist/, and try each in a clean environment
 	@$(PY) scripts/wheel.py $(ARGS)

@@ -65,6 +65,7 @@ nav:
       - TLS and users: operations/security.md
       - Monitoring: operations/monitoring.md
       - Inspecting a cluster: operations/data.md
+      - Kubernetes: operations/kubernetes.md
       - Tuning and systemd: operations/tuning.md
   - Troubleshooting: troubleshooting.md
   - In the browser: ui.md

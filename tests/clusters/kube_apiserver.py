@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import http.client
 import json
-import os
-import shutil
 import ssl
 import subprocess
 import threading
@@ -13,36 +11,15 @@ from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 
-import pytest
 from cluster import until
+from conda_programs import conda_program
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from members import STOP_SECONDS
 from ports import free_port
 
-PACKAGE = "kubernetes-server=1.34.3"  # conda-forge's
-CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "pyetcd-tests" / PACKAGE
-INSTALL_SECONDS = 600
 READY_SECONDS = 120.0
 TOKEN = "secret"
-
-
-def executable() -> Path:
-    """kube-apiserver: the one on the path, or conda-forge's, installed once. Without either the test is
-    skipped."""
-    if found := shutil.which("kube-apiserver"):
-        return Path(found)
-    installed = CACHE / "bin" / "kube-apiserver"
-    if not installed.exists():
-        if shutil.which("micromamba") is None:
-            pytest.skip(
-                "kube-apiserver is missing: put it on the PATH, or micromamba, which then installs it"
-            )
-        command = ["micromamba", "create", "-y", "-q", "-p", str(CACHE), "-c", "conda-forge", PACKAGE]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_SECONDS)
-        if done.returncode:
-            pytest.skip(f"micromamba could not install kube-apiserver: {done.stderr[-400:]}")
-    return installed
 
 
 class ApiServer:
@@ -73,7 +50,7 @@ class ApiServer:
             "token-auth-file": directory / "tokens",
             "disable-admission-plugins": "ServiceAccount",
         }
-        command = [str(executable()), *(f"--{name}={value}" for name, value in flags.items())]
+        command = [conda_program("kube-apiserver"), *(f"--{name}={value}" for name, value in flags.items())]
         with self.log.open("w") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT)
 

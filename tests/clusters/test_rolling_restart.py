@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 from cluster import until
+from conda_programs import conda_program
 from conftest import ROUNDS, Start
-from kube_apiserver import ApiServer, Creator, executable
+from kube_apiserver import ApiServer, Creator
 
 CREATORS = 10
 CREATED = 200  # objects, before the next restart
@@ -17,7 +18,7 @@ START_SECONDS = 120.0  # where others compute as well
 
 @pytest.mark.timeout(1200)
 def test_no_request_fails_while_members_restart(mixture: str, start: Start, tmp_path: Path) -> None:
-    executable()
+    conda_program("kube-apiserver")
     cluster = start(mixture, 3)
     with ApiServer(tmp_path / "apiserver", [member.client_url for member in cluster.members]) as server:
         creators = [Creator(server, f"c{number}") for number in range(CREATORS)]

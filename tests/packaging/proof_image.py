@@ -84,9 +84,11 @@ def test_kubeadms_command_serves_and_passes_its_probes(container: Machine) -> No
 def test_the_charts_scripts_find_their_tools(container: Machine) -> None:
     shutil.copytree(project.PACKAGING / "helm/pyetcd/files", container.root / "scripts")
     container.user = "10001:10001"
-    cluster, peer = "http://127.0.0.1:2379", "http://127.0.0.1:2380"
-    pod = {"ETCD_NAME": "a", "ETCD_INITIAL_CLUSTER": f"a={peer}", "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer}
-    pod |= {"ETCD_DATA_DIR": "/var/lib/etcd/data", "CLUSTER": cluster, "ETCDCTL_COMMAND_TIMEOUT": ""}
-    with container.serving("sh", "/scripts/start.sh", **pod):
-        container.sh(f"CLUSTER={cluster} BACKUP_DIR=/var/lib/etcd BACKUP_KEEP=1 sh /scripts/backup.sh")
-        container.sh("ls /var/lib/etcd/snapshot-*.db; command -v awk")
+    member = {"ETCD_NAME": "a", "ETCD_INITIAL_ADVERTISE_PEER_URLS": "http://localhost:2380"}
+    member |= {"ETCD_DATA_DIR": "/var/lib/etcd/restored", "ETCD_INITIAL_CLUSTER_TOKEN": "pyetcd"}
+    with container.serving("etcd", ETCD_DATA_DIR="/var/lib/etcd/data"):
+        container.sh("BACKUP_DIR=/var/lib/etcd BACKUP_KEEP=1 sh /scripts/backup.sh")
+        container.sh("ETCDCTL_PASSWORD=secret sh /scripts/auth.sh")
+    variables = " ".join(f"{name}={value}" for name, value in member.items())
+    container.sh(f"{variables} sh /scripts/restore.sh /var/lib/etcd/snapshot-*.db")
+    container.sh("ls /var/lib/etcd/restored/member && command -v awk && command -v paste")

@@ -1,17 +1,69 @@
+# docs/operations/kubernetes.md explains these values. values.schema.json refuses those that cannot work.
+
 image:
   repository: pyetcd
   tag: ""  # the chart's version
   pullPolicy: IfNotPresent
+  pullSecrets: []  # names of Secrets
 
-# How many members. Those that come later than the first `initialSize` join as learners and are promoted.
-replicas: 3
-# How many begin the cluster together. Never changed afterwards.
-initialSize: 3
+fullnameOverride: ""  # the name of the objects, instead of the release's
 clusterDomain: cluster.local
-token: pyetcd
 
-# More variables of etcd, as ETCD_QUOTA_BACKEND_BYTES: "8589934592".
+# The number of members. Change it with `helm upgrade`, never with `kubectl scale`.
+replicas: 3
+# Whether members without data may create a cluster (`new`) or only join one (`existing`). Helm finds that out by
+# itself. With a tool that runs `helm template`, set `existing` after the first installation.
+initialClusterState: ""
+token: pyetcd  # --initial-cluster-token
+
+# More variables for the members, such as ETCD_QUOTA_BACKEND_BYTES: 8589934592. They override the chart's.
 environment: {}
+environmentFrom: []  # the container's envFrom
+extraVolumes: []
+extraVolumeMounts: []
+
+# Each Secret has tls.crt, tls.key and ca.crt. Where none is named, cert-manager issues it.
+tls:
+  client:
+    enabled: false
+    secret: ""
+    requireCertificates: false  # of clients
+    jobSecret: ""  # the client certificate of the chart's jobs; by default they use the members' own
+  peer:
+    enabled: false
+    secret: ""
+  certManager:
+    issuerRef: {}  # such as {name: my-authority, kind: ClusterIssuer}
+    duration: 2160h
+    extraNames: []  # more DNS names under which clients reach the cluster
+
+# A job creates the user root, and enables authentication.
+auth:
+  enabled: false
+  secret: ""  # holds root's password
+  key: password
+
+# The continuous archive, either in a bucket or on a claim that all members can mount.
+archive:
+  enabled: false
+  s3: ""  # s3://BUCKET/PREFIX
+  claim: ""
+  credentialsSecret: ""  # has AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  keySecret: ""  # its entry `key` encrypts the archive
+  retention: 168h
+
+# Snapshots on an existing claim.
+backup:
+  enabled: false
+  schedule: "17 * * * *"
+  keep: 24
+  claim: ""
+
+# Fills the volume of a new release with one replica.
+restore:
+  from: ""  # a snapshot's file on `claim`, or the word `archive`
+  claim: ""
+  flags: []  # for `etcdutl snapshot restore`, such as --to-time=latest
 
 resources:
   requests: {cpu: 250m, memory: 512Mi}
@@ -21,17 +73,45 @@ persistence:
   storageClass: ""
   size: 8Gi
 
+affinity: {}  # by default, members prefer different nodes
+topologySpreadConstraints: []
+podLabels: {}
+podAnnotations: {}
+# These apply to the jobs too.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+serviceAccountName: ""
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# The pods that take backups, enable authentication and remove members. A service mesh's sidecar must not keep them running.
+jobs:
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 1Gi}
+  podLabels: {}
+  podAnnotations: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Evictions must leave a quorum. With fewer than three members there is no budget, because it would block every drain.
 podDisruptionBudget:
   enabled: true
 
-# Snapshots by etcdctl, each proved by etcdutl before it takes its name. The claim has to exist.
-backup:
-  enabled: false
-  schedule: "17 * * * *"
-  keep: 24
-  claim: ""
-
+# For the Prometheus operator. The alert rules need the ServiceMonitor.
 serviceMonitor:
   enabled: false
   interval: 30s
   labels: {}
+prometheusRule:
+  enabled: false
+  labels: {}
+  without: []  # names of alerts to leave out

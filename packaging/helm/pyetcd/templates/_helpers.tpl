@@ -1,10 +1,12 @@
+{{/* Names, labels and addresses. */}}
+
 {{- define "pyetcd.name" -}}
-{{- .Release.Name | trunc 50 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | default .Release.Name | trunc 50 | trimSuffix "-" -}}
 {{- end -}}
 
 {{- define "pyetcd.selector" -}}
 app.kubernetes.io/name: pyetcd
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
 {{- define "pyetcd.labels" -}}
@@ -13,51 +15,42 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
+{{/* A value as quoted text. Helm reads every number as a float, and `quote` would print a large one with an exponent. */}}
+{{- define "pyetcd.text" -}}
+{{- ternary . (toJson .) (kindIs "string" .) | toJson -}}
+{{- end -}}
+
+{{/* Takes .Values.tls.client or .Values.tls.peer. */}}
+{{- define "pyetcd.scheme" -}}
+{{- ternary "https" "http" .enabled -}}
+{{- end -}}
+
+{{/* Each member's host is its pod's name in this domain. */}}
 {{- define "pyetcd.domain" -}}
 {{ include "pyetcd.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
-{{/* The members that begin the cluster: name=peer URL, … */}}
+{{- define "pyetcd.serviceUrl" -}}
+{{ include "pyetcd.scheme" .Values.tls.client }}://{{ include "pyetcd.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:2379
+{{- end -}}
+
+{{- define "pyetcd.clientUrls" -}}
+{{- range $at := until (int .Values.replicas) -}}
+{{ if $at }},{{ end }}{{ include "pyetcd.scheme" $.Values.tls.client }}://{{ include "pyetcd.name" $ }}-{{ $at }}.{{ include "pyetcd.domain" $ }}:2379
+{{- end -}}
+{{- end -}}
+
 {{- define "pyetcd.initialCluster" -}}
-{{- $name := include "pyetcd.name" . -}}
-{{- $domain := include "pyetcd.domain" . -}}
-{{- $members := list -}}
-{{- range $at := until (int .Values.initialSize) -}}
-{{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name $at $name $at $domain) -}}
+{{- range $at := until (int .Values.replicas) -}}
+{{- $member := printf "%s-%d" (include "pyetcd.name" $) $at -}}
+{{ if $at }},{{ end }}{{ $member }}={{ include "pyetcd.scheme" $.Values.tls.peer }}://{{ $member }}.{{ include "pyetcd.domain" $ }}:2380
 {{- end -}}
-{{- join "," $members -}}
 {{- end -}}
 
-{{- define "pyetcd.client" -}}
-http://{{ include "pyetcd.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:2379
+{{- define "pyetcd.clientSecret" -}}
+{{ .Values.tls.client.secret | default (printf "%s-client-tls" (include "pyetcd.name" .)) }}
 {{- end -}}
 
-{{/* Where those that begin the cluster, and then all, are asked. */}}
-{{- define "pyetcd.asked" -}}
-{{- $name := include "pyetcd.name" . -}}
-{{- $domain := include "pyetcd.domain" . -}}
-{{- $urls := list (include "pyetcd.client" .) -}}
-{{- range $at := until (int .Values.initialSize) -}}
-{{- $urls = append $urls (printf "http://%s-%d.%s:2379" $name $at $domain) -}}
-{{- end -}}
-{{- join "," $urls -}}
-{{- end -}}
-
-{{- define "pyetcd.image" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.Version }}"
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
-{{- end -}}
-
-{{- define "pyetcd.pod" -}}
-automountServiceAccountToken: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 10001
-  runAsGroup: 10001
-  fsGroup: 10001
-  seccompProfile: {type: RuntimeDefault}
+{{- define "pyetcd.peerSecret" -}}
+{{ .Values.tls.peer.secret | default (printf "%s-peer-tls" (include "pyetcd.name" .)) }}
 {{- end -}}

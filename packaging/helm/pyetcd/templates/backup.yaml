@@ -1,8 +1,13 @@
 {{- if .Values.backup.enabled }}
+{{- $env := list
+  (dict "name" "BACKUP_DIR" "value" "/mnt/backup")
+  (dict "name" "BACKUP_KEEP" "value" (int .Values.backup.keep | toString))
+}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ include "pyetcd.name" . }}-backup
+  {{- /* A CronJob's name has at most 52 characters. */}}
+  name: {{ include "pyetcd.name" . | trunc 45 | trimSuffix "-" }}-backup
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
@@ -12,26 +17,5 @@ spec:
       backoffLimit: 2
       activeDeadlineSeconds: 3600
       template:
-        spec:
-          {{- include "pyetcd.pod" . | nindent 10 }}
-          restartPolicy: Never
-          containers:
-            - name: backup
-              {{- include "pyetcd.image" . | nindent 14 }}
-              command: [sh, /scripts/backup.sh]
-              env:
-                - {name: CLUSTER, value: {{ include "pyetcd.client" . | quote }}}
-                - {name: BACKUP_DIR, value: /backup}
-                - {name: BACKUP_KEEP, value: {{ .Values.backup.keep | quote }}}
-              volumeMounts:
-                - {name: backup, mountPath: /backup}
-                - {name: scripts, mountPath: /scripts, readOnly: true}
-                - {name: tmp, mountPath: /tmp}
-          volumes:
-            - name: backup
-              persistentVolumeClaim: {claimName: {{ required "backup.claim names the volume for snapshots" .Values.backup.claim }}}
-            - name: scripts
-              configMap: {name: {{ include "pyetcd.name" . }}-scripts}
-            - name: tmp
-              emptyDir: {}
+        {{- include "pyetcd.job" (dict "chart" . "script" "backup" "endpoints" (include "pyetcd.serviceUrl" .) "env" $env "claim" .Values.backup.claim) | nindent 8 }}
 {{- end }}

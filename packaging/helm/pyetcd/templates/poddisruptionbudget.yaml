@@ -1,5 +1,5 @@
-{{- if .Values.podDisruptionBudget.enabled }}
-# As many may be gone at once as leave a quorum.
+{{- if and .Values.podDisruptionBudget.enabled (ge (int .Values.replicas) 3) }}
+# Evictions must leave a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

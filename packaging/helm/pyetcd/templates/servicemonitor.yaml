@@ -3,18 +3,16 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "pyetcd.name" . }}
-  labels:
-    {{- include "pyetcd.labels" . | nindent 4 }}
-    {{- with .Values.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  labels: {{- merge (dict) (default dict .Values.serviceMonitor.labels) (include "pyetcd.labels" . | fromYaml) | toYaml | nindent 4 }}
 spec:
   selector:
     matchLabels:
       {{- include "pyetcd.selector" . | nindent 6 }}
-      pyetcd/serves: clients
+      pyetcd/serves: peers
   endpoints:
-    - port: client
+    - port: metrics
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ include "pyetcd.name" . | quote }}}
 {{- end }}

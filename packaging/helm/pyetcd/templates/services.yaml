@@ -1,9 +1,11 @@
-# Peers find each other by name before they are ready.
+# Peers find each other by name before they are ready. Prometheus finds them here too.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "pyetcd.name" . }}-peers
-  labels: {{- include "pyetcd.labels" . | nindent 4 }}
+  labels:
+    {{- include "pyetcd.labels" . | nindent 4 }}
+    pyetcd/serves: peers
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -11,6 +13,7 @@ spec:
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
+    - {name: metrics, port: 2381}
 ---
 apiVersion: v1
 kind: Service
@@ -19,7 +22,11 @@ metadata:
   labels:
     {{- include "pyetcd.labels" . | nindent 4 }}
     pyetcd/serves: clients
+  {{- with .Values.service.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  type: {{ .Values.service.type }}
   selector: {{- include "pyetcd.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 2379}

@@ -4,7 +4,7 @@ metadata:
   name: {{ include "pyetcd.name" . }}
   labels: {{- include "pyetcd.labels" . | nindent 4 }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ int .Values.replicas }}
   serviceName: {{ include "pyetcd.name" . }}-peers
   # The first members need each other to become ready.
   podManagementPolicy: Parallel
@@ -12,12 +12,19 @@ spec:
     matchLabels: {{- include "pyetcd.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "pyetcd.labels" . | nindent 8 }}
-      annotations:
-        checksum/scripts: {{ .Files.Get "files/start.sh" | sha256sum }}
+      labels: {{- merge (include "pyetcd.labels" . | fromYaml) (default dict .Values.podLabels) | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       {{- include "pyetcd.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 30
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- else }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -25,57 +32,82 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{- include "pyetcd.selector" . | nindent 20 }}
+                  matchLabels: {{- include "pyetcd.selector" $ | nindent 20 }}
+      {{- end }}
+      {{- with .Values.restore.from }}
+      initContainers:
+        - name: restore
+          command:
+            - sh
+            - -c
+            - {{ $.Files.Get "files/restore.sh" | toYaml | indent 12 | trim }}
+            - restore
+            {{- if eq . "archive" }}
+            - $(ETCD_ARCHIVE)
+            {{- if $.Values.archive.keySecret }}
+            - --archive-key-file=$(ETCD_ARCHIVE_KEY_FILE)
+            {{- end }}
+            {{- else }}
+            - {{ printf "/mnt/restore/%s" . | quote }}
+            {{- end }}
+            {{- range $.Values.restore.flags }}
+            - {{ quote . }}
+            {{- end }}
+          {{- include "pyetcd.member" $ | nindent 10 }}
+            {{- if ne . "archive" }}
+            - {name: restore, mountPath: /mnt/restore, readOnly: true}
+            {{- end }}
+      {{- end }}
       containers:
         - name: etcd
-          {{- include "pyetcd.image" . | nindent 10 }}
-          command: [sh, /scripts/start.sh]
-          env:
-            - name: ETCD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: ETCD_DATA_DIR, value: /var/lib/etcd/data}
-            - {name: ETCD_LISTEN_CLIENT_URLS, value: "http://0.0.0.0:2379"}
-            - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
-            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://$(ETCD_NAME).{{ include "pyetcd.domain" . }}:2379"}
-            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "http://$(ETCD_NAME).{{ include "pyetcd.domain" . }}:2380"}
-            - {name: ETCD_INITIAL_CLUSTER, value: {{ include "pyetcd.initialCluster" . | quote }}}
-            - {name: ETCD_INITIAL_CLUSTER_TOKEN, value: {{ .Values.token | quote }}}
-            - {name: CLUSTER, value: {{ include "pyetcd.asked" . | quote }}}
-            {{- range $name, $value := .Values.environment }}
-            - {name: {{ $name }}, value: {{ $value | quote }}}
-            {{- end }}
+          command: [etcd]
+          {{- include "pyetcd.member" . | nindent 10 }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+          # A member that reads a large database, or waits for its turn to join, gets an hour.
           startupProbe:
-            httpGet: {path: /readyz, port: client}
-            periodSeconds: 5
-            failureThreshold: 120
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 1800
           readinessProbe:
-            httpGet: {path: /readyz, port: client}
+            httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
+            timeoutSeconds: 5
           livenessProbe:
-            httpGet: {path: /livez, port: client}
+            httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/etcd}
-            - {name: scripts, mountPath: /scripts, readOnly: true}
-            - {name: tmp, mountPath: /tmp}
       volumes:
-        - name: scripts
-          configMap: {name: {{ include "pyetcd.name" . }}-scripts}
-        - name: tmp
-          emptyDir: {}
+        - {name: tmp, emptyDir: {}}
+        {{- if .Values.tls.client.enabled }}
+        - {name: client-tls, secret: {secretName: {{ include "pyetcd.clientSecret" . | quote }}}}
+        {{- end }}
+        {{- if .Values.tls.peer.enabled }}
+        - {name: peer-tls, secret: {secretName: {{ include "pyetcd.peerSecret" . | quote }}}}
+        {{- end }}
+        {{- if and .Values.archive.enabled .Values.archive.keySecret }}
+        - {name: archive-key, secret: {secretName: {{ quote .Values.archive.keySecret }}}}
+        {{- end }}
+        {{- if and .Values.archive.enabled .Values.archive.claim }}
+        - {name: archive, persistentVolumeClaim: {claimName: {{ quote .Values.archive.claim }}}}
+        {{- end }}
+        {{- if and .Values.restore.from (ne .Values.restore.from "archive") }}
+        - {name: restore, persistentVolumeClaim: {claimName: {{ quote .Values.restore.claim }}}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: {storage: {{ .Values.persistence.size }}}
+          requests: {storage: {{ include "pyetcd.text" .Values.persistence.size }}}

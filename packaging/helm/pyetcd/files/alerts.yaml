@@ -1,0 +1,71 @@
+# The alerts of docs/operations/monitoring.md. The chart replaces each {} with the labels of its release.
+EtcdNoLeader:
+  expr: etcd_server_has_leader{} == 0
+  for: 1m
+  severity: critical
+  summary: The member has no leader, so it cannot serve writes or linearizable reads.
+EtcdMemberDown:
+  expr: up{} == 0
+  for: 5m
+  severity: critical
+  summary: The member is down, so the cluster tolerates one failure less.
+EtcdLeaderChanges:
+  expr: rate(etcd_server_leader_changes_seen_total{}[15m]) * 900 > 3
+  for: 5m
+  severity: warning
+  summary: The leader changes often. The disk, network or CPU is too slow for the timeouts.
+EtcdSlowDisk:
+  expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{}[5m])) > 0.5
+  for: 10m
+  severity: warning
+  summary: The disk is too slow.
+EtcdSlowNetwork:
+  expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{}[5m])) > 0.15
+  for: 10m
+  severity: warning
+  summary: The network between the members is too slow.
+EtcdQuotaNear:
+  expr: etcd_mvcc_db_total_size_in_bytes{} / etcd_server_quota_backend_bytes{} > 0.8
+  for: 10m
+  severity: critical
+  summary: The database is near its quota.
+EtcdProposalsFail:
+  expr: rate(etcd_server_proposals_failed_total{}[15m]) > 0
+  for: 20m
+  severity: warning
+  summary: Proposals fail, usually for lack of a stable leader.
+EtcdProposalsPending:
+  expr: etcd_server_proposals_pending{} > 100
+  for: 10m
+  severity: warning
+  summary: Writes arrive faster than the member applies them.
+EtcdSlowApply:
+  expr: rate(etcd_server_slow_apply_total{}[5m]) > 1
+  for: 10m
+  severity: warning
+  summary: Entries take more than 100 ms to apply.
+EtcdFewDescriptors:
+  expr: process_open_fds{} / process_max_fds{} > 0.8
+  for: 10m
+  severity: warning
+  summary: The member is close to its connection limit.
+EtcdLoopStalls:
+  expr: histogram_quantile(0.99, rate(pyetcd_loop_lag_seconds_bucket{}[5m])) > 0.1
+  for: 10m
+  severity: warning
+  summary: The event loop stalls, which delays every request.
+EtcdArchiveUnhealthy:
+  expr: pyetcd_archive_healthy{} == 0
+  for: 5m
+  severity: critical
+  summary: The archive fails, has stalled or lacks a base.
+EtcdInternalErrors:
+  expr: rate(pyetcd_internal_errors_total{}[5m]) > 0
+  for: 1m
+  severity: warning
+  summary: A call has met a bug. The log has its stack trace.
+EtcdClientsRefused:
+  expr: rate(pyetcd_wire_refusals_total{}[5m]) > 0
+  for: 10m
+  severity: warning
+  summary: A client violates the protocol or has reached a limit. The log names it.

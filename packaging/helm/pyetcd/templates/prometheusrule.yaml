@@ -1,0 +1,27 @@
+{{- if .Values.prometheusRule.enabled }}
+{{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
+{{- $ours := printf "{namespace=%q,job=%q}" .Release.Namespace (include "pyetcd.name" .) }}
+{{- range .Values.prometheusRule.without }}
+{{- if not (hasKey $alerts .) }}
+{{- fail (printf "prometheusRule.without names %s, but the alerts are %s." . (keys $alerts | sortAlpha | join ", ")) }}
+{{- end }}
+{{- $_ := unset $alerts . }}
+{{- end }}
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "pyetcd.name" . }}
+  labels: {{- merge (dict) (default dict .Values.prometheusRule.labels) (include "pyetcd.labels" . | fromYaml) | toYaml | nindent 4 }}
+spec:
+  groups:
+    - name: pyetcd
+      rules:
+        {{- range $name, $alert := $alerts }}
+        - alert: {{ $name }}
+          expr: {{ replace "{}" $ours $alert.expr | quote }}
+          for: {{ $alert.for }}
+          labels: {severity: {{ $alert.severity }}}
+          annotations:
+            summary: {{ printf "{{ $labels.namespace }}/{{ $labels.pod }}: %s" $alert.summary | quote }}
+        {{- end }}
+{{- end }}

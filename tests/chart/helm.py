@@ -1,0 +1,61 @@
+"""Runs the real `helm` on the chart."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import yaml
+from conda_programs import conda_program
+
+CHART = Path(__file__).parents[2] / "packaging/helm/pyetcd"
+SECONDS = 400
+
+Object = dict[str, Any]
+
+# Every feature that is off by default, apart from the restore.
+EVERYTHING: Object = {
+    "tls": {
+        "client": {"enabled": True, "requireCertificates": True},
+        "peer": {"enabled": True},
+        "certManager": {"issuerRef": {"name": "authority"}},
+    },
+    "auth": {"enabled": True, "secret": "root"},
+    "archive": {"enabled": True, "claim": "archive", "keySecret": "archive", "credentialsSecret": "bucket"},
+    "backup": {"enabled": True, "claim": "backups"},
+    "serviceMonitor": {"enabled": True},
+    "prometheusRule": {"enabled": True},
+}
+
+
+class Refused(Exception):
+    """Helm has failed. The text is its error."""
+
+
+def helm(*arguments: str | Path, values: Object | None = None, kubeconfig: Path = Path(os.devnull)) -> str:
+    """Return Helm's output. It never sees the user's own clusters or settings."""
+    done = subprocess.run(
+        [conda_program("helm"), *arguments, *(() if values is None else ("--values=-",))],
+        input=json.dumps(values),
+        env={"KUBECONFIG": str(kubeconfig), "HOME": str(kubeconfig.parent)},
+        capture_output=True,
+        text=True,
+        timeout=SECONDS,
+    )
+    if done.returncode:
+        raise Refused(done.stderr or done.stdout)
+    return done.stdout
+
+
+def render(values: Object, release: str = "store", namespace: str = "apps") -> Mapping[str, Object]:
+    """Return the objects by KIND/NAME."""
+    text = helm("template", release, CHART, f"--namespace={namespace}", values=values)
+    return {f"{each['kind']}/{each['metadata']['name']}": each for each in yaml.safe_load_all(text) if each}
+
+
+def selects(selector: Mapping[str, str], thing: Object) -> bool:
+    return selector.items() <= thing["metadata"].get("labels", {}).items()

@@ -1,0 +1,297 @@
+"""The chart as real `helm` renders it, and the values that it refuses. `proof_chart.py` runs the result."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import pytest
+import yaml
+from helm import CHART, EVERYTHING, Object, Refused, helm, render, selects
+from ports import free_port
+
+from pyetcd.config.flag_table import FLAGS
+
+DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
+SCHEMA = json.loads((CHART / "values.schema.json").read_text())
+PATH = f"{Path(sys.executable).parent}:/usr/bin:/bin"
+DOMAIN = "store-peers.apps.svc.cluster.local"
+
+
+@pytest.fixture(scope="module")
+def everything() -> Mapping[str, Object]:
+    return render(EVERYTHING)
+
+
+def member_pod(objects: Mapping[str, Object]) -> Object:
+    return objects["StatefulSet/store"]["spec"]["template"]
+
+
+def job_pods(objects: Mapping[str, Object]) -> list[Object]:
+    jobs = [
+        each["spec"].get("jobTemplate", each) for each in objects.values() if each["kind"].endswith("Job")
+    ]
+    return [job["spec"]["template"] for job in jobs]
+
+
+def variables(pod: Object) -> Object:
+    given = pod["spec"]["containers"][0]["env"]
+    found = {each["name"]: each.get("value", each.get("valueFrom")) for each in given}
+    assert len(found) == len(given), "a server-side apply refuses a name that comes twice"
+    return found
+
+
+def test_helm_finds_no_fault() -> None:
+    assert "0 chart(s) failed" in helm("lint", "--strict", CHART, values=EVERYTHING)
+
+
+def test_the_defaults_need_no_operator_and_no_secret() -> None:
+    objects = render({})
+    assert objects.keys() == {
+        "Service/store",
+        "Service/store-peers",
+        "ConfigMap/store-members",
+        "StatefulSet/store",
+        "PodDisruptionBudget/store",
+        "Job/store-shrink",
+    }
+    assert "secret" not in json.dumps(objects).lower()
+
+
+def test_a_member_is_etcd_with_the_autopilot_and_only_flags_that_exist(
+    everything: Mapping[str, Object],
+) -> None:
+    pod = member_pod(everything)
+    assert pod["spec"]["containers"][0]["command"] == ["etcd"]
+    assert variables(pod)["ETCD_AUTOPILOT"] == "true"
+    names = variables(pod).keys() | everything["ConfigMap/store-members"]["data"].keys()
+    assert {name for name in names if name.startswith("ETCD_")} - {flag.variable for flag in FLAGS} == set()
+
+
+@pytest.mark.parametrize(("replicas", "quorum"), [(1, None), (2, None), (4, 3), (11, 6)])
+def test_any_number_of_replicas_has_its_members_and_the_same_pods(
+    everything: Mapping[str, Object], replicas: int, quorum: int | None
+) -> None:
+    objects = render(EVERYTHING | {"replicas": replicas})
+    listed = objects["ConfigMap/store-members"]["data"]["ETCD_INITIAL_CLUSTER"].split(",")
+    assert listed == [f"store-{n}=https://store-{n}.{DOMAIN}:2380" for n in range(replicas)]
+    assert objects.get("PodDisruptionBudget/store", {"spec": {}})["spec"].get("minAvailable") == quorum
+    assert member_pod(objects) == member_pod(everything), "or scaling would restart the members"
+
+
+def test_the_state_can_be_given_where_helm_cannot_look_it_up(everything: Mapping[str, Object]) -> None:
+    both = (everything, render({"initialClusterState": "existing"}))
+    assert [each["ConfigMap/store-members"]["data"]["ETCD_INITIAL_CLUSTER_STATE"] for each in both] == [
+        "new",
+        "existing",
+    ]
+
+
+def test_values_arrive_as_they_were_written() -> None:
+    text = 'a "b": {c}, #d\n<é> \\'
+    given = {
+        "ETCD_QUOTA_BACKEND_BYTES": 8589934592,
+        "ETCD_AUTOPILOT": False,
+        "HALF": 0.5,
+        "TEXT": text,
+        "EMPTY": "",
+    }
+    values = {
+        "environment": given,
+        "image": {"tag": 20260101},
+        "token": "no",
+        "persistence": {"size": 10**10},
+    }
+    objects = render(values)
+    expected = {"ETCD_QUOTA_BACKEND_BYTES": "8589934592", "ETCD_AUTOPILOT": "false", "HALF": "0.5"}
+    assert (given | expected | {"ETCD_INITIAL_CLUSTER_TOKEN": "no"}).items() <= variables(
+        member_pod(objects)
+    ).items()
+    assert member_pod(objects)["spec"]["containers"][0]["image"] == "pyetcd:20260101"
+    (claim,) = objects["StatefulSet/store"]["spec"]["volumeClaimTemplates"]
+    assert claim["spec"]["resources"]["requests"]["storage"] == "10000000000"
+
+
+def test_a_list_or_a_map_may_be_left_blank(everything: Mapping[str, Object]) -> None:
+    def blanked(defaults: Object, given: Object) -> Object:
+        blank = {name: None for name, value in defaults.items() if value in ({}, [])}
+        inner = {name: value for name, value in defaults.items() if value and isinstance(value, dict)}
+        return blank | given | {name: blanked(value, given.get(name, {})) for name, value in inner.items()}
+
+    assert render(blanked(DEFAULTS, EVERYTHING)) == everything
+
+
+def test_placement_and_resources_reach_the_pods() -> None:
+    shared = {
+        "nodeSelector": {"disk": "fast"},
+        "tolerations": [{"operator": "Exists"}],
+        "priorityClassName": "high",
+        "serviceAccountName": "etcd",
+    }
+    members = {"affinity": {"nodeAffinity": {}}, "topologySpreadConstraints": [{"maxSkew": 1}]}
+    others = {
+        "image": {"pullSecrets": ["registry"]},
+        "resources": {"limits": {"memory": "9Gi"}},
+        "podLabels": {"team": "a", "app.kubernetes.io/name": "not the selector's"},
+        "jobs": {"podAnnotations": {"mesh": "false"}},
+    }
+    objects = render(EVERYTHING | shared | members | others)
+    member = member_pod(objects)
+    for pod in (member, *job_pods(objects)):
+        assert (shared | {"imagePullSecrets": [{"name": "registry"}]}).items() <= pod["spec"].items()
+    assert members.items() <= member["spec"].items()
+    assert member["spec"]["containers"][0]["resources"]["limits"] == {"memory": "9Gi"}
+    assert selects({"team": "a", "app.kubernetes.io/name": "pyetcd"}, member)
+    assert [pod["metadata"]["annotations"] for pod in job_pods(objects)] == [{"mesh": "false"}] * 3
+
+
+def test_selectors_find_the_members_and_no_job(everything: Mapping[str, Object]) -> None:
+    for name in ("Service/store", "Service/store-peers", "PodDisruptionBudget/store", "StatefulSet/store"):
+        selector = everything[name]["spec"]["selector"]
+        pods = [member_pod(everything), *job_pods(everything)]
+        assert [pod for pod in pods if selects(selector.get("matchLabels", selector), pod)] == pods[:1]
+
+
+def test_secrets_that_are_named_replace_cert_manager_and_reach_every_job() -> None:
+    client = {"enabled": True, "secret": "server", "requireCertificates": True, "jobSecret": "admin"}
+    objects = render(EVERYTHING | {"tls": {"client": client, "peer": {"enabled": True, "secret": "peer"}}})
+
+    def secrets(pod: Object) -> list[str]:
+        return [each["secret"]["secretName"] for each in pod["spec"]["volumes"] if "secret" in each]
+
+    assert [name for name in objects if name.startswith("Certificate/")] == []
+    assert secrets(member_pod(objects)) == ["server", "peer", "archive"]
+    for pod in job_pods(objects):
+        assert secrets(pod) == ["admin"]
+        assert variables(pod)["ETCDCTL_PASSWORD"]["secretKeyRef"]["name"] == "root"
+        assert variables(pod)["ETCDCTL_ENDPOINTS"].startswith("https://")
+
+
+def test_an_archive_in_a_bucket_gets_its_credentials() -> None:
+    place = "s3://backups/etcd?region=eu-west-1&endpoint=https://s3.example"
+    pod = member_pod(render({"archive": {"enabled": True, "s3": place, "credentialsSecret": "bucket"}}))
+    assert variables(pod)["ETCD_ARCHIVE"] == place
+    assert {"secretRef": {"name": "bucket"}} in pod["spec"]["containers"][0]["envFrom"]
+
+
+def test_the_alerts_are_the_manuals_and_select_what_the_monitor_scrapes(
+    everything: Mapping[str, Object],
+) -> None:
+    monitor = everything["ServiceMonitor/store"]["spec"]
+    services = [each for each in everything.values() if each["kind"] == "Service"]
+    (service,) = (each for each in services if selects(monitor["selector"]["matchLabels"], each))
+    (endpoint,) = monitor["endpoints"]
+    assert {"name": endpoint["port"], "port": 2381} in service["spec"]["ports"]
+    ours = f'{{namespace="apps",job="{endpoint["relabelings"][0]["replacement"]}"}}'
+    manual = (CHART.parents[2] / "docs/operations/monitoring.md").read_text()
+    (group,) = everything["PrometheusRule/store"]["spec"]["groups"]
+    assert len(group["rules"]) > 10
+    for rule in group["rules"]:
+        assert rule["expr"].count(ours) == rule["expr"].count(" / ") + 1
+        assert f"| `{rule['expr'].replace(ours, '')}`" in manual
+    fewer = render(EVERYTHING | {"prometheusRule": {"enabled": True, "without": ["EtcdSlowDisk"]}})
+    (group_of_fewer,) = fewer["PrometheusRule/store"]["spec"]["groups"]
+    assert [rule["alert"] for rule in group["rules"] if rule not in group_of_fewer["rules"]] == [
+        "EtcdSlowDisk"
+    ]
+
+
+def test_the_longest_release_name_gives_valid_names() -> None:
+    for thing in render(EVERYTHING, "a" * 53).values():
+        assert len(thing["metadata"]["name"]) <= (52 if thing["kind"] in ("CronJob", "StatefulSet") else 63)
+
+
+def test_values_of_the_first_chart_still_render_and_change_no_immutable_field() -> None:
+    spec = render({"replicas": 5, "initialSize": 3})["StatefulSet/store"]["spec"]
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
+    assert spec["volumeClaimTemplates"] == [{"metadata": {"name": "data"}, "spec": claim}]
+    assert spec["selector"]["matchLabels"] == {
+        "app.kubernetes.io/name": "pyetcd",
+        "app.kubernetes.io/instance": "store",
+    }
+    assert (spec["serviceName"], spec["podManagementPolicy"]) == ("store-peers", "Parallel")
+
+
+@pytest.mark.parametrize(
+    ("values", "named"),
+    [
+        ({"replicas": 0}, "replicas"),
+        ({"replicas": 2.5}, "replicas"),
+        ({"replicaCount": 3}, "replicaCount"),
+        ({"fullnameOverride": "my.store"}, "fullnameOverride"),
+        ({"environment": {"ETCD_NAME": "same"}}, "ETCD_NAME"),
+        ({"environment": {"ETCD_CONFIG_FILE": "/etc/etcd.yml"}}, "ETCD_CONFIG_FILE"),
+        ({"environment": {"ETCD_CORS": ["a", "b"]}}, "ETCD_CORS"),
+        ({"tls": {"client": {"enabled": True}}}, "issuerRef"),
+        ({"tls": {"peer": {"enabled": True}}}, "issuerRef"),
+        ({"tls": {"client": {"requireCertificates": True}}}, "client.enabled"),
+        ({"auth": {"enabled": True}}, "auth.secret"),
+        ({"auth": {"enabled": "false"}}, "auth.enabled"),
+        ({"archive": {"enabled": True}}, "archive.claim"),
+        ({"archive": {"enabled": True, "s3": "s3://a", "claim": "b"}}, "archive.claim"),
+        ({"archive": {"enabled": True, "s3": "bucket"}}, "archive.s3"),
+        ({"archive": {"retention": "7d"}}, "archive.retention"),
+        ({"backup": {"enabled": True}}, "backup.claim"),
+        ({"backup": {"keep": 0}}, "backup.keep"),
+        ({"backup": {"schedule": "hourly"}}, "backup.schedule"),
+        ({"restore": {"from": "a.db", "claim": "b"}}, "replicas"),
+        ({"restore": {"from": "a.db"}, "replicas": 1}, "restore.claim"),
+        ({"restore": {"from": "archive"}, "replicas": 1}, "archive.enabled"),
+        ({"persistence": {"size": "8GB"}}, "persistence.size"),
+        ({"prometheusRule": {"enabled": True}}, "serviceMonitor.enabled"),
+        (EVERYTHING | {"prometheusRule": {"enabled": True, "without": ["Typo"]}}, "names Typo"),
+    ],
+    ids=lambda each: each if isinstance(each, str) else "",
+)
+def test_what_cannot_work_is_refused_by_name(values: Object, named: str) -> None:
+    with pytest.raises(Refused, match=named):  # a dot also matches the slash of Helm 4's paths
+        render(values)
+
+
+def leaves(values: Object, schema: Object, path: str = "") -> Iterator[str]:
+    """Yield the path of each value, and fail for one that the schema lacks."""
+    for name, value in values.items():
+        described = schema["properties"][name]
+        if value and "properties" in described:
+            yield from leaves(value, described, f"{path}{name}.")
+        else:
+            yield path + name
+
+
+def test_every_value_is_in_the_schema_and_is_used() -> None:
+    words = set(re.findall(r"\w+", "".join(path.read_text() for path in (CHART / "templates").iterdir())))
+    assert [path for path in leaves(DEFAULTS, SCHEMA) if not set(path.split(".")) <= words] == []
+
+
+def run_script(name: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run a job's script against a cluster that is down."""
+    variables |= {
+        "PATH": PATH,
+        "ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_port()}",
+        "ETCDCTL_COMMAND_TIMEOUT": "100ms",
+    }
+    return subprocess.run(
+        ["sh", CHART / "files" / name], env=variables, capture_output=True, text=True, timeout=60
+    )
+
+
+def test_a_backup_of_a_cluster_that_is_down_fails_and_keeps_the_old_ones(tmp_path: Path) -> None:
+    (tmp_path / "snapshot-20260101T000000Z.db").touch()
+    assert run_script("backup.sh", BACKUP_DIR=str(tmp_path), BACKUP_KEEP="1").returncode != 0
+    assert [path.name for path in tmp_path.iterdir()] == ["snapshot-20260101T000000Z.db"]
+
+
+@pytest.mark.parametrize(("before", "code"), [("", 0), ("1", 0), ("3", 0), ("5", 1)])
+def test_a_cluster_that_is_down_blocks_only_an_upgrade_that_shrinks_it(before: str, code: int) -> None:
+    assert run_script("shrink.sh", NAME="store", REPLICAS="3", REPLICAS_BEFORE=before).returncode == code
+
+
+@pytest.mark.parametrize("password", ["", "secret\n", " secret", "two\nlines"])
+def test_a_password_that_would_lock_root_out_is_refused(password: str) -> None:
+    done = run_script("auth.sh", ETCDCTL_PASSWORD=password)
+    assert done.returncode == 1
+    assert "correct the Secret" in done.stderr

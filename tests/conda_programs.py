@@ -1,0 +1,41 @@
+"""Finds the programs that tests take from conda-forge. The first test that needs a package installs it, for
+all later sessions."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import subprocess
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+PACKAGES = {
+    "helm": "kubernetes-helm=4.2.0",
+    "kube-apiserver": "kubernetes-server=1.34.3",
+    "kube-controller-manager": "kubernetes-server=1.34.3",
+}
+CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "pyetcd-tests"
+INSTALL_SECONDS = 600
+
+
+@cache
+def conda_program(name: str) -> Path:
+    """Return the executable on the PATH, or else conda-forge's. Without either, skip the calling test."""
+    if found := shutil.which(name):
+        return Path(found)
+    prefix = CACHE / PACKAGES[name]
+    installed = prefix / "bin" / name
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / ".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another test process may be installing it
+        if not installed.exists():
+            if shutil.which("micromamba") is None:
+                pytest.skip(f"{name} is missing: put it on the PATH, or micromamba, which then installs it")
+            command = ["micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", PACKAGES[name]]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_SECONDS)
+            if done.returncode:
+                pytest.skip(f"micromamba could not install {name}: {done.stderr[-400:]}")
+    return installed
