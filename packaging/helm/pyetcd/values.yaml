@@ -11,8 +11,8 @@ clusterDomain: cluster.local
 
 # The number of members. Change it with `helm upgrade`, never with `kubectl scale`.
 replicas: 3
-# Whether members without data may create a cluster (`new`) or only join one (`existing`). Helm finds that out by
-# itself. With a tool that runs `helm template`, set `existing` after the first installation.
+# Whether members without data may create a cluster (`new`) or only join one (`existing`). `helm upgrade` finds
+# that out. With a tool that runs `helm template`, set `existing` after the first installation.
 initialClusterState: ""
 token: pyetcd  # --initial-cluster-token
 

@@ -5,7 +5,6 @@
 {{- $peer := include "pyetcd.scheme" .Values.tls.peer -}}
 {{- $domain := include "pyetcd.domain" . -}}
 ETCD_AUTOPILOT: true
-{{- /* Below the volume's top, so that the autopilot can move the directory aside. */}}
 ETCD_DATA_DIR: /var/lib/etcd/data
 ETCD_INITIAL_CLUSTER_TOKEN: {{ include "pyetcd.text" .Values.token }}
 ETCD_LISTEN_CLIENT_URLS: {{ $client }}://0.0.0.0:2379
