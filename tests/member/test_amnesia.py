@@ -17,7 +17,7 @@ from whole_members import configured, opened
 
 from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_directory
 from pyetcd.cluster.members import Member
-from pyetcd.member.replication.amnesia import CERTAIN_SECONDS
+from pyetcd.member.replication.amnesia import CERTAIN_SECONDS, Amnesia
 from pyetcd.member.replication.peers import UNANSWERED_SECONDS
 from pyetcd.raft import InvalidMessage, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
@@ -167,6 +167,21 @@ def test_a_log_that_has_only_begun_is_of_no_account_until_somebody_answers(tmp_p
         assert world.failures == []
 
     play(scenario)
+
+
+def test_the_answer_that_a_member_is_new_is_durable_before_it_takes_part(tmp_path: Path) -> None:
+    place, synced = DataDir(str(tmp_path)), []
+
+    class Watched(UnsyncedFiles):
+        def fsync_dir(self, path: str) -> None:
+            synced.append((path, self.exists(place.unanswered), amnesia.is_unknown))
+
+    make_directory(UnsyncedFiles(), place.member)
+    Path(place.unanswered).touch()
+    amnesia = Amnesia(Watched(), place, LOCAL, has_only_begun=True)
+    assert amnesia.told(False) is None
+    assert synced == [(place.member, False, True)]
+    assert not amnesia.is_unknown
 
 
 def test_a_member_that_reaches_nobody_keeps_saying_why_it_does_not_join(

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from history import Violation
 
+from pyetcd.cluster.datadir import Forgotten
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.cluster.members import from_json
 from pyetcd.cluster.membership import MEMBERS
@@ -314,4 +315,7 @@ class _Host:
         self._machine.is_ready = True
 
     def failed(self, error: BaseException) -> None:
-        self._machine.failure = error
+        machine = self._machine
+        machine.failure = error
+        if isinstance(error, Forgotten):  # it has recorded that as its last act, when blocking is harmless
+            machine.waits = [wait for wait in machine.waits if "in note\n" not in wait]

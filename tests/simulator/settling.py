@@ -247,6 +247,12 @@ class Settling:
 
     def _check_databases(self) -> None:
         """Check that the members converge in all buckets: keys, leases, members, users and alarms."""
+
+        def has_compacted(machine: Machine) -> bool:
+            return machine.member is not None and not machine.member.store._compactor._tasks
+
+        if not self._until(lambda: all(map(has_compacted, self.cluster.machines)), ROOM_SECONDS):
+            raise Violation("a compaction does not end though all is sound")
         end = self.world.now + SETTLE_SECONDS
         while True:
             hashes = {machine.name: self._whole_hash(machine) for machine in self.cluster.machines}

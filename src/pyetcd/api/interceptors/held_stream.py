@@ -6,7 +6,9 @@ from typing import Final
 
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
-MESSAGES_MAX: Final = 100
+MESSAGES_MAX: Final = 100  # of any size; the wire bounds large ones
+BYTES_MAX: Final = 400 << 10  # for more, as from a client that creates all its watches at once
+MESSAGE_BYTES: Final = 64  # what each takes besides its payload
 TOO_MANY: Final = "etcdserver: too many requests on a stream whose token is not known yet"
 
 
@@ -15,11 +17,13 @@ class HeldStream:
 
     def __init__(self) -> None:
         self.messages: list[bytes] = []
+        self._bytes = 0
         self.is_half_closed = False
         self.is_cancelled = False
 
     def on_message(self, payload: bytes) -> None:
-        if len(self.messages) >= MESSAGES_MAX:
+        self._bytes += MESSAGE_BYTES + len(payload)
+        if len(self.messages) >= MESSAGES_MAX and self._bytes > BYTES_MAX:
             raise EtcdError(RESOURCE_EXHAUSTED, TOO_MANY)
         self.messages.append(payload)
 

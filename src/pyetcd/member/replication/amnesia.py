@@ -24,7 +24,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import DataDir, Forgotten, forgotten_remedy, note
+from pyetcd.cluster.datadir import DataDir, Forgotten, clear_notes, forgotten_remedy, note
 from pyetcd.raft import Message, MessageType
 from pyetcd.storage.files import Files
 
@@ -60,8 +60,9 @@ class Amnesia:
         """Handle another member's answer on whether this one has served before."""
         if has_served:
             return self._certain("the cluster says that it has run before, but its log is new")
+        # Durably, or a power cut would bring the question back, and the answer would then be another.
+        clear_notes(self._files, self._place)
         self.is_unknown = self.is_in_doubt = False
-        self._files.unlink(self._place.unanswered)
         return None
 
     def accused(self, heartbeat: Message, last_index: int, now: float) -> Forgotten | None:
