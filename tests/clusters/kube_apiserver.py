@@ -84,7 +84,7 @@ class ApiServer:
 
 class Connection:
     def __init__(self, port: int) -> None:
-        trusting = ssl.create_default_context()
+        trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
         self._connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=trusting)
 

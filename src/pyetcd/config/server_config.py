@@ -297,7 +297,7 @@ class ServerConfig:
 
     @property
     def effective_memory_budget_bytes(self) -> int:
-        """Memory for requests and responses in progress, one half for each. `assemble.with_defaults` lowers
+        """Memory for work in progress, of which requests get half. `assemble.with_defaults` lowers
         the default to fit the cgroup's limit."""
         return self.memory_budget_bytes or DEFAULT_MEMORY_BUDGET_BYTES
 
