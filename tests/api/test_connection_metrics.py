@@ -1,4 +1,4 @@
-"""The series of the heaviest connections and of the clients' certificates."""
+"""The series of the heaviest connections."""
 
 from types import SimpleNamespace
 
@@ -13,10 +13,7 @@ def scraped(registry: Registry) -> dict[str, str]:
 
 def test_connections_have_series_by_address_while_they_are_open() -> None:
     connections = [(1, "10.0.0.1:5", 11, 12, 13, 14, 15), (2, "@", 1, 0, 0, 0, 0), (3, "@", 2, 0, 0, 0, 0)]
-    certificates = [("late", 900), ("soon", 700)]
-    wire = SimpleNamespace(
-        heaviest=lambda most: connections, held_bytes=lambda: (13, 14), certificates=lambda: certificates
-    )
+    wire = SimpleNamespace(heaviest=lambda most: connections, held_bytes=lambda: (13, 14))
     registry = Registry()
     export_connections(registry, wire, lambda: {1: 16})
     seen = scraped(registry)
@@ -24,9 +21,7 @@ def test_connections_have_series_by_address_while_they_are_open() -> None:
     for figure, name in enumerate((*names, "waiting_requests", "queued_write_bytes"), start=11):
         assert seen[f'pyetcd_connection_{name}{{address="10.0.0.1:5"}}'] == str(figure)
     assert seen['pyetcd_connection_received_bytes_total{address="@"}'] == "3"
-    assert seen['pyetcd_certificate_expiry_timestamp_seconds{of="clients"}'] == "700"
     connections.clear()
-    certificates.clear()
     assert scraped(registry) == {
         'pyetcd_wire_held_bytes{part="requests"}': "13",
         'pyetcd_wire_held_bytes{part="responses"}': "14",

@@ -186,13 +186,14 @@ def test_the_alerts_are_the_manuals_and_select_what_the_monitor_scrapes(
     (service,) = (each for each in services if selects(monitor["selector"]["matchLabels"], each))
     (endpoint,) = monitor["endpoints"]
     assert {"name": endpoint["port"], "port": 2381} in service["spec"]["ports"]
-    ours = f'{{namespace="apps",job="{endpoint["relabelings"][0]["replacement"]}"}}'
+    ours = f'{{namespace="apps",job="{endpoint["relabelings"][0]["replacement"]}"'
     manual = (CHART.parents[2] / "docs/operations/monitoring.md").read_text()
     (group,) = everything["PrometheusRule/store"]["spec"]["groups"]
     assert len(group["rules"]) > 10
     for rule in group["rules"]:
         assert rule["expr"].count(ours) == rule["expr"].count(" / ") + 1
-        assert f"| `{rule['expr'].replace(ours, '')}`" in manual
+        plain = rule["expr"].replace(ours + "}", "").replace(ours + ",", "{")
+        assert f"| `{plain}`" in manual
     fewer = render(EVERYTHING | {"prometheusRule": {"enabled": True, "without": ["EtcdSlowDisk"]}})
     (group_of_fewer,) = fewer["PrometheusRule/store"]["spec"]["groups"]
     assert [rule["alert"] for rule in group["rules"] if rule not in group_of_fewer["rules"]] == [

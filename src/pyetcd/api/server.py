@@ -280,6 +280,10 @@ class ClientServer:
         bind_wire(metrics, lambda: counts.with_bytes(server.message_bytes()), self.hub)
         export_connections(registry, server, self._member.consensus.waiting_by_connection)
 
+    def certificates(self) -> list[tuple[str, int]]:
+        """Return the common names of the connected clients, each with the end of its earliest certificate."""
+        return self._server.certificates()
+
     def listen(self, entrances: Entrances) -> None:
         """Accept connections. Client requests wait until `serve`, but the metrics port responds at once."""
         self._entrances = entrances.clients

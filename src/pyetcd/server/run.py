@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from pyetcd._native import HttpRequest, Meta
     from pyetcd.api.telemetry.audit_writer import AuditWriter
     from pyetcd.api.telemetry.tracing import Tracing
+    from pyetcd.api.tls.expiry import Expiry
     from pyetcd.autopilot.pilot import Autopilot
 
 _log = logs.get("etcd")
@@ -220,6 +221,7 @@ class _Parts(NamedTuple):
     appender: Appender
     lag: LoopLag
     process: ProcessMetrics
+    expiry: Expiry | None
 
 
 async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside, ending: _Ending) -> _Parts:
@@ -307,6 +309,13 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         if pilot is not None:
             pilot.logbook.export(registry)
             server.report_to_autopilot(pilot.logbook.actions, pilot.damaged)
+        expiry = None
+        if certificates.in_use:
+            from pyetcd.api.tls.expiry import Expiry
+
+            connected = {"clients": server.certificates, "peers": peer_wire.server.certificates}
+            expiry = Expiry(config, certificates.in_use, connected, time.time)
+            expiry.export(registry)
         server.listen(outside.entrances)
         peer_wire.run_turn = member.turn.run
     except (BadLease, DecodeError, ValueError) as error:
@@ -316,7 +325,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         await opened.discard()
         raise
     opened.backend.resume_commits()
-    return _Parts(member, server, peer_port, peer_wire, appender, lag, process)
+    return _Parts(member, server, peer_port, peer_wire, appender, lag, process, expiry)
 
 
 async def _serve(
@@ -326,7 +335,7 @@ async def _serve(
     loop = asyncio.get_running_loop()
     ending = _Ending(host)
     loop.set_exception_handler(ending.unhandled)
-    member, server, peer_port, peer_wire, appender, lag, process = await _open(
+    member, server, peer_port, peer_wire, appender, lag, process, expiry = await _open(
         config, initial, outside, ending
     )
     host.started(loop, ending.end)
@@ -342,6 +351,8 @@ async def _serve(
         renew = partial(loop.run_in_executor, executor, renewer(outside.files, config, time.time))
         outside.pilot.start(member, peer_wire, renew, lambda: ending.end(0))
     certificates.start(loop, executor)
+    if expiry is not None:
+        expiry.start(loop)
     lag.start()
     publishing = loop.create_task(_get_ready(member))
     publishing.add_done_callback(lambda task: published.set())
@@ -359,6 +370,8 @@ async def _serve(
         await asyncio.gather(server.say_goodbye(), member.transfer.before_stop())
     member.cease()
     await certificates.stop()
+    if expiry is not None:
+        expiry.stop()
     lag.stop()
     paging.stop()
     process.close()

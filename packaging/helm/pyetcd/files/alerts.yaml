@@ -1,4 +1,4 @@
-# The alerts of docs/operations/monitoring.md. The chart replaces each {} with the labels of its release.
+# The alerts of docs/operations/monitoring.md. The chart adds the labels of its release to each {}.
 EtcdNoLeader:
   expr: etcd_server_has_leader{} == 0
   for: 1m
@@ -59,6 +59,11 @@ EtcdArchiveUnhealthy:
   for: 5m
   severity: critical
   summary: The archive fails, has stalled or lacks a base.
+EtcdCertificateExpires:
+  expr: pyetcd_certificate_expiry_timestamp_seconds{of=~".+-file"} - time() < 14 * 86400
+  for: 10m
+  severity: critical
+  summary: A certificate or an authority of the member expires within 14 days. The label "of" names its flag.
 EtcdInternalErrors:
   expr: rate(pyetcd_internal_errors_total{}[5m]) > 0
   for: 1m

@@ -1,6 +1,6 @@
 {{- if .Values.prometheusRule.enabled }}
 {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
-{{- $ours := printf "{namespace=%q,job=%q}" .Release.Namespace (include "pyetcd.name" .) }}
+{{- $ours := printf "{namespace=%q,job=%q," .Release.Namespace (include "pyetcd.name" .) }}
 {{- range .Values.prometheusRule.without }}
 {{- if not (hasKey $alerts .) }}
 {{- fail (printf "prometheusRule.without names %s, but the alerts are %s." . (keys $alerts | sortAlpha | join ", ")) }}
@@ -18,7 +18,7 @@ spec:
       rules:
         {{- range $name, $alert := $alerts }}
         - alert: {{ $name }}
-          expr: {{ replace "{}" $ours $alert.expr | quote }}
+          expr: {{ $alert.expr | replace "{" $ours | replace ",}" "}" | quote }}
           for: {{ $alert.for }}
           labels: {severity: {{ $alert.severity }}}
           annotations:

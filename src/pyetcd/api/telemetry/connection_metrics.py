@@ -1,4 +1,4 @@
-"""Exports what the clients' connections hold and move, and when the first of their certificates ends.
+"""Exports what the clients' connections hold and move.
 
 The wire counts all of it, and it is read at a scrape, so a request costs nothing. Only `HEAVIEST` connections
 have series. Users and keys are left out, because whoever reaches the port may read the metrics.
@@ -46,6 +46,3 @@ def export_connections(registry: Registry, server: Server, queued: Callable[[], 
     registry.rows(
         "pyetcd_wire_held_bytes", "gauge", "Size of unanswered requests and unsent responses.", ("part",)
     ).rows = lambda: zip((("requests",), ("responses",)), server.held_bytes(), strict=True)
-    registry.rows(
-        "pyetcd_certificate_expiry_timestamp_seconds", "gauge", "Unix time of the earliest end.", ("of",)
-    ).rows = lambda: [(("clients",), end) for end in sorted(end for _, end in server.certificates())[:1]]

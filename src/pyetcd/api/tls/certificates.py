@@ -50,9 +50,13 @@ class _Watched:
 
 
 class Certificates:
-    """Provides TLS settings for listening and dialling, and watches the files between `start` and `stop`."""
+    """Provides TLS settings for listening and dialling, and watches the files between `start` and `stop`.
+
+    `in_use` has the certificates and authorities that the wire last accepted, as PEM by side and path.
+    """
 
     def __init__(self, files: Files, config: ServerConfig) -> None:
+        self.in_use: dict[tuple[TlsConfig, str], bytes] = {}
         self._files = files
         self._config = config
         self._watched: list[_Watched] = []
@@ -127,7 +131,7 @@ class Certificates:
             _log.info("Loading cert pool", {"cs": [side.trusted_ca_file], "tlsinfo": describe(side)})
         ca = self._read(side.trusted_ca_file) if side.trusted_ca_file else None
         try:
-            return Tls(
+            tls = Tls(
                 cert,
                 key,
                 ca,
@@ -142,6 +146,8 @@ class Certificates:
             )
         except ValueError as error:
             raise BadCertificate(_trouble(side, error)) from None
+        self._use(side, {side.cert_file: cert, side.trusted_ca_file: ca})
+        return tls
 
     def _dialling(self, side: TlsConfig, server_name: str) -> ClientTls:
         if not side.is_empty:
@@ -151,7 +157,7 @@ class Certificates:
         key = self._read(key_file) if key_file else None
         ca = self._read(side.trusted_ca_file) if side.trusted_ca_file else None
         try:
-            return ClientTls(
+            tls = ClientTls(
                 ca=ca,
                 cert=cert,
                 key=key,
@@ -165,6 +171,11 @@ class Certificates:
             )
         except ValueError as error:
             raise BadCertificate(_trouble(side, error)) from None
+        self._use(side, {cert_file: cert, side.trusted_ca_file: ca})
+        return tls
+
+    def _use(self, side: TlsConfig, by_path: dict[str, bytes | None]) -> None:
+        self.in_use.update({(side, path): pem for path, pem in by_path.items() if pem})
 
     def _check(self, side: TlsConfig) -> None:
         """Make the checks that etcd makes before it listens, in the same order."""

@@ -1,0 +1,69 @@
+"""Which certificate of a file counts, and how often the log warns of it."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from authority import Authority
+
+from pyetcd.api.tls import expiry
+from pyetcd.api.tls.expiry import DAY_SECONDS, NAMES_MAX, Expiry
+from pyetcd.config.server_config import ServerConfig, TlsConfig
+from pyetcd.metrics import Registry
+
+Warnings = list[tuple[str, dict[str, object]]]
+
+
+@pytest.fixture
+def warned(monkeypatch: pytest.MonkeyPatch) -> Warnings:
+    lines: Warnings = []
+    monkeypatch.setattr(expiry, "_log", SimpleNamespace(warn=lambda *line: lines.append(line)))
+    return lines
+
+
+def test_the_log_warns_once_a_day_from_thirty_days_before_and_after_the_end(warned: Warnings) -> None:
+    end = 2_000_000_000
+    clients = [(f"client-{number}", end + number) for number in range(25)]
+    hours = []
+    now = 0
+    watched = Expiry(ServerConfig(), {}, {"clients": lambda: clients}, lambda: now)
+    for hour in range(-40 * 24, 2 * 24):
+        now, before = end + 3600 * hour, len(warned)
+        watched.warn()
+        hours += [hour] * (len(warned) - before)
+    assert hours == list(range(-30 * 24, 2 * 24, 24))
+    assert {message for message, _ in warned[:-1]} == {"a certificate expires soon"}
+    message, fields = warned[-1]
+    assert (message, fields["not-after"], fields["count"]) == (
+        "a certificate has expired",
+        "2033-05-18T03:33:20Z",
+        25,
+    )
+    assert fields["names"] == [name for name, _ in clients[:NAMES_MAX]]
+
+
+def test_a_chain_ends_with_its_first_link_but_a_renewed_authority_does_not(
+    tmp_path: Path, warned: Warnings
+) -> None:
+    old, renewed, other = (
+        Authority(tmp_path / str(days), name, days=days) for name, days in (("a", 2), ("a", 90), ("b", 50))
+    )
+    leaf, _ = old.issue("leaf", days=(-1, 70))
+    unreadable = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+    bundle = renewed.ca.read_bytes() + unreadable + old.ca.read_bytes() + other.ca.read_bytes()
+    side = TlsConfig(cert_file="chain", trusted_ca_file="bundle")
+    in_use = {
+        (side, "chain"): leaf.read_bytes() + old.ca.read_bytes(),
+        (side, "bundle"): bundle.decode().encode("utf-16"),
+    }
+    registry = Registry()
+    Expiry(ServerConfig(peer_tls=side), in_use, {"peers": list}, time.time).export(registry)
+    series = [line.split() for line in registry.expose().decode().splitlines() if line[0] != "#"]
+    assert {name.split('"')[1]: round((float(end) - time.time()) / DAY_SECONDS) for name, end in series} == {
+        "peer-cert-file": 2,
+        "peer-trusted-ca-file": 50,
+    }
+    assert [message for message, _ in warned] == ["failed to read when a certificate expires"]
