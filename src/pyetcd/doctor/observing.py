@@ -24,9 +24,9 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import AuthenticationFailed, Compacted, EtcdError, Unavailable
 from pyetcd.doctor import handshakes
 from pyetcd.doctor.facts import Observed, Sample, Seen
-from pyetcd.doctor.scrapes import Scrape
+from pyetcd.doctor.scrapes import Scrape, scrape
 from pyetcd.explore import Progress, Space
-from pyetcd.explore.metrics import Unknown, fetch
+from pyetcd.explore.metrics import Unknown
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.net.endpoints import Target
 
@@ -147,7 +147,7 @@ def _stand_in(url: str, sample: Sample) -> Member:
 def _sample(client: Client) -> Sample:
     """Metrics replace the status where a login is impossible: at a learner, or without a leader."""
     try:
-        metrics = _scrape(client)
+        metrics = scrape(client.config.targets[0], client.config.tls, client.config.timeout)
     except Unknown as error:
         if str(error).endswith(REFUSED):  # the client would try again until its timeout
             return Sample(error=f"{client.endpoints[0]}: {REFUSED}")
@@ -163,16 +163,6 @@ def _sample(client: Client) -> Sample:
         if metrics.label("etcd_server_id", "server_id"):
             return Sample(_status_in(metrics), metrics, str(error))
         return Sample(error=str(error).removeprefix("etcd is unavailable: "))
-
-
-def _scrape(client: Client) -> Scrape:
-    config = client.config
-    target = config.targets[0]
-    if target.address.startswith("unix"):
-        return Scrape()
-    scheme = "https" if target.speaks_tls(config.tls is not None) else "http"
-    text = fetch(f"{scheme}://{target.name}/metrics", config.tls, config.timeout)
-    return Scrape.parse(text, time.time())
 
 
 def _status_in(metrics: Scrape) -> Status:

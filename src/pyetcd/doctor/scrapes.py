@@ -1,11 +1,16 @@
-"""Reads one scrape of a member's metrics, with labels and histograms."""
+"""Scrapes a member's metrics and reads them, with labels and histograms. `etcdctl top` uses it too."""
 
 from __future__ import annotations
 
 import math
 import re
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+
+from pyetcd.explore.metrics import fetch
+from pyetcd.net.dialing import Tls
+from pyetcd.net.endpoints import Target
 
 _LINE = re.compile(r"^([A-Za-z_]\w*)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
 _LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
@@ -51,6 +56,11 @@ class Scrape:
         within = [count for labels, count in buckets if round(float(labels["le"]), 9) >= seconds]
         return self.whole(f"{histogram}_count", **wanted) - int(min(within)) if within else 0
 
+    def certificate_ends(self) -> dict[str, float]:
+        """Return when pyetcd's certificates expire, by the flag of their file, or `clients` or `peers`."""
+        series = self.series("pyetcd_certificate_expiry_timestamp_seconds")
+        return {labels.get("of", ""): end for labels, end in series}
+
     def since(self, before: Scrape, histogram: str) -> Scrape:
         """Return the observations that a histogram has gained since an earlier scrape."""
         gained = {
@@ -60,3 +70,11 @@ class Scrape:
             for name in (f"{histogram}_{end}" for end in ("bucket", "count", "sum"))
         }
         return Scrape(gained, self.at)
+
+
+def scrape(target: Target, tls: Tls | None, seconds: float) -> Scrape:
+    """Fetch the metrics of a client port. Those of a Unix socket are empty. Raises Unknown."""
+    if target.address.startswith("unix"):
+        return Scrape()
+    scheme = "https" if target.speaks_tls(tls is not None) else "http"
+    return Scrape.parse(fetch(f"{scheme}://{target.name}/metrics", tls, seconds), time.time())

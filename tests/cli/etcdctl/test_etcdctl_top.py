@@ -26,10 +26,12 @@ import pytest
 from ctl_runner import RUN_ETCDCTL, Etcdctl
 from servers import Etcd
 
+import pyetcd
 from pyetcd.cli.etcdctl.extensions.hot_prefixes import CAPACITY, HALF_LIFE_SECONDS, HotPrefixes, prefix_of
 from pyetcd.cli.etcdctl.extensions.top_samples import EndpointPoll, Seen
 from pyetcd.cli.etcdctl.extensions.top_view import ClusterView
 from pyetcd.cli.table import columns_of
+from pyetcd.doctor.scrapes import Scrape
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS
 from pyetcd.proto.lite import Message
 
@@ -128,6 +130,57 @@ def test_the_reason_why_there_are_no_prefixes_is_told() -> None:
         "HOTTEST PREFIXES",
         "permission denied",
     ]
+
+
+def reporting(member: int, name: str, before: str, last: str) -> Seen:
+    """Return an endpoint with these metrics, two seconds apart, at the Unix time 0."""
+    polls = (
+        EndpointPoll(at, status(member, 700), members=MEMBERS[:2], metrics=Scrape.parse(text, 0.0))
+        for at, text in ((12.0, last), (10.0, before))
+    )
+    return Seen(f"{name}:2379", *polls)
+
+
+def connection(address: str, **figures: int) -> str:
+    figures = {"received_bytes_total": 0, "sent_bytes_total": 0} | figures
+    return "".join(f'pyetcd_connection_{name}{{address="{address}"}} {n}\n' for name, n in figures.items())
+
+
+def test_the_heaviest_connections_are_named_and_all_that_wait() -> None:
+    idle = connection("idle:1", received_bytes_total=10**12)
+    writer = connection("writer:1", received_bytes_total=6_000_000, request_bytes=8_000_000)
+    readers = "".join(connection(f"reader:{n}", response_bytes=n * 100_000) for n in range(1, 7))
+    waiter = connection("waiter:1", waiting_requests=12, queued_write_bytes=300)
+    one = reporting(ONE, "one", idle + connection("writer:1"), idle + waiter + writer)
+    view = ClusterView([one, reporting(TWO, "two", "", readers)], HOTTEST, "t")
+    assert texts(view)[7:16] == [
+        "HEAVIEST CONNECTIONS  MEMBER    IN/S  OUT/S  REQUESTS  RESPONSES  WAITING  QUEUED",
+        "writer:1              one     3.0 MB    0 B    8.0 MB        0 B        0     0 B",
+        *(
+            f"reader:{n}              two          -      -       0 B     {n}00 kB        0     0 B"
+            for n in "6543"
+        ),
+        "waiter:1              one          -      -       0 B        0 B       12   300 B",
+        "",
+        "HOTTEST PREFIXES  CHANGES/S  SHARE",
+    ]
+    assert texts(view, (40, 24))[7] == "HEAVIEST CONNECTIONS  REQUESTS  WAITING"
+
+
+def test_certificates_near_their_end_stand_out() -> None:
+    def ends(**days: float) -> str:
+        series = 'pyetcd_certificate_expiry_timestamp_seconds{{of="{}"}} {}\n'
+        return "".join(series.format(of.replace("_", "-"), 86400 * left) for of, left in days.items())
+
+    one = reporting(ONE, "one", "", ends(cert_file=31, trusted_ca_file=20.5, clients=-1))
+    two = reporting(TWO, "two", "", ends(cert_file=-3, trusted_ca_file=20.5))
+    lines = ClusterView([one, two], None, "t").lines(*FULL)
+    assert [text for style, text in lines if style == "bad"] == [
+        "a certificate in --trusted-ca-file of one, two expires in 20 days",
+        "a certificate of clients connected to one has expired",
+        "a certificate in --cert-file of two has expired",
+    ]
+    assert [text.split()[-1] for _, text in lines[-3:]] == ["CERT", "20d", "0d"]
 
 
 @pytest.mark.parametrize("columns", [1, 2, 5, 10, 20, 40, 60, 79, 80, 100, 132, 500])
@@ -230,6 +283,18 @@ def test_one_view_goes_into_a_pipe(server: Etcdctl) -> None:
     assert row.split()[2] == "leader"
     assert hot.split() == ["HOTTEST", "PREFIXES", "CHANGES/S", "SHARE"]
     assert first.split()[0] == "hot/"
+
+
+def test_a_busy_client_of_a_real_member_is_named(own: Etcd) -> None:
+    asker = Etcdctl(f"127.0.0.1:{own.port}")
+    with pyetcd.connect(own.client_url) as client:
+        client.put("large", b"x" * 1_000_000)
+        process = asker.open("top", "--once", "--interval=1s", "--prefixes=false", "--command-timeout=30s")
+        while process.poll() is None:
+            client.get("large")
+    titles, row = process.communicate()[0].decode().splitlines()[6:8]
+    assert titles.startswith("HEAVIEST CONNECTIONS")
+    assert re.match(r"127\.0\.0\.1:\d+ +default +[0-9.]+ k?B +[0-9.]+ [kMG]B ", row)
 
 
 def test_endpoints_that_do_not_answer_are_shown_beside_the_others(server: Etcdctl) -> None:

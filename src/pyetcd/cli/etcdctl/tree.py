@@ -355,7 +355,8 @@ def top_command() -> Command:
         "Watch what the cluster is doing",
         later("extensions.top", "top"),
         long="""Watch what the cluster is doing: who leads, how much is read and written, how long reads take,
-how large the databases are, which prefixes change most. It ends with q or Ctrl-C.
+how large the databases are, which connections are heavy or wait, which certificates expire soon,
+and which prefixes change most. It ends with q or Ctrl-C.
 
 Reads and writes are known where the endpoints serve their metrics. The prefixes come from a watch on
 all keys, to which the server sends all changes; --prefixes=false turns it off.

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from pyetcd.doctor.checks.wording import DAY, names, period
+from pyetcd.doctor.checks.wording import DAY, expiring, names
 from pyetcd.doctor.facts import Observed, Seen
 from pyetcd.doctor.findings import Finding, Severity
 from pyetcd.doctor.scrapes import Scrape
@@ -104,12 +104,11 @@ def certificates(observed: Observed) -> Iterator[Finding]:
         if left > EXPIRY_WARNING_SECONDS:
             continue
         severity: Severity = "critical" if left < EXPIRY_CRITICAL_SECONDS else "warning"
-        when = f"expires in {period(left)}" if left > 0 else "has expired"
         evidence = (f"valid until {datetime.fromtimestamp(expires, UTC):%Y-%m-%d %H:%M:%S} UTC", *where)
         cure = (
             "# Put a renewed one at the old path, and do not restart members. If no tool has issued it:",
             "openssl x509 -x509toreq -in OLD.crt -signkey OLD.key -copy_extensions copy |"
             " openssl x509 -req -CA CA.crt -CAkey CA.key -copy_extensions copy -days 365 -out NEW.crt",
         )
-        summary = f"The certificate {key_text(subject.encode()) or 'without a name'} {when}."
+        summary = f"The certificate {key_text(subject.encode()) or 'without a name'} {expiring(left)}."
         yield Finding("certificates", severity, summary, evidence, cure)

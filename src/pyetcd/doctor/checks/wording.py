@@ -22,6 +22,10 @@ def period(seconds: float) -> str:
     return counted(int(seconds), "second")
 
 
+def expiring(left_seconds: float) -> str:
+    return f"expires in {period(left_seconds)}" if left_seconds > 0 else "has expired"
+
+
 def names(members: Iterable[Seen]) -> str:
     return ", ".join(seen.name for seen in members)
 

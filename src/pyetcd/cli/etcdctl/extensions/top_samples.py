@@ -19,8 +19,10 @@ from pyetcd.cli.etcdctl.connection.watcher import WatchRunner
 from pyetcd.cli.etcdctl.extensions.hot_prefixes import HotPrefixes
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import Exit
-from pyetcd.explore.metrics import Rates, counters
+from pyetcd.doctor.scrapes import Scrape, scrape
+from pyetcd.explore.metrics import METRICS, Rates, Unknown
 from pyetcd.former_names import renamed
+from pyetcd.net.endpoints import Target
 from pyetcd.proto.lite import Message
 
 PERMISSION_DENIED = "etcdserver: permission denied"
@@ -32,10 +34,10 @@ class EndpointPoll:
     """The result of one poll of an endpoint.
 
     It has either a `status` or an `error`. `at` is a monotonic time. Times are in seconds, or None if
-    unknown. `counters` come from the metrics.
+    unknown. `counters` come from the `metrics`.
     """
 
-    __slots__ = ("at", "counters", "error", "members", "read_seconds", "status")
+    __slots__ = ("at", "counters", "error", "members", "metrics", "read_seconds", "status")
 
     def __init__(
         self,
@@ -46,6 +48,7 @@ class EndpointPoll:
         members: list[Message] | None = None,
         read_seconds: float | None = None,
         counters: dict[str, float] | None = None,
+        metrics: Scrape | None = None,
     ) -> None:
         self.at = at
         self.status = status
@@ -53,6 +56,7 @@ class EndpointPoll:
         self.members = members or []
         self.read_seconds = read_seconds
         self.counters = counters or {}
+        self.metrics = metrics or Scrape()
 
 
 class Seen(Rates[EndpointPoll]):
@@ -120,13 +124,17 @@ class Asker(Worker):
             return EndpointPoll(at, error=str(error))
         except Exit as refused:
             return EndpointPoll(at, error=refused.message or "")
+        members, read_seconds, metrics = self._members(), self._read_seconds(), self._metrics()
+        counters = {name: value for name in METRICS if (value := metrics.value(name)) is not None}
         return EndpointPoll(
-            at,
-            status,
-            members=self._members(),
-            read_seconds=self._read_seconds(),
-            counters=counters(self.seen.endpoint, self._settings.tls, self._settings.command_timeout),
+            at, status, members=members, read_seconds=read_seconds, counters=counters, metrics=metrics
         )
+
+    def _metrics(self) -> Scrape:
+        try:
+            return scrape(Target(self.seen.endpoint), self._settings.tls, self._settings.command_timeout)
+        except Unknown:
+            return Scrape()
 
     def _call(self, method: str, request: Message, seconds: float | None = None) -> Message:
         assert self._client is not None, "there is one once a round has begun"

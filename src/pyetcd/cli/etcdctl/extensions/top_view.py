@@ -8,10 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from pyetcd.cli import gotext
+from pyetcd.cli.etcdctl.extensions.top_connections import heavy_connections
 from pyetcd.cli.etcdctl.extensions.top_samples import Seen
 from pyetcd.cli.gotext import bytes_size
 from pyetcd.cli.screen import BAD, PLAIN, STRONG, TITLE, Line
 from pyetcd.cli.table import columns_of
+from pyetcd.doctor.checks.surroundings import EXPIRY_WARNING_SECONDS
+from pyetcd.doctor.checks.wording import DAY, expiring
 from pyetcd.explore.metrics import PUTS, READS
 from pyetcd.explore.overview import role_of
 from pyetcd.former_names import renamed
@@ -23,10 +26,24 @@ Hottest = tuple[list[tuple[bytes, float]], float]  # changes per second: by pref
 
 UNKNOWN = "-"
 GAP = "  "
-TEXTS = ("NAME", "ENDPOINT", "ROLE")  # left-aligned columns
+TEXTS = ("NAME", "ENDPOINT", "ROLE")
 NUMBERS = ("READ", "PUTS/S", "READS/S", "FSYNC", "DB", "IN USE", "QUOTA", "BEHIND", "VERSION")
 LEAST_FIRST = ("VERSION", "BEHIND", "IN USE", "FSYNC", "QUOTA", "ENDPOINT", "READS/S", "PUTS/S", "DB", "READ")
 HOT_TITLES = ("HOTTEST PREFIXES", "CHANGES/S", "SHARE")
+HEAVY_TITLES = (
+    "HEAVIEST CONNECTIONS",
+    "MEMBER",
+    "IN/S",
+    "OUT/S",
+    "REQUESTS",
+    "RESPONSES",
+    "WAITING",
+    "QUEUED",
+)
+HEAVY_LEAST_FIRST = ("QUEUED", "OUT/S", "IN/S", "MEMBER", "RESPONSES", "REQUESTS")
+HEAVY_ROWS = 5  # besides the connections that wait
+LEFT_ALIGNED = {*TEXTS, HOT_TITLES[0], *HEAVY_TITLES[:2]}
+CERT = "CERT"  # a column only if a member reports its certificates
 
 
 class ClusterView:
@@ -44,10 +61,10 @@ class ClusterView:
     def lines(self, columns: int, rows: int) -> list[Line]:
         """Return at most `rows` lines, each at most `columns` wide."""
         shown = [*self._head(), (PLAIN, ""), *self._endpoints(columns), *self._not_asked()]
-        hot = self._hot(columns)
-        room = rows - len(shown) - 1
-        if hot and room > 1:
-            shown += [(PLAIN, ""), *hot[:room]]
+        for section in self._heavy(columns), self._hot(columns):
+            room = rows - len(shown) - 1
+            if section and room > 1:
+                shown += [(PLAIN, ""), *section[:room]]
         if len(shown) > rows:
             shown = [line for line in shown if line[1]]
         if len(shown) > rows:
@@ -80,7 +97,21 @@ class ClusterView:
             (STRONG, GAP.join(["etcdctl top", self._clock, *first])),
             (PLAIN, GAP.join(second)),
             *((BAD, f"alarm: {_escaped(alarm)}") for alarm in alarms),
+            *self._expiring(),
         ]
+
+    def _expiring(self) -> list[Line]:
+        """Return a line for each certificate near its end. Members that report the same share one."""
+        near: dict[tuple[str, str], list[str]] = {}
+        for each in self._seen:
+            for of, left in _certificates_left(each).items():
+                if left <= EXPIRY_WARNING_SECONDS:
+                    whose = f"in --{of} of" if of.endswith("-file") else f"of {of} connected to"
+                    near.setdefault((_escaped(whose), expiring(left)), []).append(self._name_at(each))
+        return [(BAD, f"a certificate {whose} {', '.join(at)} {when}") for (whose, when), at in near.items()]
+
+    def _name_at(self, each: Seen) -> str:
+        return self._name(each.status.child("header").number("member_id")) if each.status else UNKNOWN
 
     def _name(self, member: int) -> str:
         known = self._members.get(member)
@@ -98,7 +129,8 @@ class ClusterView:
 
     def _endpoints(self, columns: int) -> list[Line]:
         rows = [self._cells(each) for each in self._seen]
-        titles = _fitting([*TEXTS, *NUMBERS], rows, columns)
+        optional = [CERT] if any(cells.get(CERT, UNKNOWN) != UNKNOWN for cells in rows) else []
+        titles = _fitting([*TEXTS, *NUMBERS, *optional], (CERT, *LEAST_FIRST), rows, columns)
         widths = {title: _width(title, rows) for title in titles}
         lines = [(TITLE, _aligned({title: title for title in titles}, widths))]
         for each, cells in zip(self._seen, rows, strict=True):
@@ -121,6 +153,7 @@ class ClusterView:
             return {"NAME": _escaped(name) or UNKNOWN, "ENDPOINT": _escaped(each.endpoint)}
         member_id = status.child("header").number("member_id")
         size, quota = status.number("dbSize"), status.number("dbSizeQuota")
+        own = [left for of, left in _certificates_left(each).items() if of.endswith("-file")]
         return {
             "NAME": self._name(member_id),
             "ENDPOINT": _escaped(each.endpoint),
@@ -134,6 +167,7 @@ class ClusterView:
             "QUOTA": _percent(size, quota),
             "BEHIND": str(self._revision - _revision(status)),
             "VERSION": _escaped(status.text("version")),
+            CERT: f"{max(0, min(own)) // DAY:.0f}d" if own else UNKNOWN,
         }
 
     def _not_asked(self) -> list[Line]:
@@ -145,6 +179,18 @@ class ClusterView:
             if number not in asked and not any(_is_at(member, each.endpoint) for each in self._seen)
         ]
 
+    def _heavy(self, columns: int) -> list[Line]:
+        found = [(one, self._name_at(each)) for each in self._seen for one in heavy_connections(each)]
+        found.sort(key=lambda pair: -pair[0].weight)
+        found = [pair for rank, pair in enumerate(found) if rank < HEAVY_ROWS or pair[0].waiting_requests]
+        rows = []
+        for one, member in found:
+            sizes = map(_size, (one.received_rate, one.sent_rate, one.request_bytes, one.response_bytes))
+            waits = str(one.waiting_requests), _size(one.queued_write_bytes)
+            rows.append(dict(zip(HEAVY_TITLES, (_escaped(one.address), member, *sizes, *waits), strict=True)))
+        titles = _fitting(list(HEAVY_TITLES), HEAVY_LEAST_FIRST, rows, columns)
+        return _table(rows, {title: _width(title, rows) for title in titles}) if rows else []
+
     def _hot(self, columns: int) -> list[Line]:
         if self._hottest is None:
             return [(TITLE, HOT_TITLES[0]), (PLAIN, _escaped(self._note))] if self._note else []
@@ -154,8 +200,20 @@ class ClusterView:
         widths = {title: _width(title, rows) for title in HOT_TITLES}
         others = sum(widths[title] + len(GAP) for title in HOT_TITLES[1:])
         widths[HOT_TITLES[0]] = max(min(widths[HOT_TITLES[0]], columns - others), 1)
-        lines = [(TITLE, _aligned({title: title for title in HOT_TITLES}, widths))]
-        return lines + [(PLAIN, _aligned(cells, widths)) for cells in rows]
+        return _table(rows, widths)
+
+
+def _certificates_left(each: Seen) -> dict[str, float]:
+    """Return the seconds until an endpoint's certificates expire."""
+    if each.last is None:
+        return {}
+    metrics = each.last.metrics
+    return {of: end - metrics.at for of, end in metrics.certificate_ends().items()}
+
+
+def _table(rows: list[Cells], widths: dict[str, int]) -> list[Line]:
+    titles = (TITLE, _aligned({title: title for title in widths}, widths))
+    return [titles, *((PLAIN, _aligned(cells, widths)) for cells in rows)]
 
 
 def _newest_members(seen: Iterable[Seen]) -> list[Message]:
@@ -171,9 +229,9 @@ def _revision(status: Message | None) -> int:
     return 0 if status is None else status.child("header").number("revision")
 
 
-def _fitting(titles: list[str], rows: list[Cells], columns: int) -> list[str]:
+def _fitting(titles: list[str], least_first: Sequence[str], rows: list[Cells], columns: int) -> list[str]:
     """Return the titles of the columns that fit."""
-    for dropped in ("", *LEAST_FIRST):
+    for dropped in ("", *least_first):
         titles = [title for title in titles if title != dropped]
         need = sum(_width(title, rows) for title in titles)
         if need + len(GAP) * (len(titles) - 1) <= columns:
@@ -190,7 +248,7 @@ def _aligned(cells: Cells, widths: dict[str, int]) -> str:
     for title, width in widths.items():
         text = cut(cells.get(title, ""), width)
         space = " " * (width - columns_of(text))
-        parts.append(text + space if title in TEXTS or title == HOT_TITLES[0] else space + text)
+        parts.append(text + space if title in LEFT_ALIGNED else space + text)
     return GAP.join(parts)
 
 
@@ -215,6 +273,10 @@ def _rate(rate: float | None) -> str:
     if rate is None:
         return UNKNOWN
     return f"{rate:.1f}" if rate < 100 else f"{rate:.0f}"
+
+
+def _size(count: float | None) -> str:
+    return UNKNOWN if count is None else bytes_size(int(count))
 
 
 def _milliseconds(seconds: float | None) -> str:
