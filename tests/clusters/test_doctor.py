@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -13,11 +14,13 @@ import pytest
 from authority import Authority
 from cluster import Cluster, until
 from conftest import Start
-from examining import found, report_on, shell
+from examining import BIN, found, report_on, shell
+from go_programs import go_program
 from programs import GO, GO35, GO36, OURS
 from proxies import State
 from test_corruption import changed_behind_its_back, with_history
 from test_peer_tls import Secured
+from tls_servers import TlsServer
 
 import pyetcd
 from pyetcd.doctor import Effort, examine, observing
@@ -57,7 +60,9 @@ def test_history_fills_the_database_and_the_cures_make_room(start: Start) -> Non
             for _ in range(1000):
                 client.put("/app/busy/key", VALUE)
         findings = found(cluster, "alarms", "size", "compaction")
-        assert "under /app/busy/: 100 kB in 1 key" in findings["size"].evidence
+        *_, under, most = findings["size"].evidence
+        assert re.fullmatch(r"under /app/busy/: 100 kB in 1 key, and [4-8]\.\d MB of history", under)
+        assert most.startswith("most history: /app/busy/key, ")
         assert shell(cluster, "etcdctl doctor").returncode == 2
         compact, *rest = findings["alarms"].cure
         assert shell(cluster, compact).returncode == 0
@@ -155,6 +160,32 @@ def test_a_certificate_that_ends_soon_is_found_at_a_go_member(tmp_path: Path) ->
         found(cluster)
 
 
+@pytest.mark.parametrize("kind", [OURS, GO])
+def test_a_member_that_demands_client_certificates_is_examined_in_full(tmp_path: Path, kind: str) -> None:
+    authority = Authority(tmp_path / "authority", days=100)
+    cert, key = authority.issue("server", ["127.0.0.1"], days=(-1, 100))
+    tls = {"cert_file": cert, "key_file": key, "trusted_ca_file": authority.ca, "client_cert_auth": "true"}
+    program = go_program("etcd") if kind == GO else None
+    with closing(TlsServer(program, tmp_path / "member", unsafe_no_fsync="true", **tls)) as server:
+
+        def report(days: int) -> tuple[list[str], list[str]]:
+            own, own_key = authority.issue("admin", days=(-1, days))
+            flags = [f"--cacert={authority.ca}", f"--cert={own}", f"--key={own_key}", "--command-timeout=30s"]
+            command = [BIN / "etcdctl", "doctor", "-w", "json", f"--endpoints={server.client_url}", *flags]
+            told = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=False).stdout)
+            return [each["summary"] for each in told["findings"]], told["unchecked"]
+
+        assert report(100) == ([], [])
+        assert report(5) == (["The certificate CN=admin expires in 4 days."], [])
+
+
+def test_a_prefix_quota_is_not_taken_for_an_autopilot_that_compacts(start: Start) -> None:
+    cluster = start([OURS], 1, quota_backend_bytes=8_000_000, prefix_quota="/a/=1MB", unsafe_no_fsync=True)
+    for _ in range(42):
+        cluster.members[0].client.put(b"busy", VALUE)
+    assert "--autopilot" in found(cluster, "compaction")["compaction"].cure[-1]
+
+
 def test_an_archive_that_fails_is_found(start: Start, tmp_path: Path) -> None:
     place = tmp_path / "archive"
     cluster = start([OURS], 1, archive=place, archive_interval="100ms", unsafe_no_fsync=True)
@@ -181,7 +212,8 @@ def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(s
     found(cluster, user="root:secret")
     assert report_on(cluster, "root:secret").unchecked == ()
     assert report_on(cluster, "guest:secret").unchecked == (
-        "The hashes were not compared: etcdserver: permission denied.",
+        "The hashes were not compared: etcdserver: permission denied "
+        "(user 'guest' lacks a permission for HashKV).",
     )
     assert shell(cluster, "etcdctl doctor --user root:wrong").returncode == 3
     for member in cluster.members[1:]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from datetime import UTC, datetime
 from enum import Enum
 
@@ -70,8 +70,8 @@ class Logbook:
         """Return the latest actions of each kind, the oldest first."""
         return [row for _, row in sorted(numbered for rows in self._rows.values() for numbered in rows)]
 
-    def export(self, registry: Registry) -> None:
+    def export(self, registry: Registry, actions: Collection[Action]) -> None:
         family = registry.rows(
             "pyetcd_autopilot_actions_total", "counter", "What the autopilot has done.", ("action",)
         )
-        family.rows = lambda: [((action.value,), self._counts[action]) for action in Action]
+        family.rows = lambda: [((action.value,), self._counts[action]) for action in actions]

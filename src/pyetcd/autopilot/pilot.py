@@ -17,6 +17,7 @@ from pyetcd.autopilot.replacing import Replacing
 from pyetcd.autopilot.space import Space
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.metrics import Registry
 from pyetcd.peer.port import Response
 from pyetcd.peer.wire import PeerWire
 from pyetcd.storage.files import Files
@@ -41,6 +42,11 @@ class Autopilot:
         self._replacing: Replacing | None = None
         self.logbook = Logbook(unix, self._loop.time)
         self.rejoining = Rejoining(config, files, self.logbook, unix, chance) if config.autopilot else None
+
+    def export(self, registry: Registry) -> None:
+        """Count only the actions that can happen, which tells `etcdctl doctor` whether anything compacts."""
+        of_gate = Action.REFUSE, Action.THROTTLE
+        self.logbook.export(registry, of_gate if self.rejoining is None else tuple(Action))
 
     def start(self, member: Member, wire: PeerWire, renew: Renew, end: Callable[[], None]) -> None:
         """Start the work beside a member. It ends with the member, which `end` stops."""

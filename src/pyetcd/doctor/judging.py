@@ -36,6 +36,8 @@ def judge(observed: Observed) -> Report:
 def _gaps(observed: Observed) -> Iterator[str]:
     if not observed.is_listed:
         yield "No endpoint gave the list of members, so only the endpoints were examined."
+    if observed.responding and not any(status.cluster_id for _, status in observed.responding):
+        yield "No member gave its status to this client, so alarms are unknown."  # metrics stood in for it
     for seen in observed.members:
         if not seen.status and observed.is_running(seen):
             yield f"{seen.name} is connected to its peers, but out of reach from here: {seen.last.error}."

@@ -44,7 +44,9 @@ T = TypeVar("T")
 
 class Effort(Enum):
     LIGHT = auto()  # asks only for status and metrics, so it may be repeated every few seconds
-    BOUNDED = auto()  # hashes up to HASH_BYTES_MAX, and reads the first keys of a crowded database
+    BOUNDED = (
+        auto()
+    )  # hashes up to HASH_BYTES_MAX, and reads the latest history and first keys of a crowded database
     FULL = auto()
 
 
@@ -230,13 +232,17 @@ def _may_have_keys(client: Client, revision: int) -> bool:
 
 
 def _space(observed: Observed, clients: Mapping[str, Client], effort: Effort) -> Progress[Space] | None:
-    """Read the keys from a follower, but only if a finding will show them."""
+    """Read history and keys from a follower, if a finding will show them. The progress is in keys."""
     current = _current(observed)
     if not current or not any(seen.is_crowded for seen, _ in observed.responding):
         return None
-    began, step = time.monotonic(), None
-    for step in explore.space(clients[current[0][0].endpoint], depth=2, most=5):
+    began, scan = time.monotonic(), None
+    for step in explore.space(clients[current[0][0].endpoint], depth=2, most=5, history="latest"):
+        if (replayed := step.result.replayed) is None:  # the history comes first, and has its own bound
+            began = time.monotonic()
+            continue
+        scan = Progress(step.done - replayed.revisions, step.total - replayed.revisions, step.result)
         is_much = step.result.total.size > SCAN_BYTES_MAX or time.monotonic() - began > SCAN_SECONDS
         if is_much and effort is not Effort.FULL:
             break
-    return step
+    return scan

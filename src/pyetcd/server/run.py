@@ -307,7 +307,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
             Authorities(sys.stderr.write) if http2_debug.is_asked_for(os.environ) else None,
         )
         if pilot is not None:
-            pilot.logbook.export(registry)
+            pilot.export(registry)
             server.report_to_autopilot(pilot.logbook.actions, pilot.damaged)
         expiry = None
         if certificates.in_use:

@@ -14,6 +14,7 @@ from pyetcd.explore import key_text
 from pyetcd.logs.gotext import decimal_size
 
 FULL_SHARE = 0.95  # of the quota
+ROOMY_SHARE = 0.5  # of the quota; a cure should get the database below it
 FREE_BYTES_MIN = 100_000_000  # less is not worth a defragmentation
 HISTORY_SHARE = 0.5  # of the quota
 HISTORY_REVISIONS = 100_000
@@ -38,7 +39,8 @@ def alarms(observed: Observed) -> Iterator[Finding]:
         yield Finding("alarms", "critical", summary, evidence("NOSPACE"), (*_making_room(observed), _DISARM))
     if evidence("CORRUPT"):
         blamed = [seen for seen in observed.members if (seen.member.id, "CORRUPT") in raised]
-        cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *map(replacement, blamed))
+        replacing = [replacement(seen) for seen in blamed] or ["etcdctl member replace NAME"]
+        cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *replacing)
         yield Finding("alarms", "critical", "The alarm CORRUPT stops all service.", evidence("CORRUPT"), cure)
 
 
@@ -79,8 +81,8 @@ def _differences(observed: Observed, told: list[tuple[Seen, str]]) -> Iterator[F
     if len(groups) < 2:
         return
     evidence = tuple(f"{names(group)}: {text}" for text, group in groups.items())
-    largest = max(groups.values(), key=len)
-    if sum(not seen.member.is_learner for seen in largest) > len(observed.voters) // 2:
+    largest = max(groups.values(), key=_votes)
+    if _votes(largest) > len(observed.voters) // 2:
         odd = [seen for seen, _ in told if seen not in largest]
         summary = f"The data of {names(odd)} differs from the majority's."
         cure = (f"# Stop {names(odd)}. Then:", *map(replacement, odd))
@@ -88,6 +90,10 @@ def _differences(observed: Observed, told: list[tuple[Seen, str]]) -> Iterator[F
         summary = "The members hold different data, and no majority agrees."
         cure = ("# Save each member's data, then restore the best copy on all:", "etcdctl snapshot save FILE")
     yield Finding("hashes", "critical", summary, evidence, cure)
+
+
+def _votes(members: Iterable[Seen]) -> int:
+    return sum(not seen.member.is_learner for seen in members)
 
 
 def size(observed: Observed) -> Iterator[Finding]:
@@ -126,12 +132,15 @@ def _contents(observed: Observed) -> Iterator[str]:
             else f"the {keys} that you may read"
         )
     yield f"current values: {decimal_size(found.total.size)} in {keys}"
+    about = "" if found.replayed is None or found.replayed.is_whole else "about "
+    if found.total.history:
+        yield f"history, which a compaction frees: {about}{decimal_size(found.total.history)}"
     for row in found.prefixes:
         prefix = key_text(row.prefix) or "(no prefix)"
-        yield f"under {prefix}: {decimal_size(row.size)} in {counted(row.keys, 'key')}"
-    for entry in found.most_changed[:1]:
-        if entry.version > 1:
-            yield f"most rewritten: {key_text(entry.key)}, {entry.version:,} times"
+        history = f", and {about}{decimal_size(row.history)} of history" if row.history else ""
+        yield f"under {prefix}: {decimal_size(row.size)} in {counted(row.keys, 'key')}{history}"
+    for entry in found.most_history[:1]:
+        yield f"most history: {key_text(entry.key)}, {about}{decimal_size(entry.history)}"
 
 
 def _making_room(observed: Observed) -> Iterator[str]:
@@ -140,21 +149,21 @@ def _making_room(observed: Observed) -> Iterator[str]:
         (st.db_size_in_use / seen.quota for seen, st in observed.responding if seen.quota), default=1.0
     )
     if in_use >= CROWDED_SHARE:
-        seen, status = max(observed.responding, key=lambda each: each[1].revision)
-        if (
-            observed.space is None
-            or 2 * observed.space.result.total.size > seen.quota
-            or _is_partial(observed)
-        ):
+        if in_use * _current_share(observed) > ROOMY_SHARE:
             yield "# Delete keys, or restart the members with a larger --quota-backend-bytes."
             yield "etcdctl space --depth 2"
             yield "# After deleting, compact at the new revision instead."
-        yield _compacting(status.revision)
+        yield _compacting(max(status.revision for _, status in observed.responding))
     yield _DEFRAGMENT
 
 
-def _is_partial(observed: Observed) -> bool:
-    return observed.space is not None and observed.space.done < observed.space.total
+def _current_share(observed: Observed) -> float:
+    """Estimate which share of the data a compaction would keep. It is 1 if that is unknown."""
+    scan = observed.space
+    if scan is None or scan.result.restricted or not scan.result.total.history:
+        return 1.0
+    current = scan.result.total.size * max(1.0, scan.total / (scan.done or 1))
+    return current / (current + scan.result.total.history)
 
 
 def _compacting(revision: int) -> str:
@@ -190,7 +199,7 @@ def compaction(observed: Observed) -> Iterator[Finding]:
 
 def _has_autopilot(seen: Seen) -> bool:
     """The autopilot keeps all history for as long as there is room."""
-    return any(name.startswith("pyetcd_autopilot_") for name in seen.metrics.families)
+    return bool(seen.metrics.series("pyetcd_autopilot_actions_total", action="compact"))
 
 
 def archive(observed: Observed) -> Iterator[Finding]:

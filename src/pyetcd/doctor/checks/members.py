@@ -67,7 +67,7 @@ def learners(observed: Observed) -> Iterator[Finding]:
             yield Finding(
                 "learners", "warning", summary, (_absence(seen),), ("# Start it, or:", removal(seen))
             )
-        elif not observed.entries_behind(seen):
+        elif seen.status and not observed.entries_behind(seen):
             evidence = (f"{seen.name} is a learner",)
             cure = (etcdctl("member", "promote", seen.hex_id),)
             yield Finding("learners", "note", f"{seen.name} has no vote yet.", evidence, cure)

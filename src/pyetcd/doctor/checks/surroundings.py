@@ -99,6 +99,11 @@ def certificates(observed: Observed) -> Iterator[Finding]:
     places: dict[tuple[float, str], list[str]] = defaultdict(list)
     for each in observed.certificates:
         places[each.expires, each.subject].append(each.place)
+    met = {each.expires for each in observed.certificates}
+    for seen, _ in observed.responding:  # a handshake shows neither authorities nor what a member dials with
+        for of, expires in seen.metrics.certificate_ends().items():
+            if of.endswith("-file") and expires not in met:
+                places[expires, f"in --{of}"].append(f"loaded by {seen.name}")
     for (expires, subject), where in sorted(places.items()):
         left = expires - observed.now
         if left > EXPIRY_WARNING_SECONDS:

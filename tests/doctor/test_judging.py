@@ -1,0 +1,168 @@
+"""The doctor's findings for states that are hard to bring about in a real cluster."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyetcd.client.admin_results import KvHash, Member, Status
+from pyetcd.doctor import Finding, Observed, judge
+from pyetcd.doctor.facts import Certificate, Sample, Seen
+from pyetcd.doctor.scrapes import Scrape
+from pyetcd.explore import KeyHistory, Progress, Space, Stretch, Usage
+
+NOW, DAY, MB = 2_000_000_000, 86400, 1_000_000
+HEALTHY = Status(0, 0xC1, 50, "3.7.5", 1, 10 * MB, 9 * MB, 2000 * MB, 2, 70, 70, False, [], "3.7.0")
+CROWDED = {"db_size": 1700 * MB, "db_size_in_use": 1700 * MB}
+
+
+def member(id: int, metrics: str = "", *, name: str = "", **status: Any) -> Seen:
+    told = HEALTHY._replace(member_id=id, **status)
+    sample = Sample(told, Scrape.parse(f"etcd_server_has_leader 1\n{metrics}", NOW))
+    return Seen(Member(id, name or f"m{id}", [], [], told.is_learner), f"m{id}:2379", sample, sample)
+
+
+def three(metrics: str = "", **status: Any) -> tuple[Seen, ...]:
+    return tuple(member(id, metrics, **status) for id in (1, 2, 3))
+
+
+def problems(*members: Seen, **more: Any) -> dict[str, Finding]:
+    return {each.check: each for each in judge(Observed(NOW, members, **more)).findings}
+
+
+def only(*members: Seen, **more: Any) -> Finding:
+    [finding] = judge(Observed(NOW, members, **more)).findings
+    return finding
+
+
+def test_a_healthy_cluster_has_an_empty_report() -> None:
+    report = judge(Observed(NOW, three()))
+    assert (report.findings, report.notes, report.unchecked) == ((), (), ())
+
+
+@pytest.mark.parametrize(
+    ("error", "whom", "cure"),
+    [
+        ("memberID:2 alarm:CORRUPT ", "m2", ("etcdctl alarm disarm", "etcdctl member replace m2")),
+        ("memberID:2  alarm:CORRUPT", "m2", ("etcdctl alarm disarm", "etcdctl member replace m2")),
+        ("alarm:CORRUPT ", "an unknown member", ("etcdctl alarm disarm", "etcdctl member replace NAME")),
+    ],
+)
+def test_the_alarm_corrupt_names_the_member_to_replace(error: str, whom: str, cure: tuple[str, ...]) -> None:
+    finding = only(*three(errors=[error]))
+    assert (finding.check, finding.severity) == ("alarms", "critical")
+    assert (finding.evidence, finding.cure[1:]) == ((f"CORRUPT for {whom}",), cure)
+
+
+def test_alarms_are_said_to_be_unknown_if_every_status_came_from_metrics() -> None:
+    [sentence] = judge(Observed(NOW, three(cluster_id=0))).unchecked
+    assert "alarms are unknown" in sentence
+    assert not judge(Observed(NOW, (*three()[:2], member(3, cluster_id=0)))).unchecked
+
+
+def test_a_dead_learner_is_a_warning_and_a_ready_one_a_note() -> None:
+    absent = Sample(error="connection refused")
+    dead = Seen(Member(0xAB, "m4", [], [], True), "", absent, absent)
+    finding = only(*three(), dead)
+    assert (finding.check, finding.severity) == ("learners", "warning")
+    assert finding.evidence == ("m4 does not respond: connection refused",)
+    assert finding.cure[-1] == "etcdctl member remove ab"
+    assert not problems(*three('etcd_network_active_peers{Local="1",Remote="ab"} 1'), dead)
+    [note] = judge(Observed(NOW, (*three(), member(4, is_learner=True)))).notes
+    assert note.cure == ("etcdctl member promote 4",)
+
+
+def test_a_learner_that_is_out_of_reach_is_not_said_to_have_caught_up() -> None:
+    hidden = Seen(Member(4, "m4", [], [], True))
+    assert not judge(Observed(NOW, (*three('etcd_network_active_peers{Remote="4"} 1'), hidden))).notes
+
+
+def test_a_file_of_mostly_free_pages_is_found_once_they_are_many() -> None:
+    finding = only(*three()[:2], member(3, db_size=500 * MB, db_size_in_use=200 * MB))
+    assert finding.evidence == ("m3: 500 MB in the file, 200 MB in use, quota 2.0 GB",)
+    assert finding.cure == ("ETCDCTL_COMMAND_TIMEOUT=10m etcdctl defrag --cluster",)
+    assert not problems(*three(db_size=90 * MB, db_size_in_use=MB))
+    assert not problems(*three(db_size=500 * MB, db_size_in_use=300 * MB))
+
+
+def test_another_revision_at_the_same_index_is_a_difference_though_the_hashes_agree() -> None:
+    hashes = dict.fromkeys((1, 2, 3), KvHash(7, 49, 0))
+    finding = only(*three()[:2], member(3, revision=49), hashes=hashes)
+    assert (finding.severity, finding.summary) == ("critical", "The data of m3 differs from the majority's.")
+    assert finding.evidence == ("m1, m2: revision 50 at index 70", "m3: revision 49 at index 70")
+    assert finding.cure[-1] == "etcdctl member replace m3"
+    assert "no majority" in only(*(member(id, revision=id) for id in (1, 2, 3))).summary
+
+
+def test_a_member_that_applies_during_the_examination_is_not_compared_by_revision() -> None:
+    busy = Seen(member(3).member, "m3:2379", member(3, revision=40).first, member(3, revision=49).last)
+    assert not problems(*three()[:2], busy)
+
+
+def test_a_learner_that_differs_does_not_outvote_the_only_voter() -> None:
+    finding = only(member(2, is_learner=True, revision=49), member(1))
+    assert finding.summary == "The data of m2 differs from the majority's."
+
+
+def test_a_shadow_at_another_revision_fails_the_trial_and_not_the_cluster() -> None:
+    shadow = member(4, "pyetcd_shadow_comparisons_total 3", name="shadow:a", is_learner=True, revision=49)
+    finding = only(*three(), shadow)
+    assert (finding.check, finding.severity) == ("trial", "warning")
+    assert "at index 70 it is at revision 49, and m1, m2, m3 at 50" in finding.evidence
+
+
+def scanned(size: int, history: int, *, read: int = 1000, whole: bool = True) -> Progress[Space]:
+    """Return what was found in the first `read` of 1000 keys."""
+    total, row = (Usage(prefix, read, size, read, history) for prefix in (b"", b"/a/"))
+    most = [KeyHistory(b"/a/b", history)] if history else []
+    return Progress(
+        read, 1000, Space(total, [row], [], [], 50, False, most, Stretch(1, 1 if whole else 9, 50))
+    )
+
+
+@pytest.mark.parametrize(
+    ("space", "must_delete"),
+    [
+        (scanned(MB, 1500 * MB), False),
+        (scanned(MB, 1500 * MB, read=100), False),
+        (scanned(256 * MB, 100 * MB, read=200), True),
+        (scanned(600 * MB, 0), True),  # small keys take much more than their bytes
+        (None, True),
+    ],
+)
+def test_deleting_is_advised_unless_history_fills_the_database(
+    space: Progress[Space] | None, must_delete: bool
+) -> None:
+    cure = problems(*three(**CROWDED), space=space)["size"].cure
+    assert cure[0].startswith("# Delete keys") == must_delete
+    assert cure[-2].endswith("compaction --physical 50")
+
+
+def test_history_that_was_only_sampled_is_called_an_estimate() -> None:
+    space = scanned(MB, 1500 * MB, read=100, whole=False)
+    assert problems(*three(**CROWDED), space=space)["size"].evidence[3:] == (
+        "current values: 1.0 MB in the first 100 keys of 1,000",
+        "history, which a compaction frees: about 1.5 GB",
+        "under /a/: 1.0 MB in 100 keys, and about 1.5 GB of history",
+        "most history: /a/b, about 1.5 GB",
+    )
+
+
+@pytest.mark.parametrize(("action", "checks"), [("compact", []), ("refuse", ["compaction"])])
+def test_only_an_autopilot_that_compacts_excuses_a_long_history(action: str, checks: list[str]) -> None:
+    metrics = f'pyetcd_autopilot_actions_total{{action="{action}"}} 0'
+    assert list(problems(*three(metrics, db_size=1200 * MB, db_size_in_use=1200 * MB))) == checks
+
+
+def test_files_that_only_the_members_report_are_found_and_served_ones_not_twice() -> None:
+    ends = {"peer-trusted-ca-file": 3, "cert-file": 20, "peer-cert-file": 40, "clients": 1}
+    metrics = "\n".join(
+        f'pyetcd_certificate_expiry_timestamp_seconds{{of="{of}"}} {NOW + days * DAY}'
+        for of, days in ends.items()
+    )
+    served = (Certificate("CN=etcd", "served at https://m1:2379", NOW + 20 * DAY),)
+    authority, leaf = judge(Observed(NOW, three(metrics), certificates=served)).findings
+    assert authority.summary == "The certificate in --peer-trusted-ca-file expires in 3 days."
+    assert authority.evidence[1:] == ("loaded by m1", "loaded by m2", "loaded by m3")
+    assert leaf.summary == "The certificate CN=etcd expires in 20 days."
