@@ -189,8 +189,9 @@ def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restart
     assert site.value("store-2", "greeting") == "hello"
 
     exported = site.kubelet.pods["store-0"].get("metrics", "/metrics") or ""
+    later = {"up", "pyetcd_wire_refusals_total"}  # from Prometheus, and after the first refusal
     for alert in yaml.safe_load((CHART / "files/alerts.yaml").read_text()).values():
-        for metric in set(re.findall(r"(\w+)\{\}", alert["expr"])) - {"up"}:  # Prometheus adds that one
+        for metric in set(re.findall(r"(\w+)\{\}", alert["expr"])) - later:
             assert f"# TYPE {metric.removesuffix('_bucket')} " in exported
 
 

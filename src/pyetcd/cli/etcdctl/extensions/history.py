@@ -35,7 +35,9 @@ def show(call: Invocation, session: Session, request: Message) -> None:
             for revision in past.revisions():
                 view.revision(revision)
             compacted = past.compacted()
-    except (EtcdError, ValueError) as error:
+    except EtcdError as error:
+        raise Exit(ERROR, error.message) from None
+    except ValueError as error:
         raise Exit(ERROR, str(error)) from None
     if compacted:
         view.compacted(compacted)

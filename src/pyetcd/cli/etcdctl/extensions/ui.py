@@ -63,7 +63,7 @@ def _check_connection(client: Client) -> None:
     except PermissionDenied:
         pass  # the cluster knows the user
     except EtcdError as error:
-        raise Exit(ERROR, str(error)) from None
+        raise Exit(ERROR, error.message) from None
 
 
 async def _serve(server: PageServer, call: Invocation) -> None:
