@@ -57,6 +57,21 @@ def test_a_restore_skips_the_empty_segments_of_a_day_and_stops_at_its_target(tmp
         assert 0 < progress[0][0] < progress[-1][0] <= progress[-1][1]
 
 
+def test_progress_follows_the_reads_of_small_segments(tmp_path: Path) -> None:
+    store = CountingStore()
+    made = Made(Objects(store))
+    for _ in range(1000):
+        made.segment([put(b"key")])
+    reads_at_half: list[int] = []
+
+    def advance(done: int, total: int) -> None:
+        if done >= total / 2:
+            reads_at_half.append(len(store.reads))
+
+    rebuild(read_catalogs(Objects(store)), Wish(), str(tmp_path / "db"), lambda done: done, advance)
+    assert 400 < reads_at_half[0] < 600 + fetching.AHEAD_OBJECTS
+
+
 def test_reads_overlap_within_a_bound_of_memory() -> None:
     together = threading.Barrier(fetching.THREADS, timeout=SECONDS)
     reads = fetching.read_ahead(lambda item: together.wait(), range(2 * fetching.THREADS), lambda item: 1)

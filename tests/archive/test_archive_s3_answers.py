@@ -15,6 +15,7 @@ from s3_servers import Scripted, use_only
 
 from pyetcd.archive import s3
 from pyetcd.archive.errors import ArchiveError, Taken
+from pyetcd.archive.s3_errors import cause_of
 from pyetcd.archive.stores import open_store
 
 
@@ -99,6 +100,11 @@ def test_a_failure_names_its_cause_and_no_key(
         with pytest.raises(ArchiveError, match=f"at {url}: .*{cause}") as raised:
             open_store(f"s3://backups/etcd?endpoint={url}").read("a")
         assert "dummy" not in str(raised.value)
+
+
+def test_an_unforeseen_failure_does_not_quote_the_query_of_its_request() -> None:
+    error = OSError("Error performing POST https://sts.invalid/?WebIdentityToken=secret in 1ms\nmore")
+    assert cause_of(error) == "Error performing POST https://sts.invalid/ in 1ms"
 
 
 def test_a_private_authority_is_trusted_and_plain_http_needs_none(

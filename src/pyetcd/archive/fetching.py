@@ -28,7 +28,7 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 Segment: TypeAlias = tuple[SegmentHeader, list[AppliedEntries]]
 Advance: TypeAlias = Callable[[int, int], None]
-"""Is told how many of how many stored bytes have been used."""
+"""Is told how many of how many stored bytes have been read or skipped."""
 
 
 def read_ahead(
@@ -58,17 +58,19 @@ class Fetch:
         self._catalog = target.window.catalog
         self._base = base
         self._advance = advance
+        self._with_empty = with_empty
         self._probed: dict[int, Segment] = {}
-        self._numbers: list[int] = []
+        self._runs: list[range] = []
         for run in target.window.runs:
             numbers = run.numbers[bisect_left(run.numbers, base.segment + 1) :]
             if with_empty:
-                self._numbers += numbers
+                self._runs.append(numbers)
             elif run.start.entry < target.entry and run.start.revision <= target.revision:
-                self._numbers += self._without_empty(self._up_to(target, numbers))
+                self._runs.append(self._up_to(target, numbers))
+        self._unread = {number: self._catalog.segment_bytes(number) for run in self._runs for number in run}
         self._done_bytes = 0
         part_bytes = sum(self._catalog.base_sizes[name] for name in part_names(base))
-        self._total_bytes = part_bytes + sum(map(self._catalog.segment_bytes, self._numbers))
+        self._total_bytes = part_bytes + sum(self._unread.values())
 
     def database(self) -> Iterator[bytes]:
         catalog, sizes = self._catalog, self._catalog.base_sizes
@@ -76,16 +78,16 @@ class Fetch:
             with catalog.noting_damage(self._base):
                 part = read.result()
             yield zlib.decompress(part)
-            self._used(sizes[name])
+            self._passed(sizes[name])
 
     def segments(self) -> Iterator[Segment]:
-        for segment in self._read(self._numbers):
-            yield segment
-            self._used(self._catalog.segment_bytes(segment[0].number))
+        for numbers in self._runs:
+            yield from self._read(numbers if self._with_empty else self._without_empty(numbers))
 
-    def _used(self, size: int) -> None:
-        self._done_bytes += size
-        self._advance(self._done_bytes, self._total_bytes)
+    def _passed(self, size: int) -> None:
+        if size:
+            self._done_bytes += size
+            self._advance(self._done_bytes, self._total_bytes)
 
     def _read(self, numbers: Iterable[int]) -> Iterator[Segment]:
         catalog = self._catalog
@@ -96,6 +98,7 @@ class Fetch:
         for number, read in read_ahead(segment, numbers, catalog.segment_bytes):
             with catalog.noting_damage(number):
                 found = read.result()
+            self._passed(self._unread.pop(number, 0))
             yield found
 
     def _up_to(self, target: RestorePoint, numbers: range) -> range:
@@ -122,10 +125,11 @@ class Fetch:
                 if batches:
                     found.append(header.number)
                     self._probed[header.number] = header, batches
-            rows = [
-                half
-                for row in rows
-                if len(row) > 2 and headers[row[0]].end.entry != headers[row[-1]].start.entry
-                for half in (row[: len(row) // 2 + 1], row[len(row) // 2 :])
-            ]
+            halves: list[Sequence[int]] = []
+            for row in rows:
+                if len(row) > 2 and headers[row[0]].end.entry != headers[row[-1]].start.entry:
+                    halves += row[: len(row) // 2 + 1], row[len(row) // 2 :]
+                else:
+                    self._passed(sum(self._unread.pop(number, 0) for number in row))
+            rows = halves
         return sorted(found)

@@ -1,7 +1,7 @@
 """Names the cause of a failed S3 request, which obstore has only in the debug part of its error's text.
 
-The text is never passed on whole: a server's answer may quote the access key, and members publish their
-last error.
+The text is never passed on whole: a server's answer may quote the access key, the query of a request for a
+role holds a token, and members publish their last error.
 """
 
 from __future__ import annotations
@@ -38,4 +38,4 @@ def cause_of(error: Exception) -> str:
     for pattern, cause in _CAUSES.items():
         if match := re.search(pattern, text):
             return match.expand(cause)
-    return text.partition("\n")[0]
+    return re.sub(r"\?\S+", "", text.partition("\n")[0])
