@@ -14,6 +14,7 @@ from typing import NamedTuple
 import pytest
 from archive_tools import SECONDS, archived, fetched, report, restored_hash, tool
 from cluster import Cluster, until
+from made_timelines import Made, put
 from ports import free_port
 from programs import GO, OURS
 from servers import Etcd
@@ -241,7 +242,7 @@ def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: Hist
     assert restored_hash(history.place, tmp_path / "again", *chosen) == history.hashes[5]
 
 
-def test_a_cluster_with_a_new_id_records_its_origin_and_reverts_from_it_only_if_told(
+def test_a_cluster_with_a_new_id_records_its_origin_and_reverts_from_it(
     history: History, tmp_path: Path
 ) -> None:
     old = history.catalog().timeline.name
@@ -261,12 +262,19 @@ def test_a_cluster_with_a_new_id_records_its_origin_and_reverts_from_it_only_if_
         archived(etcd.client_url, etcd.put(b"key1", b"new"))
         assert tool(*etcdctl, "archive", "log").endswith("Z  revision 107  put key1\n")
         revert = [*etcdctl, "revert", "key", "--to-revision=3", "--from", history.place]
-        assert f"--timeline can name another timeline: {old}" in tool(*revert, code=1)
-        assert "Reverted 2 keys" in tool(*revert, "--timeline", old)
+        said = tool(*revert)
+        assert f"reading its predecessor {old}" in said
+        assert "Reverted 2 keys" in said
+        assert tool(*revert, "--timeline", old) == "Nothing to revert.\n"
         etcd.stop()
         del etcd.flags["archive"]
         etcd.start()
-        assert "outside the archive's window" in tool(*revert, code=1)  # the ID tells the timeline
+        assert "reading its predecessor" in tool(*revert)  # the ID tells the timeline
+        stranger = Made(open_objects(str(history.place)))
+        stranger.segment([put(b"key")] * 9)
+        said = tool(*revert, "--to-revision=8", code=1)
+        assert f"--timeline can name another timeline: {stranger.name}" in said
+        shutil.rmtree(history.place / stranger.name)
         assert "it has no --archive" in tool(*etcdctl, "archive", "base", code=1)
     assert f"origin      restored from {old}" in tool("etcdutl", "archive", "info", history.place)
     assert restored_hash(history.place, tmp_path / "again", "--to-revision=5") == history.hashes[5]

@@ -6,12 +6,15 @@ from pathlib import Path
 
 import pytest
 from archive_tools import tool
-from made_timelines import DAY, Made
+from made_timelines import DAY, Made, put
 
-from pyetcd.archive.catalog import read_catalogs
-from pyetcd.archive.errors import Unreadable
+from pyetcd.archive.catalog import find, read_catalogs
+from pyetcd.archive.errors import ArchiveError, Unreadable
 from pyetcd.archive.expiry import expire_cluster, expired
+from pyetcd.archive.layout import timelines
+from pyetcd.archive.lineage import holder_of
 from pyetcd.archive.objects import Objects, open_objects
+from pyetcd.archive.replay import read_range
 from pyetcd.archive.tips import check_key
 from pyetcd.config.server_config import ArchiveConfig
 
@@ -84,8 +87,63 @@ def test_another_cluster_removes_nothing(
     assert len(read_catalogs(place, other.name)[0].bases) == 2
 
 
+@pytest.mark.parametrize("parent", [OLD, ""])
+def test_a_restored_cluster_does_not_retire_the_test_copy_of_its_predecessor(
+    place: Objects, parent: str
+) -> None:
+    live(Made(place, retention_seconds=DAY), 2)
+    copy = live(Made(place, serial=2, unix=DAY, retention_seconds=DAY), 2)
+    whole = names(place, copy.name)
+    expire_as(live(Made(place, serial=3, unix=4 * DAY, restored_from=parent), 2), place, 1)
+    assert (names(place, copy.name), bool(names(place, OLD))) == (whole, not parent)
+
+
+def test_a_restore_that_left_no_record_needs_no_timeline_to_read_but_to_expire(
+    place: Objects, tmp_path: Path
+) -> None:
+    Made(place).segment([put(b"key")])
+    live(Made(place, 2, unix=2000), 1)
+    assert len(read_range(str(tmp_path), b"key", b"", 2)) == 1
+    assert f"in timeline {OLD}" in tool("etcdutl", "archive", "info", tmp_path, "--at=@1005")
+    assert "--timeline" in tool("etcdutl", "archive", "expire", tmp_path, "--retention=1s", code=1)
+
+
+def test_only_a_revision_that_the_cluster_never_had_is_read_from_a_predecessor(
+    place: Objects, tmp_path: Path
+) -> None:
+    Made(place).segment([put(b"old")] * 5)
+    Made(place, 3).segment([put(b"a stranger's")] * 9, seconds=0)
+    own = Made(place, 2, unix=2000, restored_from=OLD)
+    own.segment([put(b"new")] * 2)
+
+    def holders() -> list[str]:
+        """The cluster is at revision 4, which is not archived yet."""
+        [catalog], found = read_catalogs(place, own.name), timelines(place)
+        return [holder_of(revision, catalog, 4, found).timeline.name for revision in (2, 4, 5, 7)]
+
+    assert holders() == [own.name, own.name, OLD, own.name]
+    for path in tmp_path.glob(f"{own.name}/log/*"):
+        path.unlink()
+    own.segment()
+    assert holders() == [own.name, own.name, OLD, own.name]
+
+
+def test_an_older_timeline_does_not_hide_that_the_newest_has_no_base(place: Objects, tmp_path: Path) -> None:
+    Made(place)
+    new = Made(place, serial=2, unix=2000)
+    for path in tmp_path.glob(f"{new.name}/bases/*"):
+        path.unlink()
+    assert find(read_catalogs(place)).window.catalog.timeline.name == OLD
+    new.segment([put(b"key")])
+    with pytest.raises(ArchiveError, match=f"{new.name} has the newest changes, but no complete base"):
+        find(read_catalogs(place))
+    assert f"end of timeline {new.name}" in tool("etcdutl", "archive", "verify", tmp_path, code=1)
+    Made(place, serial=3, unix=3000)
+    assert "is sound" in tool("etcdutl", "archive", "verify", tmp_path)
+
+
 def test_the_tools_make_the_operator_choose_between_clusters(place: Objects, tmp_path: Path) -> None:
-    live(Made(place, retention_seconds=0), 2)
+    live(Made(place, retention_seconds=0), 2).segment(seconds=7.5 * DAY)
     other = live(Made(place, 2, unix=9 * DAY, retention_seconds=DAY), 2)
     whole = names(place, OLD)
     restore = "snapshot", "restore", tmp_path, f"--to-time=@{10 * DAY}", "--data-dir", tmp_path / "data"

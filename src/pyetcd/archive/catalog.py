@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
@@ -75,6 +75,7 @@ class Catalog:
         self.numbers = segment_numbers(self.log_sizes)
         self.bases: list[Base] = []
         self._headers: dict[int, SegmentHeader] = {}
+        self._known_runs: list[Run] | None = None
         for name in sorted(name for name in self.base_sizes if name.endswith(".base")):
             try:
                 self.bases.append(timeline.complete_base(name, self.base_sizes))
@@ -102,6 +103,7 @@ class Catalog:
                 self.bases.remove(what)
             else:
                 self.numbers.remove(what)
+                self._known_runs = None
             self.damage.append(str(error))
             raise
 
@@ -126,11 +128,10 @@ class Catalog:
             return False
 
     def runs(self) -> list[Run]:
-        while True:
-            try:
-                return list(self._runs())
-            except Damaged:
-                continue
+        while self._known_runs is None:
+            with suppress(Damaged):
+                self._known_runs = list(self._runs())
+        return list(self._known_runs)
 
     def _runs(self) -> Iterator[Run]:
         for _, group in groupby(enumerate(self.numbers), lambda pair: pair[1] - pair[0]):
@@ -235,6 +236,7 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
             if target.window.catalog.may_go_beyond(target.window):
                 newest = described(target.window.end)
                 raise ArchiveError(f"the archive's end cannot be restored; the nearest moment is {newest}")
+        _refuse_later_changes(catalogs, windows)
     if len({target.window.catalog for target in targets}) > 1:
         listed = _listed([target.window for target in targets])
         raise ArchiveError(f"several timelines have {wanted}; choose one with --timeline:{listed}")
@@ -244,6 +246,17 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
             f"a clock was set back, so it passed {wanted} at revisions {revisions}; use --to-revision"
         )
     return targets[0]
+
+
+def _refuse_later_changes(catalogs: Sequence[Catalog], windows: Sequence[Window]) -> None:
+    """A timeline that has lost its bases must not make an older one's end pass for the newest state."""
+    end_ms = max(window.end.unix_ms for window in windows)
+    for catalog in set(catalogs).difference(window.catalog for window in windows):
+        if any(run.end.unix_ms > end_ms and run.end.revision > run.start.revision for run in catalog.runs()):
+            raise ArchiveError(
+                f"timeline {catalog.timeline.name} has the newest changes, but no complete base; "
+                f"choose an older one with --timeline:{_listed(windows)}"
+            )
 
 
 def _last_of_each_timeline(windows: Sequence[Window]) -> list[Window]:

@@ -2,12 +2,15 @@
 
 A timeline *retires* an older one that it continues, provided that this had ended when it began. It continues
 the timelines with its cluster ID, and the one that its cluster was restored from. Timelines that were written
-at the same time belong to different clusters, such as a cluster and its test copy, whatever their IDs.
+at the same time belong to different clusters, such as a cluster and its test copy, whatever their IDs. Only
+one of them can be a predecessor, so a later timeline retires none of them but the one it was restored from.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cache
+from itertools import combinations
 
 from pyetcd.archive.backlog import SKEW_MS
 from pyetcd.archive.catalog import Catalog
@@ -19,16 +22,17 @@ def retired_by(
     heir: Catalog, timelines: Sequence[Timeline], catalog_of: Callable[[Timeline], Catalog] = Catalog
 ) -> list[Catalog]:
     """Return the timelines that `heir` has retired, also through others. Unrelated ones are not read."""
-    line = [heir]
+    line, read = [heir], cache(catalog_of)
+    others = [each for each in timelines if each.name != heir.timeline.name]
     for later in line:
         origin = later.origin()
-        for timeline in timelines:
-            is_known = any(timeline.name == each.timeline.name for each in line)
-            if not is_known and _continues(later.timeline, origin, timeline):
-                catalog = catalog_of(timeline)
-                runs = catalog.runs()
-                if not runs or runs[-1].end.unix_ms <= origin.unix_ms + SKEW_MS:
-                    line.append(catalog)
+        earlier = [read(each) for each in others if _continues(later.timeline, origin, each)]
+        ended = [each for each in earlier if _ended_before(each, later)]
+        for each in ended:
+            if each in line:
+                continue
+            if each.timeline.name == origin.restored_from or not any(_overlap(each, one) for one in ended):
+                line.append(each)
     return line[1:]
 
 
@@ -36,6 +40,15 @@ def _continues(later: Timeline, origin: Origin, earlier: Timeline) -> bool:
     if earlier.cluster_id == later.cluster_id:
         return earlier.serial < later.serial
     return earlier.name == origin.restored_from
+
+
+def _ended_before(earlier: Catalog, later: Catalog) -> bool:
+    runs = earlier.runs()
+    return not runs or runs[-1].end.unix_ms <= later.origin().unix_ms + SKEW_MS
+
+
+def _overlap(one: Catalog, other: Catalog) -> bool:
+    return one is not other and not _ended_before(one, other) and not _ended_before(other, one)
 
 
 def clusters(catalogs: Sequence[Catalog]) -> dict[Catalog, list[Catalog]]:
@@ -46,7 +59,39 @@ def clusters(catalogs: Sequence[Catalog]) -> dict[Catalog, list[Catalog]]:
     return {catalog: line for catalog, line in lines.items() if catalog not in retired}
 
 
+def holder_of(revision: int, own: Catalog, newest_revision: int, timelines: Sequence[Timeline]) -> Catalog:
+    """Return `own`, unless it never had a revision and just one of the timelines that it retired may have it.
+
+    A revision that `own` has lost is not sought elsewhere: before a restore, its number meant another state.
+    `newest_revision` is that of the cluster, which its archive may not have reached.
+    """
+    if _first_revision(own) <= revision <= newest_revision:
+        return own
+    holders = [
+        each
+        for each in retired_by(own, timelines)
+        if (runs := each.runs()) and _first_revision(each) <= revision <= runs[-1].end.revision
+    ]
+    return holders[0] if len(holders) == 1 else own
+
+
+def _first_revision(catalog: Catalog) -> int:
+    """Return the revision at which a timeline began, or 0 if its first segment is gone."""
+    runs = catalog.runs()
+    return runs[0].start.revision if runs and runs[0].numbers[0] == 1 else 0
+
+
 def require_one_cluster(catalogs: Sequence[Catalog]) -> None:
     if len(clusters(catalogs)) > 1:
-        names = ", ".join(catalog.timeline.name for catalog in catalogs)
-        raise ArchiveError(f"several clusters have timelines here; choose one with --timeline: {names}")
+        raise _several_clusters(catalogs)
+
+
+def require_one_at_a_time(catalogs: Sequence[Catalog]) -> None:
+    """This suffices for a restore. A restored cluster may have a new ID and no record of its origin."""
+    if any(_overlap(*pair) for pair in combinations(catalogs, 2)):
+        raise _several_clusters(catalogs)
+
+
+def _several_clusters(catalogs: Sequence[Catalog]) -> ArchiveError:
+    names = ", ".join(catalog.timeline.name for catalog in catalogs)
+    return ArchiveError(f"several clusters have timelines here; choose one with --timeline: {names}")

@@ -20,7 +20,7 @@ from pyetcd.archive.catalog import Catalog, RestorePoint, find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Damaged
 from pyetcd.archive.fetching import Advance, Fetch, Segment
 from pyetcd.archive.layout import Base
-from pyetcd.archive.lineage import require_one_cluster
+from pyetcd.archive.lineage import require_one_at_a_time
 from pyetcd.archive.objects import open_objects
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cluster.membership import Membership
@@ -284,7 +284,7 @@ def read_range(
         return [each.SerializeToString() for each in RangeResponse.FromString(b"".join(answer.body)).kvs]
 
     catalogs = read_catalogs(open_objects(place, key_file), timeline)
-    require_one_cluster(catalogs)
+    require_one_at_a_time(catalogs)
     with scratch_database() as path:
         return rebuild(catalogs, Wish(revision), path, read, advance)
 

@@ -16,7 +16,7 @@ from pyetcd.archive.errors import ArchiveError, Damaged
 from pyetcd.archive.expiry import expired
 from pyetcd.archive.fetching import read_ahead
 from pyetcd.archive.layout import part_names
-from pyetcd.archive.lineage import require_one_cluster
+from pyetcd.archive.lineage import clusters, require_one_at_a_time, require_one_cluster
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild, scratch_database
 from pyetcd.archive.times import parse_time, shown
@@ -43,9 +43,9 @@ def _catalogs(call: Invocation, unreadable: list[str] | None = None) -> list[Cat
     return read_catalogs(objects, call.text("timeline"), unreadable)
 
 
-def _of_one_cluster(call: Invocation) -> list[Catalog]:
+def _to_restore_from(call: Invocation) -> list[Catalog]:
     catalogs = _catalogs(call)
-    require_one_cluster(catalogs)
+    require_one_at_a_time(catalogs)
     return catalogs
 
 
@@ -62,7 +62,7 @@ def info(call: Invocation) -> None:
     if call.flags["at"].changed:
         log_setup.to_console()
         unix_ms = _time(call, "at")
-        target = find(_of_one_cluster(call), unix_ms=unix_ms)
+        target = find(_to_restore_from(call), unix_ms=unix_ms)
         found = {
             "revision": target.revision,
             "time": shown(unix_ms),
@@ -154,6 +154,10 @@ def verify(call: Invocation) -> None:
         raise Exit(ERROR, "the archive is damaged; the moments listed as restorable are not affected")
     if not any(catalog.windows() for catalog in catalogs):
         raise Exit(ERROR, "the archive has no complete base, so nothing can be restored")
+    for catalog in clusters(catalogs):  # a retired timeline may have ended before its next base
+        windows = catalog.windows()
+        if not windows or catalog.may_go_beyond(windows[-1]):
+            raise Exit(ERROR, f"no complete base leads to the end of timeline {catalog.timeline.name}")
     print("The archive is sound.")
 
 
@@ -196,7 +200,9 @@ def expire(call: Invocation) -> None:
     seconds = call.number("retention") / 1e9
     if call.flags["retention"].changed and seconds <= 0:
         raise Exit(BAD_ARGS, "--retention must be positive")
-    catalogs = _of_one_cluster(call) if seconds else _catalogs(call)
+    catalogs = _catalogs(call)
+    if seconds:
+        require_one_cluster(catalogs)
     sizes = expired(catalogs, time.time(), seconds)
     for name in sizes:
         if call.on("dry-run"):
@@ -238,7 +244,7 @@ def rebuilder(call: Invocation) -> Callable[[str], str]:
 
     @_exit_on_error()
     def write(path: str) -> str:
-        catalogs = _of_one_cluster(call)
+        catalogs = _to_restore_from(call)
         log_setup.to_nowhere()  # the replayed entries would log as if they happened now
         try:
             with advancing("reading the archive") as advance:

@@ -1,24 +1,28 @@
 """Chooses the timeline for `revert` and `archive log`: the cluster's own, unless `--timeline` names one.
 
 A cluster's ID is not proof, because a test copy may have the same. So a member is asked which timeline it
-continues. If none tells, the ID must leave only one choice.
+continues. If none tells, the ID must leave only one timeline that is not retired.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from pyetcd import logs
+from pyetcd.archive.catalog import Catalog
 from pyetcd.archive.errors import ArchiveError
-from pyetcd.archive.layout import timelines
+from pyetcd.archive.layout import Timeline, timelines
+from pyetcd.archive.lineage import clusters, holder_of
 from pyetcd.archive.objects import open_objects
 from pyetcd.cli.command import Invocation
 from pyetcd.cli.etcdctl.extensions.archive import OFF, report_of
 from pyetcd.cli.etcdctl.session import typed_client
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.cli.exits import ERROR, Exit
+from pyetcd.client.admin_results import Status
 from pyetcd.client.errors import EtcdError
 from pyetcd.explore.metrics import Unknown
 
@@ -30,8 +34,11 @@ class Source(NamedTuple):
 
 
 @contextmanager
-def reading(call: Invocation, settings: Settings) -> Iterator[Source]:
-    """Provide what to read, and turn the archive's errors in the block into Exit."""
+def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator[Source]:
+    """Provide what to read, and turn the archive's errors in the block into Exit.
+
+    A `revision` that the cluster's timeline never had may be read from one that it has retired.
+    """
     logs.setup("info", "console", [])  # a replay would log as a member does
     place, key_file, timeline = call.text("from"), call.text("archive-key-file"), call.text("timeline")
     others: list[str] = []
@@ -41,10 +48,11 @@ def reading(call: Invocation, settings: Settings) -> Iterator[Source]:
             place = place or str(report.get("place", ""))
             if not place:
                 raise ArchiveError("no member has told where its archive is; name the place with --from")
-            if not timeline:
-                names = [each.name for each in timelines(open_objects(place, key_file))]
-                timeline = _own(names, str(report.get("timeline", "")), settings)
-                others = [name for name in names if name != timeline]
+            if not timeline and (found := timelines(open_objects(place, key_file))):
+                chosen = _own(found, str(report.get("timeline", "")), settings)
+                if revision and len(found) > 1:
+                    chosen = _holder(revision, chosen, found, settings)
+                timeline, others = chosen.name, [each.name for each in found if each is not chosen]
         yield Source(place, key_file, timeline)
     except ArchiveError as error:
         hint = f"\n--timeline can name another timeline: {', '.join(others)}" if others else ""
@@ -59,18 +67,36 @@ def _archiving_member(settings: Settings) -> dict[str, object]:
     return OFF
 
 
-def _own(names: list[str], reported: str, settings: Settings) -> str:
-    if reported in names or not names:
-        return reported
-    choice = f"choose one with --timeline: {', '.join(names)}"
+def _own(found: list[Timeline], reported: str, settings: Settings) -> Timeline:
+    if reported:
+        fitting = [each for each in found if each.name == reported]
+    else:
+        cluster_id = _status(found, settings).cluster_id
+        fitting = [each for each in found if each.cluster_id == cluster_id]
+    if len(fitting) > 1:
+        fitting = [each.timeline for each in clusters([Catalog(each) for each in fitting])]
+    if not fitting:
+        raise _refusal("no timeline here belongs to this cluster", found)
+    if len(fitting) > 1:
+        raise _refusal("several clusters here have this cluster's ID", found)
+    return fitting[0]
+
+
+def _holder(revision: int, own: Timeline, found: list[Timeline], settings: Settings) -> Timeline:
+    holder = holder_of(revision, Catalog(own), _status(found, settings).revision, found).timeline
+    if holder is not own:
+        notice = f"revision {revision} is not in timeline {own.name}; reading its predecessor {holder.name}"
+        print(f"Warning: {notice}.", file=sys.stderr)
+    return holder
+
+
+def _status(found: list[Timeline], settings: Settings) -> Status:
     try:
         with typed_client(settings) as client:
-            cluster_id = client.maintenance.status().cluster_id
+            return client.maintenance.status()
     except EtcdError as error:
-        raise ArchiveError(f"cannot ask the cluster for its timeline ({error}); {choice}") from None
-    fitting = [name for name in names if name.startswith(f"{cluster_id:016x}-")]
-    if reported or not fitting:
-        raise ArchiveError(f"no timeline here belongs to this cluster; {choice}")
-    if len(fitting) > 1:
-        raise ArchiveError(f"several timelines have this cluster's ID; {choice}")
-    return fitting[0]
+        raise _refusal(f"cannot ask the cluster for its timeline ({error})", found) from None
+
+
+def _refusal(cause: str, found: list[Timeline]) -> ArchiveError:
+    return ArchiveError(f"{cause}; choose one with --timeline: {', '.join(each.name for each in found)}")

@@ -85,8 +85,9 @@ def archived_keys(call: Invocation, settings: Settings, prefix: bytes, revision:
     from pyetcd.cli.etcdutl.progress import advancing
     from pyetcd.proto import kv_pb2
 
-    with reading(call, settings) as (place, key_file, timeline), advancing("reading the archive") as advance:
-        key, end = Span.of_prefix(prefix)
+    key, end = Span.of_prefix(prefix)
+    with reading(call, settings, revision) as source, advancing("reading the archive") as advance:
+        place, key_file, timeline = source
         records = read_range(place, key, end, revision, key_file=key_file, timeline=timeline, advance=advance)
     kvs = map(kv_pb2.KeyValue.FromString, records)
     return (KeyValue._make(getattr(kv, field) for field in KeyValue._fields) for kv in kvs)
