@@ -310,6 +310,7 @@ def test_with_authentication_status_and_base_are_for_root_and_no_token_is_stored
         assert "invalid user ID or password" in tool(*status, "--user=root:wrong", code=1)
         assert "(etcdserver: user name is empty)" in tool(*status, code=1)
         assert "permission denied" in tool(*etcdctl, "archive", "base", "--user=low:l", code=1)
+        assert "permission denied" in tool(*etcdctl, "archive", "log", "--user=low:l", code=1)
         assert "Archived a base at " in tool(*etcdctl, "archive", "base", "--user=root:r")
         assert len(read_catalogs(open_objects(str(tmp_path / "archive")))[0].bases) == 2
         login = AuthenticateRequest(name="root", password="r")

@@ -122,3 +122,4 @@ def test_the_log_shows_where_damage_ends_it(made: Made, tmp_path: Path) -> None:
     assert [line.split()[2] for line in changes] == [str(revision) for revision in range(2, 28)]
     assert gap.startswith("gap: the archive lacks the changes after revision 27 ")
     assert f"{path.name} is damaged" in warning
+    assert log(tmp_path, made, "/app/", "--deletions") == [gap, warning]

@@ -68,6 +68,14 @@ def test_a_conflict_counts_as_taken_only_if_the_object_is_there(
         open_store(server.place).create("a", [b"data"])
 
 
+def test_temporary_credentials_send_their_session_token(
+    server: Scripted, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AWS_SESSION_TOKEN", "dummy-session")
+    open_store(server.place).read("a")
+    assert [headers["x-amz-security-token"] for _, headers in server.requests] == ["dummy-session"]
+
+
 def test_a_server_may_answer_a_range_with_the_whole_object(server: Scripted) -> None:
     assert open_store(server.place).read("a", 2) == (b"da", 4)
 

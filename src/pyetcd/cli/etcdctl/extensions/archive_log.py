@@ -71,6 +71,7 @@ class Listing:
 
     def show(self, item: Changes | Gap) -> None:
         if isinstance(item, Gap):
+            self.count += 1  # it may hide changes
             self._show_gap(item)
             return
         before = self._before_large_deletion(item)

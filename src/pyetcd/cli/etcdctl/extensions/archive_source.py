@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from pyetcd import logs
@@ -44,10 +44,12 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
     others: list[str] = []
     try:
         if not place or not timeline:
-            report = _archiving_member(settings)
+            report, causes = _archiving_member(settings)
             place = place or str(report.get("place", ""))
             if not place:
-                raise ArchiveError("no member has told where its archive is; name the place with --from")
+                raise ArchiveError(
+                    f"no member has told where its archive is{causes}; name the place with --from"
+                )
             if not timeline and (found := timelines(open_objects(place, key_file))):
                 chosen = _own(found, str(report.get("timeline", "")), settings)
                 if revision and len(found) > 1:
@@ -59,12 +61,16 @@ def reading(call: Invocation, settings: Settings, revision: int = 0) -> Iterator
         raise Exit(ERROR, f"{error}{hint}") from None
 
 
-def _archiving_member(settings: Settings) -> dict[str, object]:
+def _archiving_member(settings: Settings) -> tuple[dict[str, object], str]:
+    """Return the first report of an archive, or else OFF and why endpoints did not answer, in brackets."""
+    causes = []
     for endpoint in settings.endpoints:
-        with suppress(Unknown):
+        try:
             if (report := report_of(endpoint, settings)) is not OFF:
-                return report
-    return OFF
+                return report, ""
+        except Unknown as error:
+            causes.append(f"{endpoint}: {error}")
+    return OFF, f" ({'; '.join(causes)})" if causes else ""
 
 
 def _own(found: list[Timeline], reported: str, settings: Settings) -> Timeline:
