@@ -98,6 +98,17 @@ def test_a_restored_cluster_does_not_retire_the_test_copy_of_its_predecessor(
     assert (names(place, copy.name), bool(names(place, OLD))) == (whole, not parent)
 
 
+def test_a_copy_that_has_taken_over_a_timeline_keeps_the_promise_of_its_bases(place: Objects) -> None:
+    """The copy of a data directory fits the timeline. If it writes first, the original starts a new one."""
+    taken = live(Made(place, retention_seconds=7 * DAY), 3)
+    Made(place, serial=2, unix=taken.end.unix_ms / 1000)
+    whole = names(place)
+    expire_as(live(taken, 1), place, 1)
+    assert whole <= names(place)
+    expire_as(live(taken, 6), place, 1)
+    assert len(read_catalogs(place, OLD)[0].bases) == 8
+
+
 def test_a_restore_that_left_no_record_needs_no_timeline_to_read_but_to_expire(
     place: Objects, tmp_path: Path
 ) -> None:

@@ -55,7 +55,12 @@ def expire_cluster(
     if not named:
         return
     own = Catalog(named[-1])
-    found = _outdated(own, now, own_seconds, bases_within(own_seconds))
+    promises = [own_seconds]
+    if any(each.cluster_id == cluster_id and each.serial > own.timeline.serial for each in everyones):
+        # This member may be a copy of a data directory, which has pushed the original out of its timeline.
+        promises += [base.retention_seconds for base in own.bases]
+    kept_seconds = max(promises) if all(promises) else 0.0
+    found = _outdated(own, now, kept_seconds, bases_within(own_seconds))
     for catalog in retired_by(own, everyones):
         seconds = promised_seconds([catalog]) if catalog.bases else own_seconds
         if _has_run(own, now, seconds, bases_within(min(seconds, own_seconds))):
