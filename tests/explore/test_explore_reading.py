@@ -20,6 +20,7 @@ from pyetcd.client.blocking.client import Client, connect
 from pyetcd.client.errors import PermissionDenied, Unavailable
 from pyetcd.client.results import RangeResult
 from pyetcd.explore import Usage, cursor, finish
+from pyetcd.explore.metrics import fetch
 
 
 @pytest.fixture
@@ -177,14 +178,41 @@ def test_a_restricted_user_sees_the_readable_ranges(server: Etcd, root: Client) 
     assert accounts.who_may(b"b/1") == [explore.Access("root", True, True, ["root"])]
 
 
-def test_the_overview_has_sizes_and_rates(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyetcd.explore.overview.WAIT_SECONDS", 60)
+@pytest.fixture
+def patient_monitor(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each overview waits for its own sample."""
+    for limit in "WAIT_SECONDS", "READ_SECONDS", "METRICS_SECONDS":
+        monkeypatch.setattr(f"pyetcd.explore.overview.{limit}", 60)
+
+
+@pytest.mark.usefixtures("patient_monitor")
+def test_the_overview_has_sizes_and_rates(client: Client) -> None:
     with closing(explore.Monitor(client)) as monitor:
         until(lambda: bool(client.put("a", "") and monitor.overview().puts_per_second), "puts count", 60)
         overview = monitor.overview()
     [member] = overview.members
     assert (member.id, member.name, member.role) == (overview.leader, "default", "leader")
     assert member.db_size >= member.db_size_in_use > 0
+
+
+@pytest.mark.usefixtures("patient_monitor")
+def test_the_rate_of_reads_leaves_out_the_monitors_own(client: Client) -> None:
+    with closing(explore.Monitor(client)) as monitor:
+        assert [monitor.overview().reads_per_second for _ in range(3)] == [None, 0, 0]
+        client.get("a")
+        assert monitor.overview().reads_per_second > 0
+
+
+@pytest.mark.usefixtures("patient_monitor")
+def test_asking_for_an_archives_state_counts_as_no_read(tmp_path: Path) -> None:
+    with (
+        closing(Etcd(tmp_path, archive=tmp_path / "archive")) as server,
+        connect(server.client_url, timeout=60) as client,
+        closing(explore.Monitor(client)) as monitor,
+    ):
+        monitor.overview()
+        assert '"archive"' in fetch(f"{server.client_url}/health?verbose", None, 60)
+        assert monitor.overview().reads_per_second == 0
 
 
 def test_the_overview_finds_all_members_and_outlives_one(tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from pyetcd import Client
 from pyetcd.explore import IMPORT_BYTES_MAX
 
 MARKUP = "<img src=x onerror=alert(1)>"
+BROWSER_CONNECTIONS = 6  # to one server, for all tabs together
 AUDIT = Path(__file__).with_name("audit.js").read_text()
 
 
@@ -53,6 +54,32 @@ def test_the_session_survives_a_reload_but_does_not_pass_to_another_browser(
     assert tab.page.context.cookies() == []
     with Tab(browser, tab.ui) as other:
         other.sees("already used")
+
+
+def test_more_tabs_than_the_browser_has_connections_all_follow_changes(
+    browser: Browser, flags: list[str], root: Client
+) -> None:
+    with Ui(*flags) as ui, Tab(browser, ui) as first:
+        tabs = [first]
+        for _ in range(BROWSER_CONNECTIONS):
+            tabs[-1].visit("changes")
+            tabs[-1].sees("Live")
+            tabs.append(first.another())
+        root.put("news", "for all")
+        tabs[-1].visit("key", key="news")
+        for tab in tabs:
+            tab.sees("for all")
+
+
+@pytest.mark.parametrize("width", [360, 1280])
+def test_long_values_keep_a_row_low_and_show_where_they_differ(tab: Tab, root: Client, width: int) -> None:
+    tab.page.set_viewport_size({"width": width, "height": 760})
+    before = root.put("long", "é" * 500 + "earlier" + "x" * 500).revision
+    root.put("long", "é" * 500 + "later" + "x" * 500)
+    tab.visit("undo", prefix="long", revision=str(before))
+    expect(tab.rows.locator("del, ins")).to_contain_text([f"…{'é' * 8}later", f"…{'é' * 8}earlier"])
+    assert tab.rows.locator(".fields").bounding_box()["height"] < 50  # two lines
+    assert tab.page.evaluate(AUDIT) == []
 
 
 def test_markup_in_keys_and_values_stays_text(tab: Tab, root: Client) -> None:

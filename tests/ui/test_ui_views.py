@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from cluster import Cluster, until
 from playwright.sync_api import Browser, expect
+from programs import GO
 from ui_harness import CONFIG_MAP, SECONDS, Tab, Ui, pod
 
 from pyetcd import Client, Compacted, connect
@@ -36,6 +37,56 @@ def test_cluster_compacts_defragments_and_saves_a_snapshot(tab: Tab, root: Clien
     tab.sees("Puts per secondpeak")
 
 
+def test_cluster_says_why_it_has_no_report(tab: Tab, kind: str) -> None:
+    tab.visit("cluster")
+    for title, of_go, of_ours in (
+        ("Findings", "check at", "check at"),
+        ("Heaviest clients", "Go etcd does not report", "127.0.0.1:"),
+        ("Archive", "Go etcd keeps no archive", "Start members with --archive"),
+        ("Autopilot", "Go etcd has no autopilot", "Start members with --autopilot"),
+    ):
+        expect(tab.card(title)).to_contain_text(of_go if kind == GO else of_ours)
+
+
+def test_an_edit_and_an_undo_outlast_the_loss_of_the_cluster(
+    browser: Browser, kind: str, tmp_path: Path
+) -> None:
+    with Cluster(tmp_path, [kind], heartbeat_interval=20, election_timeout=200) as cluster:
+        [member] = cluster.members
+        with (
+            connect(member.client_url, timeout=SECONDS) as client,
+            Ui(f"--endpoints={member.client_url}", "--write", "--command-timeout=5s") as ui,
+            Tab(browser, ui) as undoing,
+        ):
+            before = client.put("/work/a", "draft").revision
+            client.delete("/work/a")
+            client.put("note", "old")
+            undoing.visit("undo", prefix="/work/", revision=str(before))
+            undoing.press("Undo")
+            undoing.field("Type /work/ to confirm").fill("/work/")
+            editing = undoing.another()
+            editing.visit("key", key="note")
+            editing.sees("Live")
+            editing.press("Edit")
+            editing.field("Value").fill("new")
+            member.kill()
+            editing.sees("Not live")
+            work = (undoing, "Undo"), (editing, "Save")
+            for tab, button in work:
+                tab.sees("what you see may be out of date")
+                tab.press(button, tab.dialog)
+            for tab, _ in work:
+                expect(tab.dialog.get_by_role("alert")).to_contain_text("The cluster refuses connections")
+            cluster.restart(member)
+            for tab, button in work:
+                expect(tab.page.locator(".status")).to_contain_text("Healthy")
+                tab.confirm(button)
+            assert [kv.text for kv in client.list()] == ["draft", "new"]
+            client.put("note", "newer")
+            expect(editing.main.locator("pre")).to_have_text("newer")
+            assert undoing.errors == editing.errors == []
+
+
 def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
     browser: Browser, kind: str, tmp_path: Path
 ) -> None:
@@ -43,7 +94,7 @@ def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
         chosen = cluster.follower()
         with Ui(f"--endpoints={chosen.client_url}", "--write") as ui, Tab(browser, ui) as tab:
             tab.sees("3 of 3 members up")
-            tab.press("Make leader", tab.row(chosen.name))
+            tab.press("Make leader", tab.row(chosen.client_url))
             tab.confirm("Make leader")
             assert cluster.leader() is chosen
             alarm = AlarmRequest(action=AlarmRequest.ACTIVATE, memberID=cluster.id_of(chosen), alarm=NOSPACE)
@@ -54,7 +105,7 @@ def test_cluster_moves_the_leader_disarms_and_shows_a_dead_member(
             tab.sees("0 alarms")
             dead = cluster.follower()
             dead.kill()
-            expect(tab.row(dead.name)).to_contain_text("unreachable")
+            expect(tab.row(dead.client_url)).to_contain_text("unreachable")
             cluster.others(chosen, dead)[0].kill()
             tab.sees("The cluster has lost its quorum")
             expect(tab.button("Disarm")).to_have_count(0)
@@ -191,6 +242,27 @@ def test_a_deleted_key_comes_back_with_its_lease_and_a_deletion_is_undone(tab: T
     tab.field("Type /work/ to confirm").fill("/work/")
     tab.confirm("Undo")
     assert [kv.text for kv in root.list("/work/")] == ["draft"] * 12
+
+
+def test_a_key_whose_lease_has_ended_comes_back_only_after_a_warning(tab: Tab, root: Client) -> None:
+    lease = root.leases.grant(600)
+    root.put("/ended/a", "me", lease=lease)
+    before = root.put("/ended/b", "me", lease=lease).revision
+    root.leases.revoke(lease)
+    tab.visit("keys", prefix="/ended/a", layout="deleted")
+    tab.nodes.first.click()
+    tab.press("Put back")
+    expect(tab.dialog).to_contain_text("Without a time to live, it will never expire")
+    tab.field("Time to live in seconds").fill("500")
+    tab.confirm("Put back")
+    assert root.leases.info(root.get("/ended/a").lease).granted_ttl == 500
+    tab.visit("undo", prefix="/ended/", revision=str(before))
+    expect(tab.rows).to_contain_text(["lease has ended/ended/b"])
+    tab.press("Undo")
+    tab.dialog.get_by_label("Such a key will never expire").check()
+    tab.field("Type /ended/ to confirm").fill("/ended/")
+    tab.confirm("Undo")
+    assert (root.get("/ended/b").text, root.get("/ended/b").lease) == ("me", 0)
 
 
 def test_a_kubernetes_object_is_decoded_and_has_no_editor(tab: Tab, root: Client) -> None:

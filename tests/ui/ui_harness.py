@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, Locator, Page, expect, sync_playwright
 
 ETCDCTL = Path(sys.executable).with_name("etcdctl")
 CHROMIUM = shutil.which(os.environ.get("CHROMIUM", "chromium"))
@@ -102,11 +102,11 @@ def chromium() -> Iterator[Browser]:
 
 
 class Tab:
-    """The page in a new browser profile. Controls are found by the names that a user sees."""
+    """The page in `profile` or in a new one. Controls are found by the names that a user sees."""
 
-    def __init__(self, browser: Browser, ui: Ui) -> None:
+    def __init__(self, browser: Browser, ui: Ui, profile: BrowserContext | None = None) -> None:
         self.ui = ui
-        self.page: Page = browser.new_context(viewport={"width": 1280, "height": 760}).new_page()
+        self.page: Page = (profile or browser.new_context(viewport={"width": 1280, "height": 760})).new_page()
         self.page.set_default_timeout(SECONDS * 1000)
         self.errors: list[object] = []
         self.page.on("pageerror", lambda error: self.errors.append(error))
@@ -114,7 +114,7 @@ class Tab:
         self.rows = self.main.locator("tbody tr")
         self.nodes = self.main.locator(".tree .node:visible")
         self.dialog = self.page.locator("dialog[open]").last
-        self.page.goto(ui.address)
+        self.page.goto(ui.origin if profile else ui.address)
         self.main.locator("h1").wait_for()
 
     def __enter__(self) -> Tab:
@@ -122,6 +122,10 @@ class Tab:
 
     def __exit__(self, *_: object) -> None:
         self.page.context.close()
+
+    def another(self) -> Tab:
+        """Open the page in another tab of this profile."""
+        return Tab(self.page.context.browser, self.ui, self.page.context)
 
     def visit(self, view: str, **parameters: str) -> None:
         """Go to a view's address, and return once the previous view has gone."""

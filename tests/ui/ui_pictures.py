@@ -1,6 +1,6 @@
 """Takes the pictures of docs/ui.md from a running cluster: `python tests/ui/ui_pictures.py`.
 
-With a directory as its argument, it instead saves every view there in light, in dark and at a phone's width.
+With a directory as its argument, it also saves every view there in light, in dark and at a phone's width.
 """
 
 from __future__ import annotations
@@ -39,6 +39,9 @@ def settings(replicas: int, timeout: str) -> str:
 
 
 def fill(client: Client) -> None:
+    for _ in range(12):  # gives the autopilot something to do
+        client.put("/jobs/state", bytes(1_000_000))
+    client.compact(client.put("/jobs/state", "{}").revision)
     for folder, count, size in (
         ("catalog", 640, 900),
         ("carts", 310, 700),
@@ -46,7 +49,8 @@ def fill(client: Client) -> None:
         ("flags", 24, 9),
     ):
         for index in range(count):
-            client.put(f"/shop/{folder}/{index:04}", "x" * (size + index))
+            record = {"id": index, "kind": folder, "notes": "Lorem ipsum. " * ((size + index) // 13)}
+            client.put(f"/shop/{folder}/{index:04}", json.dumps(record))
     for key, value in ("currency", "EUR"), ("log-level", "info"), ("motd", "Welcome"):
         client.put(f"/shop/{key}", value)
     for replicas, timeout in (2, "10s"), (4, "10s"), (6, "3s"):
@@ -76,16 +80,18 @@ def take(tab: Tab, name: str, text: str, scheme: str = "light", width: int = WID
     """Save a picture once the page shows `text` and has finished loading."""
     tab.sees(text)
     expect(tab.page.locator("progress")).to_have_count(0)
-    looks = [("light", WIDTH), ("dark", WIDTH), ("light", PHONE)] if REVIEW else [(scheme, width)]
-    for scheme, width in looks:
+
+    def picture(scheme: str, width: int, *, whole: bool = False) -> bytes:
         tab.page.emulate_media(color_scheme=scheme)
         tab.page.set_viewport_size({"width": width, "height": 760})
-        if REVIEW:
-            tab.page.screenshot(
-                path=REVIEW / f"{name}-{scheme}-{width}.png", full_page=not tab.dialog.count()
-            )
-        elif name not in UNUSED:
-            Image.open(BytesIO(tab.page.screenshot())).save(PICTURES / f"{name}.webp", lossless=True)
+        return tab.page.screenshot(full_page=whole)
+
+    if name not in UNUSED:
+        shown = picture(scheme, width, whole=name == "cluster")
+        Image.open(BytesIO(shown)).save(PICTURES / f"{name}.webp", lossless=True)
+    for scheme, width in (("light", WIDTH), ("dark", WIDTH), ("light", PHONE)) if REVIEW else ():
+        shown = picture(scheme, width, whole=not tab.dialog.count())
+        (REVIEW / f"{name}-{scheme}-{width}.png").write_bytes(shown)
     tab.page.set_viewport_size({"width": WIDTH, "height": 760})
 
 
@@ -97,6 +103,7 @@ def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
         for _ in range(random.randrange(30)):
             client.get(KEY)
         tab.page.wait_for_timeout(200)
+    tab.sees("in all")
     take(tab, "cluster", "check at")
     for view, text in ("leases", "api-3"), ("space", "takes the most"), ("access", "grafana"):
         tab.visit(view)
@@ -143,7 +150,7 @@ def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
 
 
 def main() -> None:
-    flags = {"quota_backend_bytes": 16_000_000, "unsafe_no_fsync": True, "bcrypt_cost": 4}
+    flags = {"quota_backend_bytes": 16_000_000, "unsafe_no_fsync": True, "bcrypt_cost": 4, "autopilot": True}
     with (
         TemporaryDirectory() as directory,
         Cluster(Path(directory), [OURS] * 3, archive=Path(directory, "archive"), **flags) as cluster,

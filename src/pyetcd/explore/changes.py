@@ -68,6 +68,7 @@ class RevertPlan:
     changes: list[Change]
     expired: list[Change]
     revision: int
+    from_archive: bool = False
 
 
 def compare(client: Client, items: Mapping[bytes, bytes]) -> Work[list[Change]]:
@@ -89,12 +90,12 @@ def plan_revert(client: Client, prefix: bytes, past: int | Iterable[KeyValue]) -
     cursor = Cursor(client, prefix, revision=0)
     if cursor.restricted:
         raise Refused("permission denied: you may read only a part of this prefix")
+    plan = RevertPlan([], [], cursor.revision, from_archive=not isinstance(past, int))
     if isinstance(past, int):
         if past < 1:
             raise Refused(f"the revision must be at least 1, not {past}")
         past = chain.from_iterable(Cursor(client, prefix, revision=past).pages())
     lease_info = cache(client.leases.info)
-    plan = RevertPlan([], [], cursor.revision)
     for number, (key, then, now) in enumerate(_paired(iter(past), chain.from_iterable(cursor.pages()))):
         if then is None:
             plan.changes.append(_change(key, now, None))

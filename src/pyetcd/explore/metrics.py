@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 PUTS, READS = "etcd_mvcc_put_total", "etcd_mvcc_range_total"
 FSYNC_SECONDS, FSYNCS = (f"etcd_disk_wal_fsync_duration_seconds_{end}" for end in ("sum", "count"))
 QUOTA = "etcd_server_quota_backend_bytes"
-METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS, QUOTA})
+HEALTH_CHECKS, HAS_ARCHIVE = "etcd_server_health_success", "pyetcd_archive_healthy"
+METRICS = frozenset({PUTS, READS, FSYNC_SECONDS, FSYNCS, QUOTA, HEALTH_CHECKS, HAS_ARCHIVE})
 BYTES_MAX = 16 * 1024 * 1024  # etcd's are a quarter of a MiB
 
 

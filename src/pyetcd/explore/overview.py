@@ -216,6 +216,8 @@ def _take_sample(client: Client, own_reads: int) -> _Sample:
         sample.counters = metrics.counters(client.endpoints[0], client.config.tls, METRICS_SECONDS)
         if metrics.READS in sample.counters:
             sample.counters[metrics.READS] -= own_reads
+            if metrics.HAS_ARCHIVE in sample.counters:  # its report comes with a health check, which reads
+                sample.counters[metrics.READS] -= sample.counters.get(metrics.HEALTH_CHECKS, 0)
         if not status.is_learner:  # a learner serves neither request
             sample.members = client.cluster.members(serializable=True)
             began = time.monotonic()

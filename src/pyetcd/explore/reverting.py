@@ -10,6 +10,7 @@ the plan is skipped. A revert that stops halfway can be run again. A revert to `
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import TypeAlias
 
 from pyetcd.client.blocking.client import Client
@@ -28,12 +29,21 @@ class RevisionGone(Refused):
 
 
 def prepare_revert(
-    client: Client, prefix: bytes, revision: int, archived: Archived | None = None
+    client: Client,
+    prefix: bytes,
+    revision: int,
+    archived: Archived | None = None,
+    *,
+    only_archived: bool = False,
 ) -> Work[RevertPlan]:
     """Plan a revert, from `archived` if the cluster lacks the revision. Raises Refused.
 
-    Only the last step's plan is whole.
+    Pass `only_archived` for another timeline, whose revisions are not the cluster's. Only the last step's
+    plan is whole.
     """
+    if archived and only_archived:
+        yield from plan_revert(client, prefix, archived(prefix, revision))
+        return
     try:
         yield from plan_revert(client, prefix, revision)
         return
@@ -49,7 +59,9 @@ def prepare_revert(
 
 def with_expired(plan: RevertPlan) -> RevertPlan:
     """Return a plan that also restores the keys whose leases have ended. They will have no lease."""
-    return RevertPlan(sorted(plan.changes + plan.expired, key=lambda change: change.key), [], plan.revision)
+    return replace(
+        plan, changes=sorted(plan.changes + plan.expired, key=lambda change: change.key), expired=[]
+    )
 
 
 def write_revert(client: Client, plan: RevertPlan) -> Work[Written]:

@@ -17,6 +17,7 @@ ACCESS: Final[dict[str, Literal["read", "write", "readwrite"]]] = {
 
 def rights(context: Context) -> object:
     own = explore.rights(context.client)
+    context.is_root = own.is_root
     return fields(own) | {"grants": [fields(grant, "prefix") for grant in own.grants]}
 
 

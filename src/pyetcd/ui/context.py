@@ -11,6 +11,7 @@ from typing import Generic, TypeVar
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError
+from pyetcd.doctor.scrapes import Scrape
 from pyetcd.explore.reverting import Archived
 
 T = TypeVar("T")
@@ -49,6 +50,8 @@ class Context:
     compared: dict[str, list[explore.Change]] = field(default_factory=dict)  # the latest import, by plan ID
     archived: Archived | None = None  # serves the revisions that the cluster has compacted
     undos: dict[str, tuple[bytes, explore.RevertPlan]] = field(default_factory=dict)  # with their prefixes
+    is_root: bool | None = None  # as last asked; asking adds an entry to the cluster's log
+    scrapes: dict[int, Scrape] = field(default_factory=dict)  # the latest, by member
     overview: Recent[explore.Overview] = field(default_factory=Recent)
     findings: Recent[object] = field(default_factory=Recent)
     reports: Recent[object] = field(default_factory=Recent)

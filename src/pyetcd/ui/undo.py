@@ -25,13 +25,19 @@ def moments(context: Context, *, prefix: bytes, separator: bytes, whole: bool = 
     yield from paced(explore.moments(context.client, prefix, separator=separator, whole=whole))
 
 
-def plan_undo(context: Context, *, prefix: bytes, revision: int) -> Steps:
+def plan_undo(context: Context, *, prefix: bytes, revision: int, only_archived: bool = False) -> Steps:
     """Only the last step has a result. Later actions refer to it by its plan ID."""
     command = f"etcdctl revert {shlex.quote(explore.key_text(prefix))} --to-revision {revision}"
+    if only_archived and context.archived is None:
+        raise explore.Refused("This session has no archive. Name one with etcdctl ui --from.")
+    work = explore.prepare_revert(
+        context.client, prefix, revision, context.archived, only_archived=only_archived
+    )
     try:
-        for step in paced(explore.prepare_revert(context.client, prefix, revision, context.archived)):
+        for step in paced(work):
             if len(step.result.changes) + len(step.result.expired) > CHANGES_MAX:
-                raise explore.Refused(f"More than {CHANGES_MAX:,} keys differ. Use {command}")
+                flags = " with this session's archive flags" * step.result.from_archive
+                raise explore.Refused(f"More than {CHANGES_MAX:,} keys differ. Use {command}{flags}")
             yield explore.Progress(step.done, step.total, None)
     except explore.RevisionGone:
         advice = "If the cluster has an archive, name it with etcdctl ui --from."
@@ -41,6 +47,7 @@ def plan_undo(context: Context, *, prefix: bytes, revision: int) -> Steps:
     summary = {
         "plan": name,
         "from_revision": plan.revision,
+        "from_archive": plan.from_archive,
         "counts": Counter(change.action for change in plan.changes),
         "expired": len(plan.expired),
         "read_only": sum(change.read_only for change in plan.changes + plan.expired),

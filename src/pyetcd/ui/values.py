@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -13,6 +14,7 @@ from pyetcd.explore.layout import indented_json, one_line_json
 from pyetcd.ui.messages import id_text
 
 PREVIEW_BYTES: Final = 160
+CONTEXT_BYTES: Final = 16  # shown before a difference
 FIELDS_MAX: Final = 6  # shown for one change
 FIELD_LENGTH_MAX: Final = 80
 COMPARED_BYTES_MAX: Final = 200_000
@@ -81,13 +83,14 @@ def preview(value: bytes | None) -> str | None:
 
 
 def difference(old: bytes | None, new: bytes | None, *, by_fields: bool = True) -> dict[str, object]:
-    """Describe a change for a table: by its first fields if it has any, and by the starts of both values."""
+    """Describe a change for a table: by its first fields if it has any, and by a part of both values."""
     fields = []
     if by_fields and old and new and old != new and max(len(old), len(new)) <= COMPARED_BYTES_MAX:
         fields = explore.changed_fields(old, new)
+    skipped = _equal_start(old, new) if old and new else 0
     return {
-        "old": preview(old),
-        "new": preview(new),
+        "old": _from(old, skipped),
+        "new": _from(new, skipped),
         "same": old == new,
         "fields": [
             {"path": _short(each.path), "old": _short(each.old), "new": _short(each.new)}
@@ -95,6 +98,19 @@ def difference(old: bytes | None, new: bytes | None, *, by_fields: bool = True) 
         ],
         "more_fields": len(fields[FIELDS_MAX:]),
     }
+
+
+def _equal_start(old: bytes, new: bytes) -> int:
+    """Return how many bytes to skip, so that the first difference is in sight."""
+    if old == new or old.startswith((kubernetes.ENCRYPTED, kubernetes.ENVELOPE)):
+        return 0
+    at = bisect_left(range(min(len(old), len(new))), True, key=lambda at: old[: at + 1] != new[: at + 1])
+    start = at - CONTEXT_BYTES if at > 2 * CONTEXT_BYTES else 0
+    return next((each for each in range(start, at) if old[each] & 0xC0 != 0x80), start)  # a whole character
+
+
+def _from(value: bytes | None, start: int) -> str | None:
+    return f"…{preview(value[start:])}" if value and start else preview(value)
 
 
 def _short(text: str | None) -> str | None:

@@ -51,7 +51,7 @@ export function diffBlock(diff) {
   return block(".diff", diff, (lines) => lines.map((line) => h(LINE_TAGS[line[0]] ?? "span.muted", line)));
 }
 
-/** Show a change in a table: its fields, or else the starts of both values. `values.py` describes it. */
+/** Show a change in a table: its fields, or else a part of both values. `values.py` describes it. */
 export function difference({ old, new: value, same, fields, more_fields }) {
   const side = (tag, text) => text !== null && h(tag, text || "(empty)");
   const line = (path, ...texts) =>
@@ -59,8 +59,7 @@ export function difference({ old, new: value, same, fields, more_fields }) {
       "div",
       path && h("span.path", path, " "),
       side("del", texts[0]),
-      !texts.includes(null) && " → ",
-      side("ins", texts[1]),
+      texts[1] !== null && h("span", texts[0] !== null && " → ", side("ins", texts[1])),
     );
   if (same) return h("span.muted", "same value");
   if (fields.length) {

@@ -67,11 +67,10 @@ def _arguments(call: Invocation) -> tuple[bytes, int]:
 
 
 def _plan(call: Invocation, settings: Settings, client: Client, prefix: bytes, revision: int) -> RevertPlan:
-    archived = partial(archived_keys, call, settings)
-    if call.text("timeline"):
-        work = explore.plan_revert(client, prefix, archived(prefix, revision))
-    else:
-        work = explore.prepare_revert(client, prefix, revision, archived if call.text("from") else None)
+    archived = partial(archived_keys, call, settings) if call.text("from") else None
+    work = explore.prepare_revert(
+        client, prefix, revision, archived, only_archived=bool(call.text("timeline"))
+    )
     try:
         return explore.finish(with_bar(work))
     except RevisionGone as error:

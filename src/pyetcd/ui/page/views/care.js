@@ -1,14 +1,15 @@
-// The lower half of Cluster: the doctor's findings, the archive and the autopilot.
+// The lower half of Cluster: the doctor's findings, the heaviest clients, the archive and the autopilot.
 
 import { call } from "../api.js";
 import { h, update } from "../dom.js";
-import { clock, duration } from "../format.js";
+import { clock, duration, size } from "../format.js";
 import { badge, button, card, empty, facts, failure, table } from "../widgets.js";
 import { every } from "../work.js";
 
 const FINDINGS_MS = 10_000;
 const REPORTS_MS = 3000;
-const ROWS_MAX = 8;
+const CLIENTS_MAX = 5;
+const ACTIONS_MAX = 50;
 const SEVERITY_TONES = { critical: "bad", warning: "warn" };
 
 const localTime = (text) => new Date(text).toLocaleString("sv"); // this locale writes 2024-12-31 23:59:00
@@ -56,6 +57,7 @@ function findings({ findings, notes, unchecked }, thorough, opened) {
 
 export function reportCards(signal) {
   const parts = [
+    ["Heaviest clients", "clients", clients],
     ["Archive", "archive", archive],
     ["Autopilot", "autopilot", autopilot],
   ].map(([title, name, draw]) => ({ title, name, draw, body: h("div", empty("Loading…")) }));
@@ -66,17 +68,38 @@ export function reportCards(signal) {
       update(body, members ? [told.length > 0 && draw(told), missing(members, name)] : empty("Unknown."));
     }
   });
-  const cards = parts.map(({ title, body }) => card(title, null, body));
-  return h("div.columns", cards);
+  const [first, ...others] = parts.map(({ title, body }) => card(title, null, body));
+  return [first, h("div.columns.reports", others)];
 }
 
+/** A reason that holds for only some members begins with their names. */
 function missing(members, name) {
-  const silent = members.filter((each) => each[name].missing);
-  return [...Map.groupBy(silent, (each) => each[name].missing)].map(([why, some]) => {
-    const names = some.map((each) => each.name).join(", ");
-    const who = some.length === 1 ? `Member ${names}` : some.length === members.length ? "Each member" : `Each of ${names}`;
-    return h("p.padded.muted", `${who} ${why}.`);
-  });
+  const lacking = members.filter((each) => each[name].missing);
+  const sentences = [
+    ...[...Map.groupBy(lacking, (each) => each[name].missing)].map(([why, some]) =>
+      some.length === members.length ? why : `${some.map((each) => each.name).join(", ")}: ${why}`,
+    ),
+    ...members.filter((each) => each[name].problem).map((each) => `Member ${each.name} ${each[name].problem}.`),
+  ];
+  const lines = sentences.map((sentence) => h("p", sentence));
+  return lines.length > 0 && h("div.padded.muted", lines);
+}
+
+function clients(told) {
+  const rate = (each) => each.received_per_second + each.sent_per_second;
+  const all = told.flatMap(([member, report]) => report.map((each) => ({ ...each, member })));
+  const heaviest = all.toSorted((a, b) => b.backlog - a.backlog || rate(b) - rate(a));
+  const traffic = (perSecond, total) => h("div", perSecond === null ? "–" : `${size(perSecond)}/s`, h("small", `${size(total)} in all`));
+  const columns = [
+    ["Client", (each) => h("div", h("code", each.address), h("small", `at ${each.member}`))],
+    ["Sends", (each) => traffic(each.received_per_second, each.received), ".number"],
+    ["Receives", (each) => traffic(each.sent_per_second, each.sent), ".number"],
+    ["Backlog", (each) => (each.backlog ? badge(size(each.backlog), "warn") : "–"), ".number"],
+  ];
+  return [
+    table(columns, heaviest.slice(0, CLIENTS_MAX), ".stacked"),
+    h("small.padded", "A backlog is requests without an answer, and responses that the client has not read. This page is a client too."),
+  ];
 }
 
 function archive(told) {
@@ -95,18 +118,9 @@ function archive(told) {
 }
 
 function autopilot(told) {
-  const off = told.filter(([, report]) => !report.enabled).map(([name]) => name);
-  const actions = told.flatMap(([member, report]) => report.actions.map((each) => ({ ...each, member })));
+  const actions = told.flatMap(([member, report]) => report.map((each) => ({ ...each, member })));
+  if (!actions.length) return h("p.padded.muted", "It is on, and has had nothing to do since the members started.");
   const latest = actions.toSorted((a, b) => a.time.localeCompare(b.time)).reverse();
-  const columns = [
-    ["When", (each) => [localTime(each.time), h("small", each.member)], ".narrow.muted"],
-    ["What and why", (each) => each.reason, ".wide"],
-  ];
-  const state = !off.length
-    ? "It is on, and has had nothing to do."
-    : `It is off${off.length < told.length ? ` on ${off.join(", ")}` : ""}. Start members with --autopilot to turn it on.`;
-  return [
-    latest.length > 0 && table(columns, latest.slice(0, ROWS_MAX), ".events"),
-    (off.length > 0 || !latest.length) && h("p.padded.muted", state),
-  ];
+  const entry = ({ time, member, reason }) => h("div.finding", h("small", `${localTime(time)}, ${member}`), reason);
+  return h("div.logbook", { tabindex: 0 }, latest.slice(0, ACTIONS_MAX).map(entry));
 }

@@ -8,15 +8,16 @@ import { partOfHistory } from "../past.js";
 import { foldersOf, rightsNotice, separator } from "../prefixes.js";
 import { go, href } from "../routes.js";
 import { difference } from "../values.js";
-import { badge, button, card, empty, field, form, heading, input, keyLink, notice, table, tableRows } from "../widgets.js";
+import { badge, button, card, empty, field, form, heading, input, keyLink, notice, select, table, tableRows } from "../widgets.js";
 import { loader } from "../work.js";
 
 const CONFLICTS_SHOWN = 20;
+const SOURCES = { "": "the cluster, or else the archive", only: "only the archive" };
 const ACTIONS = { create: ["comes back", "good"], update: ["changes back", "accent"], delete: ["is deleted", "bad"] };
 
-export function undoView({ prefix = "", revision = "" }, signal) {
+export function undoView({ prefix = "", revision = "", archived }, signal) {
   const body = h("div.stack");
-  if (revision) showPlan(body, prefix, Number(revision), signal);
+  if (revision) showPlan(body, { prefix, revision: Number(revision), only_archived: Boolean(archived) }, signal);
   else showMoments(body, prefix, false, signal);
   return [
     heading("Undo", "Put the keys under a prefix back as they were at an earlier moment"),
@@ -26,6 +27,7 @@ export function undoView({ prefix = "", revision = "" }, signal) {
       (values) => go("undo", values),
       field("Prefix", input("prefix", prefix)),
       field("Back to revision", input("revision", revision, { type: "number", min: 1, placeholder: "choose below" })),
+      session.has_archive && field("Read from", select("archived", SOURCES, archived ?? "")),
       h("button", "Show"),
     ),
     body,
@@ -73,11 +75,11 @@ function showMoments(body, prefix, whole, signal) {
   fill(body, loader(signal, load, "Reading history"), rest, found, session.has_archive && h("small", archive));
 }
 
-function showPlan(body, prefix, revision, signal) {
+function showPlan(body, wish, signal) {
   async function load({ signal: stoppable, report }) {
     let step;
-    for await (step of steps("plan_undo", { prefix, revision }, stoppable)) report(step);
-    fill(body, planCard({ ...step.result, prefix, revision }, body, signal));
+    for await (step of steps("plan_undo", wish, stoppable)) report(step);
+    fill(body, planCard({ ...step.result, ...wish }, body, signal));
   }
   fill(body, loader(signal, load, "Comparing"));
 }
@@ -85,7 +87,7 @@ function showPlan(body, prefix, revision, signal) {
 const countOf = ({ counts }) => Object.values(counts).reduce((sum, count) => sum + count, 0);
 
 function planCard(summary, body, signal) {
-  const { plan, counts, expired, read_only, command, revision } = summary;
+  const { plan, counts, expired, read_only, command, revision, from_archive } = summary;
   const total = countOf(summary) + expired;
   if (!total) return notice("good", `These keys are as they were at revision ${revision}. There is nothing to undo.`);
   const diffOf = async ({ key, row }) => showDiff(key, await call("undo_diff", { plan, row }));
@@ -104,9 +106,9 @@ function planCard(summary, body, signal) {
   const mayUndo = session.write && !read_only;
   const why = read_only ? "Kubernetes' objects are read-only here." : "This session only reads.";
   return [
-    !mayUndo && notice("accent", [why, " To undo this, run ", h("code", command)]),
+    !mayUndo && notice("accent", [why, " To undo this, run ", h("code", command), from_archive && " with this session's archive flags"]),
     card(
-      `Back to revision ${revision}: ${sentence(counts) || "only keys whose leases have ended differ"}`,
+      `Back to revision ${revision}${from_archive ? " of the archive" : ""}: ${sentence(counts) || "only keys whose leases have ended differ"}`,
       mayUndo && button("Undo", () => confirmUndo(summary, body), { look: ".primary", symbol: "undo" }),
       list,
       loader(signal, load),

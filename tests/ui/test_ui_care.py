@@ -1,0 +1,126 @@
+"""The page for a member with an archive, the autopilot and authentication."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from cluster import until
+from playwright.sync_api import Browser, expect
+from servers import Etcd
+from ui_harness import SECONDS, Tab, Ui
+
+from pyetcd import Client, connect
+from pyetcd.doctor.scrapes import Scrape
+from pyetcd.ui.connections import Connection, heaviest
+from pyetcd.ui.reports import ONLY_ROOT
+
+QUOTA = 4_000_000
+
+
+@pytest.fixture(scope="module")
+def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("care") / "archive"
+
+
+@pytest.fixture(scope="module")
+def member(place: Path) -> Iterator[Etcd]:
+    flags = {"archive": place, "archive_interval": "200ms", "autopilot": "true", "quota_backend_bytes": QUOTA}
+    with closing(Etcd(place.parent, bcrypt_cost=4, unsafe_no_fsync="true", **flags)) as running:
+        with connect(running.client_url, timeout=SECONDS) as client:
+            for user in "root", "ann":
+                client.auth.add_user(user, "secret")
+            client.auth.grant_role("root", "root")
+            client.auth.enable()
+        yield running
+
+
+@pytest.fixture(scope="module")
+def options(member: Etcd) -> dict[str, str]:
+    return {"endpoints": member.client_url, "user": "root", "password": "secret"}
+
+
+@pytest.fixture(scope="module")
+def shared_tab(browser: Browser, flags: list[str], place: Path) -> Iterator[Tab]:
+    with Ui(*flags, "--write", f"--from={place}") as ui, Tab(browser, ui) as tab:
+        yield tab
+
+
+def wait_until_archived(tab: Tab, revision: int) -> None:
+    tab.visit("cluster")
+    expect(tab.card("Archive")).to_contain_text("Statearchiving")
+    expect(tab.card("Archive")).to_contain_text(f"Archivedrevision {revision}")
+
+
+def test_undo_reads_a_compacted_revision_from_the_archive(tab: Tab, root: Client) -> None:
+    wait_until_archived(tab, 1)
+    before = root.put("/work/a", "draft").revision
+    root.delete("/work/a")
+    last = root.put("/work/b", "stray").revision
+    root.compact(last)
+    wait_until_archived(tab, last)
+    tab.visit("undo", prefix="/work/", revision=str(last + 100))
+    expect(tab.main.get_by_role("alert")).to_contain_text("archive")
+    tab.field("Back to revision").fill(str(before))
+    tab.press("Show")
+    tab.sees(f"Back to revision {before} of the archive: 1 to bring back, 1 to delete")
+    tab.press("Undo")
+    tab.field("Type /work/ to confirm").fill("/work/")
+    tab.confirm("Undo")
+    assert [(kv.key, kv.text) for kv in root.list()] == [(b"/work/a", "draft")]
+    tab.follow(f"go back to revision {last}")
+    tab.sees(f"Back to revision {last}: ")
+    tab.field("Read from").select_option("only the archive")
+    tab.press("Show")
+    tab.sees(f"Back to revision {last} of the archive: ")
+
+
+def test_cluster_shows_the_heaviest_client_and_what_the_autopilot_did(tab: Tab, root: Client) -> None:
+    tab.visit("cluster")
+    tab.sees("has had nothing to do")
+    heaviest_client = tab.card("Heaviest clients").locator("tbody tr").first
+    for _ in range(31):
+        root.put("busy", bytes(QUOTA // 40))
+
+    def reader_leads() -> bool:
+        root.get("busy")
+        return "MB in all" in heaviest_client.inner_text()
+
+    until(reader_leads, "the client is listed first", SECONDS)
+    expect(heaviest_client).to_contain_text("127.0.0.1:")
+    expect(tab.card("Autopilot")).to_contain_text("compact")
+
+
+def test_a_user_without_root_is_told_so_and_causes_no_warning_in_the_log(
+    flags: list[str], member: Etcd
+) -> None:
+    logged = len(member.printed.text())
+    with Ui(*flags, "--user=ann") as ui:
+        [told] = ui.act("reports").lines[0]["result"]
+        assert ui.act("findings").lines[-1] == {"end": True}
+    assert told["archive"] == told["autopilot"] == {"missing": ONLY_ROOT}
+    lines = map(json.loads, member.printed.text()[logged:].splitlines())
+    assert [line for line in lines if "permission denied" in str(line)] == []
+
+
+def test_a_connection_is_listed_if_it_lasts_or_has_a_backlog() -> None:
+    def scrape(at: float, **connections: tuple[int, int, int]) -> Scrape:
+        lines = (
+            f'pyetcd_connection_{name}{{address="{address}"}} {figure}'
+            for address, figures in connections.items()
+            for name, figure in zip(
+                ("received_bytes_total", "sent_bytes_total", "response_bytes"), figures, strict=True
+            )
+        )
+        return Scrape.parse("\n".join(lines), at)
+
+    before = scrape(100, lasting=(10, 20, 0), reopened=(900, 900, 0))
+    now = scrape(102, lasting=(30, 80, 50), reopened=(5, 5, 0), brief=(1, 0, 0), stuck=(7, 8, 9_000_000))
+    assert heaviest(now, before) == [
+        Connection("lasting", 30, 80, 10, 30, 0),
+        Connection("stuck", 7, 8, None, None, 9_000_000),
+    ]
+    assert heaviest(now, Scrape()) is None
