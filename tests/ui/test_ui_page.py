@@ -13,7 +13,7 @@ from cluster import until
 from playwright.sync_api import Browser, Error, expect
 from programs import OURS
 from tls_servers import context
-from ui_harness import SECONDS, Tab
+from ui_harness import SECONDS, Tab, Ui
 
 from pyetcd import Client
 from pyetcd.explore import IMPORT_BYTES_MAX

@@ -25,7 +25,7 @@ from pyetcd import Client, connect
 PICTURES = Path(__file__).parents[2] / "docs" / "assets" / "ui"
 REVIEW = Path(sys.argv[1]) if sys.argv[1:] else None
 UNUSED = ("moments", "editor", "deleted", "outage")  # by the docs
-WIDTH, PHONE = 1280, 390
+WIDTH, PHONE, HEIGHT = 1280, 390, 760
 KEY = "/shop/config/checkout"
 POD = "/registry/pods/default/web"
 FILE = (
@@ -76,23 +76,24 @@ def fill(client: Client) -> None:
     client.auth.enable()
 
 
-def take(tab: Tab, name: str, text: str, scheme: str = "light", width: int = WIDTH) -> None:
+def take(
+    tab: Tab, name: str, text: str, scheme: str = "light", width: int = WIDTH, height: int = HEIGHT
+) -> None:
     """Save a picture once the page shows `text` and has finished loading."""
     tab.sees(text)
     expect(tab.page.locator("progress")).to_have_count(0)
 
     def picture(scheme: str, width: int, *, whole: bool = False) -> bytes:
         tab.page.emulate_media(color_scheme=scheme)
-        tab.page.set_viewport_size({"width": width, "height": 760})
+        tab.page.set_viewport_size({"width": width, "height": height})
         return tab.page.screenshot(full_page=whole)
 
     if name not in UNUSED:
-        shown = picture(scheme, width, whole=name == "cluster")
-        Image.open(BytesIO(shown)).save(PICTURES / f"{name}.webp", lossless=True)
+        Image.open(BytesIO(picture(scheme, width))).save(PICTURES / f"{name}.webp", lossless=True)
     for scheme, width in (("light", WIDTH), ("dark", WIDTH), ("light", PHONE)) if REVIEW else ():
         shown = picture(scheme, width, whole=not tab.dialog.count())
         (REVIEW / f"{name}-{scheme}-{width}.png").write_bytes(shown)
-    tab.page.set_viewport_size({"width": WIDTH, "height": 760})
+    tab.page.set_viewport_size({"width": WIDTH, "height": HEIGHT})
 
 
 def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
@@ -104,7 +105,7 @@ def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
             client.get(KEY)
         tab.page.wait_for_timeout(200)
     tab.sees("in all")
-    take(tab, "cluster", "check at")
+    take(tab, "cluster", "check at", height=1275)
     for view, text in ("leases", "api-3"), ("space", "takes the most"), ("access", "grafana"):
         tab.visit(view)
         take(tab, view, text)
@@ -142,6 +143,8 @@ def tour(tab: Tab, client: Client, cluster: Cluster) -> None:
     tab.press("Deleted")
     tab.node("/shop/motd").click()
     take(tab, "deleted", "It had this value")
+    if not REVIEW:
+        return
     tab.visit("cluster")
     for member in (each for each in cluster.members if each.client_url not in client.endpoints):
         member.kill()

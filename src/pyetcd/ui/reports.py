@@ -67,7 +67,7 @@ def reports(context: Context) -> object:
 
 def _reports_of(context: Context, member: explore.MemberState) -> tuple[Scrape, dict[str, object]]:
     if member.role == "unreachable":
-        return Scrape(), {topic: {"problem": cause_of(member.error)} for topic in NOT_IN_GO}
+        return Scrape(), {topic: {"missing": "No response."} for topic in NOT_IN_GO}
     try:
         client = context.monitor.client_of(member.id)
         scrape = Scrape.parse(_text(client, "/metrics"), time.time())

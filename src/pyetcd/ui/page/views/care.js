@@ -85,10 +85,12 @@ function missing(members, name) {
   return lines.length > 0 && h("div.padded.muted", lines);
 }
 
+const rowsOf = (told) => told.flatMap(([member, report]) => report.map((each) => ({ ...each, member })));
+
 function clients(told) {
   const rate = (each) => each.received_per_second + each.sent_per_second;
-  const all = told.flatMap(([member, report]) => report.map((each) => ({ ...each, member })));
-  const heaviest = all.toSorted((a, b) => b.backlog - a.backlog || rate(b) - rate(a));
+  const moved = (each) => each.received + each.sent;
+  const heaviest = rowsOf(told).toSorted((a, b) => b.backlog - a.backlog || rate(b) - rate(a) || moved(b) - moved(a));
   const traffic = (perSecond, total) => h("div", perSecond === null ? "–" : `${size(perSecond)}/s`, h("small", `${size(total)} in all`));
   const columns = [
     ["Client", (each) => h("div", h("code", each.address), h("small", `at ${each.member}`))],
@@ -118,7 +120,7 @@ function archive(told) {
 }
 
 function autopilot(told) {
-  const actions = told.flatMap(([member, report]) => report.map((each) => ({ ...each, member })));
+  const actions = rowsOf(told);
   if (!actions.length) return h("p.padded.muted", "It is on, and has had nothing to do since the members started.");
   const latest = actions.toSorted((a, b) => a.time.localeCompare(b.time)).reverse();
   const entry = ({ time, member, reason }) => h("div.finding", h("small", `${localTime(time)}, ${member}`), reason);

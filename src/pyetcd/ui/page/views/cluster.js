@@ -34,7 +34,7 @@ const ALARMS = {
 };
 
 const nameOf = (member) => member.name || member.id;
-const milliseconds = (seconds) => (seconds == null ? "–" : `${(seconds * 1000).toFixed(1)} ms`);
+const milliseconds = (seconds) => (seconds == null ? "–" : `${(seconds * 1000).toFixed(seconds < 0.01 ? 1 : 0)} ms`);
 
 const COLUMNS = [
   ["Member", (member) => h("div", h("b", nameOf(member)), h("small", member.endpoint), h("small", member.id))],
@@ -114,18 +114,10 @@ function overview(samples, isBlind) {
   ];
 }
 
-const rates = (samples) =>
-    h(
-      "div.columns",
-      chart(
-        "Puts per second",
-        samples.map((each) => each.puts_per_second),
-      ),
-      chart(
-        "Reads per second",
-        samples.map((each) => each.reads_per_second),
-      ),
-    );
+function rates(samples) {
+  const of = (name) => samples.map((each) => each[name]);
+  return h("div.columns", chart("Puts per second", of("puts_per_second")), chart("Reads per second", of("reads_per_second")));
+}
 
 function chart(title, samples) {
   const rates = samples.filter((rate) => rate != null);
