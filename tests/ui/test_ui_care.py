@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -49,19 +48,14 @@ def shared_tab(browser: Browser, flags: list[str], place: Path) -> Iterator[Tab]
         yield tab
 
 
-def wait_until_archived(tab: Tab, revision: int) -> None:
+def test_undo_reads_a_compacted_revision_from_the_archive(tab: Tab, root: Client) -> None:
     tab.visit("cluster")
     expect(tab.card("Archive")).to_contain_text("Statearchiving")
-    expect(tab.card("Archive")).to_contain_text(f"Archivedrevision {revision}")
-
-
-def test_undo_reads_a_compacted_revision_from_the_archive(tab: Tab, root: Client) -> None:
-    wait_until_archived(tab, 1)
     before = root.put("/work/a", "draft").revision
     root.delete("/work/a")
     last = root.put("/work/b", "stray").revision
     root.compact(last)
-    wait_until_archived(tab, last)
+    expect(tab.card("Archive")).to_contain_text(f"Archivedrevision {last}")
     tab.visit("undo", prefix="/work/", revision=str(last + 100))
     expect(tab.main.get_by_role("alert")).to_contain_text("archive")
     tab.field("Back to revision").fill(str(before))
@@ -82,7 +76,7 @@ def test_cluster_shows_the_heaviest_client_and_what_the_autopilot_did(tab: Tab, 
     tab.visit("cluster")
     tab.sees("has had nothing to do")
     heaviest_client = tab.card("Heaviest clients").locator("tbody tr").first
-    for _ in range(31):
+    for _ in range(29):  # the autopilot compacts at 70% of the quota
         root.put("busy", bytes(QUOTA // 40))
 
     def reader_leads() -> bool:
@@ -102,8 +96,7 @@ def test_a_user_without_root_is_told_so_and_causes_no_warning_in_the_log(
         [told] = ui.act("reports").lines[0]["result"]
         assert ui.act("findings").lines[-1] == {"end": True}
     assert told["archive"] == told["autopilot"] == {"missing": ONLY_ROOT}
-    lines = map(json.loads, member.printed.text()[logged:].splitlines())
-    assert [line for line in lines if "permission denied" in str(line)] == []
+    assert "permission denied" not in member.printed.text()[logged:]
 
 
 def test_a_connection_is_listed_if_it_lasts_or_has_a_backlog() -> None:
