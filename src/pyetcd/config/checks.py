@@ -183,6 +183,8 @@ def _check_bootstrap(config: ServerConfig) -> None:
         raise ConfigError(f"unexpected clusterState {logs.quote(config.initial_cluster_state)}")
     if config.shadow and config.force_new_cluster:
         raise ConfigError("--shadow joins a running cluster, so it cannot be used with --force-new-cluster")
+    if config.shadow and config.autopilot:
+        raise ConfigError("--shadow must not change its cluster, so it cannot be used with --autopilot")
     if bool(config.initial_cluster) + bool(discovery.srv) + bool(discovery.endpoints) > 1:
         raise ConfigError(
             "multiple discovery or bootstrap flags are set. "
