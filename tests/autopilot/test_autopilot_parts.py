@@ -11,10 +11,21 @@ from cryptography import x509
 import pyetcd
 from pyetcd import testing
 from pyetcd.api.tls.new_certificate import make, renew
-from pyetcd.autopilot.decisions import Claimant, Probe, Write, differs_alone, heir, objection, refused_prefix
+from pyetcd.autopilot.decisions import (
+    Claimant,
+    Probe,
+    Start,
+    Write,
+    differs_alone,
+    empty_start,
+    heir,
+    objection,
+    refused_prefix,
+)
 from pyetcd.cluster.members import Member
-from pyetcd.config.checks import ConfigError, prefix_quotas
+from pyetcd.config.checks import ConfigError, prefix_quotas, validate
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.peer.calls import ClusterInfo
 from pyetcd.storage.files import OsFiles
 
 THREE = [Member(id, (f"http://m{id}:1",), name=f"m{id}") for id in (1, 2, 3)]
@@ -27,6 +38,24 @@ def test_a_member_is_replaced_only_beside_a_healthy_quorum_and_no_other_learner(
     assert "quorum" in objection(THIRD, THREE, {1, 3}, 1)
     assert "promoted" in objection(THIRD, [*THREE, Member(4, ("http://m4:1",), True)], {1, 2}, 2)
     assert "no room" in objection(THIRD, [*THREE, Member(4, ("http://m4:1",), True, "shadow:a")], {1, 2}, 1)
+
+
+def test_a_learner_that_awaits_the_claimant_is_replaced_only_if_it_was_lost_too() -> None:
+    members = [*THREE[:2], Member(4, THIRD.peer_urls, True)]
+    assert "yet to join" in objection(THIRD._replace(lost_id=3), members, {1, 2}, 1)
+    assert objection(THIRD._replace(lost_id=4), members, {1, 2}, 1) == ""
+
+
+def test_a_founder_keeps_its_id_unless_it_has_served() -> None:
+    serving = [member._replace(client_urls=("http://m:2",)) for member in THREE]
+    founding, without_it = ClusterInfo(9, THREE), ClusterInfo(9, [*serving[:2], THREE[2]])
+    assert empty_start(THIRD, [without_it], founding) is Start.AS_FLAGGED
+    assert empty_start(THIRD, [without_it, ClusterInfo(9, serving)], founding) is Start.ASK
+
+
+def test_a_shadow_refuses_the_autopilot() -> None:
+    with pytest.raises(ConfigError, match=r"--shadow .* cannot be used with --autopilot"):
+        validate(ServerConfig(shadow=True, autopilot=True))
 
 
 def test_only_a_quorum_with_one_hash_proves_a_member_wrong() -> None:

@@ -6,10 +6,11 @@ import asyncio
 from pathlib import Path
 
 from pyetcd.cluster.datadir import DataDir, note
+from pyetcd.proto.rpc_pb2 import MemberAddRequest, MemberAddResponse
 from pyetcd.storage import schema
 from pyetcd.storage.files import OsFiles
 from simulator.machine import Machine
-from simulator.stage import Schedule, Stage
+from simulator.stage import MEMBERS, Schedule, Stage
 
 PILOTED = {"autopilot": True}
 
@@ -87,7 +88,53 @@ async def a_leader_that_differs_heals(stage: Stage) -> None:
     assert stage.cluster.removed == {member.id}
 
 
+async def a_member_whose_flags_name_one_peer_heals(stage: Stage) -> None:
+    """So it is with the second member of a cluster that has grown. It needs the lists of most voters."""
+    victim, leader, _, old_id = await spoiled(stage)
+    initial = ",".join(f"{each.name}={each.peer_url}" for each in (leader, victim))
+    victim.settings = {"initial_cluster": initial, "initial_cluster_state": "existing"}
+    stage.start_again(victim)
+    await healed(stage, victim, old_id)
+    assert stage.cluster.removed == {old_id}
+
+
+async def a_member_that_has_begun_to_join_founds_nothing(stage: Stage) -> None:
+    """It dies before its new log has an entry, and starts again while nobody answers."""
+    victim, _, _, old_id = await spoiled(stage)
+    stage.start_again(victim)
+    await stage.until(lambda: victim.member is not None, "it does not join", step=0.0002)
+    links = stage.cut_off(victim)
+    victim.kill()
+    stage.start_again(victim)
+    await asyncio.sleep(10.0)
+    assert (victim.is_up, victim.member, victim.failure) == (True, None, None)
+    stage.heal(victim, links)
+    await healed(stage, victim, old_id)
+
+
+async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
+    """The same learner waits with `--shadow`, and is promoted without it."""
+    cluster, leader = stage.cluster, await stage.leader()
+    shadow = cluster.pool[3]
+    await asyncio.sleep(6.0)
+    request = MemberAddRequest(peerURLs=[shadow.peer_url], isLearner=True)
+    added = await stage.ask(leader, MEMBERS + "Add", request, MemberAddResponse)
+    cluster.look()
+    shadow.own_settings = {"shadow": True, "autopilot": False}
+    cluster.join(shadow, added.member.ID)
+    await stage.serves(shadow)
+    await asyncio.sleep(20.0)
+    assert not votes_anew(stage, shadow, 0)
+    shadow.kill()
+    shadow.own_settings = {}
+    stage.start_again(shadow)
+    await stage.until(lambda: votes_anew(stage, shadow, 0), "it is not promoted", step=0.1)
+
+
 SCHEDULES = (
+    Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
+    Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),
+    Schedule(a_member_whose_flags_name_one_peer_heals, settings=PILOTED),
     Schedule(a_leader_that_differs_heals, settings={**PILOTED, "corrupt_check_time_seconds": 3.0}),
     Schedule(healing_waits_for_a_quorum, settings=PILOTED),
     Schedule(healing_outlasts_power_cuts, settings=PILOTED),

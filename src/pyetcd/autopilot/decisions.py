@@ -107,9 +107,11 @@ class Claimant(NamedTuple):
 def successor(claimant: Claimant, lists: Sequence[ClusterInfo], has_data: bool) -> ClusterInfo | None:
     """Return a member list in which an unused ID awaits the claimant. `lists` has one from each peer.
 
-    One list may be stale. So data is given up only for a learner that most voters report.
+    One list may be stale. So data is given up only for a learner that most voters report, and with
+    `has_data` the lists must be those of different voters.
     """
-    served = {member.id for info in lists for member in info.members if member.is_started}
+    # A founder has its name before it starts, so only client URLs show that an ID has been used.
+    served = {member.id for info in lists for member in info.members if member.client_urls}
     for info in lists:
         own = claimant.among(info.members)
         if own is None or own.id in served or own.id == claimant.lost_id:
@@ -161,6 +163,8 @@ def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], 
     """Return why the claimant may not be given a new ID now, or an empty string if it may."""
     old = claimant.among(members)
     others = [member for member in members if member is not old]
+    if old is not None and old.is_learner and not old.client_urls and old.id != claimant.lost_id:
+        return f"it has been added as the learner {old.hex_id}, and has yet to join"
     if old is None and any(member.name == claimant.name for member in members):
         return f"a member named {claimant.name} has other peer URLs; correct them with etcdctl member update"
     count = sum(member.id in healthy and not member.is_learner for member in others)

@@ -57,6 +57,10 @@ class Autopilot:
         for chore in chores:
             member.background.spawn(chore)
 
+    def stop(self) -> None:
+        """Let go of the member, so that no plea reaches it during the next start."""
+        self._replacing = None
+
     def damaged(self, error: BaseException) -> None:
         """Note that a request has read damaged data."""
         if self.rejoining is not None:

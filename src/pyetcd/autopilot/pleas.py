@@ -42,19 +42,17 @@ class Plea(NamedTuple):
     secret: str
 
     def encoded(self) -> bytes:
-        claimant = self.claimant
-        return json.dumps(
-            {"name": claimant.name, "peerURLs": claimant.peer_urls, "secret": self.secret}
-        ).encode()
+        name, urls, lost_id = self.claimant
+        return json.dumps({"name": name, "peerURLs": urls, "lostID": lost_id, "secret": self.secret}).encode()
 
     @staticmethod
     def decoded(body: bytes) -> Plea | None:
         """Return None if the body is no plea."""
         try:
             match json.loads(body):
-                case {"name": str(name), "peerURLs": list(urls), "secret": str(secret)}:
+                case {"name": str(name), "peerURLs": list(urls), "lostID": int(id), "secret": str(secret)}:
                     if urls and all(isinstance(url, str) for url in urls) and secret.isascii():
-                        return Plea(Claimant(name, tuple(url.text for url in parse_urls(urls))), secret)
+                        return Plea(Claimant(name, tuple(url.text for url in parse_urls(urls)), id), secret)
         except (ValueError, RecursionError, UrlError):
             pass
         return None

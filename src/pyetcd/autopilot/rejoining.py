@@ -25,7 +25,7 @@ from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.decisions import Claimant, Start
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, BadCluster, Beginning, new_cluster
+from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, BadCluster, Beginning, new_cluster, read_metadata
 from pyetcd.cluster.datadir import DataDir, Forgotten, Incomplete, kept_aside, move_aside, note, why_forgotten
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import UNREADABLE, Inconsistent
@@ -38,6 +38,8 @@ from pyetcd.peer.calls import CallFailed, Calls, ClusterInfo
 from pyetcd.peer.port import Response
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import EtcdError
+from pyetcd.raft import Entry
+from pyetcd.storage import wal
 from pyetcd.storage.bolt import DatabaseCorrupt, NotADatabase
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal import WalCorrupt
@@ -157,7 +159,12 @@ class Rejoining:
     def _founding(self, initial: Initial) -> ClusterInfo | None:
         if not self._config.is_new_cluster or self._has_seen_cluster:
             return None
-        return ClusterInfo(*new_cluster(texts(initial.urls), initial.token))
+        founding = ClusterInfo(*new_cluster(texts(initial.urls), initial.token))
+        if wal.exists(self._files, self._place.wal):  # an earlier start was cut short, perhaps in joining
+            id, cluster_id = read_metadata(wal.read_only(self._files, self._place.wal, entry=Entry).metadata)
+            if cluster_id == founding.id and all(each.id != id for each in founding.members):
+                return None
+        return founding
 
     async def _join(self, wire: PeerWire, lists: Sequence[ClusterInfo]) -> Beginning | None:
         self._has_seen_cluster = True
@@ -176,8 +183,7 @@ class Rejoining:
     async def _wait(self, wire: PeerWire, peers: Sequence[str], initial: Initial) -> None:
         """Plead until the next start can succeed, or must not be tried."""
         trouble, clock = self._trouble, asyncio.get_running_loop().time
-        claimant = self._own._replace(lost_id=trouble.lost_id if trouble else 0)
-        again_at = clock() + COMPARE_SECONDS
+        claimant, again_at = self._claimant(), clock() + COMPARE_SECONDS
         while self.stop_code is None:
             await asyncio.sleep(ASK_SECONDS)
             lists = await _lists(wire, peers)
@@ -185,7 +191,7 @@ class Rejoining:
             if trouble is None:
                 if decisions.empty_start(claimant, lists, self._founding(initial)) is not Start.ASK:
                     break
-            elif decisions.successor(claimant, lists, has_data=True) is not None and self._has_room_aside():
+            elif self._has_room_aside() and await _has_successor(wire, claimant, lists):
                 await self._move_aside(trouble)
                 break
             elif trouble.was_removed and not decisions.is_replaced(claimant, lists):
@@ -196,10 +202,13 @@ class Rejoining:
             await self._plead(wire, [*peers, *listed])
         self._trouble, self._goes_on = None, True
 
+    def _claimant(self) -> Claimant:
+        return self._own._replace(lost_id=self._trouble.lost_id if self._trouble else 0)
+
     async def _plead(self, wire: PeerWire, urls: Sequence[str]) -> None:
         why = "it has no data" if self._trouble is None else self._trouble.why
         if self._has_room_aside():
-            self._plea = self._plea or Plea(self._own, self._chance.randbytes(16).hex())
+            self._plea = self._plea or Plea(self._claimant(), self._chance.randbytes(16).hex())
             answer = await self._plea.send(wire, sorted(set(urls) - set(self._own.peer_urls)))
         else:
             answer = f"{KEPT_MAX} old directories are in {self._place.path}; check the disk, then delete some"
@@ -333,6 +342,13 @@ def _has_only_founded(member: Member) -> bool:
 
 def _urls_of(member: Member) -> list[str]:
     return [url for each in member.cluster.list() if each.id != member.id for url in each.peer_urls or ()]
+
+
+async def _has_successor(wire: PeerWire, claimant: Claimant, lists: Sequence[ClusterInfo]) -> bool:
+    """Ask each voter of these lists once. The flags may name fewer of them, or one under several URLs."""
+    voters = {each.peer_urls or () for info in lists for each in info.members if not each.is_learner}
+    answers = await asyncio.gather(*(_lists(wire, urls) for urls in sorted(voters - {claimant.peer_urls})))
+    return decisions.successor(claimant, [each[0] for each in answers if each], has_data=True) is not None
 
 
 async def _lists(wire: PeerWire, urls: Sequence[str]) -> list[ClusterInfo]:

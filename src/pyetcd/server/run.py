@@ -358,6 +358,8 @@ async def _serve(
     if not ending.has_failed:
         await asyncio.gather(server.say_goodbye(), member.transfer.before_stop())
     member.cease()
+    if outside.pilot is not None:
+        outside.pilot.stop()
     await certificates.stop()
     lag.stop()
     paging.stop()
