@@ -29,6 +29,8 @@ from programs import GO, OURS
 from test_peer_tls import Secured
 
 import pyetcd
+from pyetcd.autopilot.decisions import Claimant
+from pyetcd.autopilot.pleas import PLEA, Plea
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, DeleteRangeRequest, DeleteRangeResponse
 
 QUOTA_BYTES = 16 << 20
@@ -75,15 +77,17 @@ def writing(member: Member) -> Iterator[None]:
     assert set(written) <= {kv.key for kv in member.client.range(prefix, prefix + b"\xff").kvs}
 
 
-def fetch(member: Member, path: str) -> str:
-    with build_opener(ProxyHandler({})).open(member.client_url + path, timeout=SECONDS) as response:
+def fetch(url: str, body: bytes | None = None) -> str:
+    with build_opener(ProxyHandler({})).open(url, body, timeout=SECONDS) as response:
         return response.read().decode()
 
 
 def done(member: Member, action: str) -> list[str]:
     """The sentences of one kind in the member's report."""
     return [
-        row["reason"] for row in json.loads(fetch(member, "/autopilot"))["actions"] if row["action"] == action
+        row["reason"]
+        for row in json.loads(fetch(member.client_url + "/autopilot"))["actions"]
+        if row["action"] == action
     ]
 
 
@@ -116,7 +120,7 @@ def test_a_key_is_rewritten_until_its_history_has_passed_the_quota_ten_times(clu
         for _ in range(10 * QUOTA_BYTES // len(VALUE)):
             until(lambda: not refusal(leader, b"hot"), "a rewrite")
     compactions = sum(
-        float(re.findall(r'actions_total\{action="compact"\} (.+)', fetch(member, "/metrics"))[0])
+        float(re.findall(r'actions_total\{action="compact"\} (.+)', fetch(member.client_url + "/metrics"))[0])
         for member in cluster.members
     )
     assert compactions >= 10
@@ -141,6 +145,14 @@ def test_a_writer_that_creates_keys_without_end_is_refused_alone(cluster: Cluste
     request = DeleteRangeRequest(key=b"/junk/", range_end=b"/junk0")
     assert greedy.client.ask("KV/DeleteRange", request, DeleteRangeResponse).deleted > 300
     until(lambda: not refusal(greedy, b"/junk/again"), "room", SECONDS)
+
+
+def test_a_plea_that_the_member_does_not_confirm_removes_nobody(cluster: Cluster) -> None:
+    follower = cluster.follower()
+    ids = {each.ID for each in follower.client.members().members}
+    plea = Plea(Claimant(follower.name, (follower.peer_url,)), "outdated").encoded()
+    until(lambda: "does not reach" in fetch(cluster.leader().peer_url + PLEA, plea), "a refusal", SECONDS)
+    assert {each.ID for each in follower.client.members().members} == ids
 
 
 def is_healed(cluster: Cluster, member: Member, old_id: int, witness: Member) -> None:

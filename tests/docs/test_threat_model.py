@@ -59,6 +59,7 @@ def test_the_defaults_are_those_of_the_page() -> None:
         "peer TLS": not config.peer_tls.is_empty,
         "password cache": config.password_cache_ttl_seconds,
         "rate limits": config.max_requests_per_user or config.max_requests_per_connection,
+        "autopilot": config.autopilot,
         "audit log": config.audit.path,
         "debug pages": config.enable_pprof or config.logging.level == "debug",
         "strict reconfiguration": config.strict_reconfig_check,
