@@ -6,6 +6,7 @@ applied the most, and checks the rules that must hold at every moment.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -25,6 +26,7 @@ CLIENTS = "10.0.1.1"  # the machine that clients run on
 START_SECONDS = 20.0
 RESTART_SECONDS = 1.0
 LOOK_SECONDS = 0.01
+PILOTED_LOSSES_MAX = 2  # of one machine; the autopilot gives it only three new IDs in ten minutes
 
 
 class Cluster:
@@ -49,6 +51,7 @@ class Cluster:
         self.roster: Sequence[Member] = ()  # the newest member list that anybody has applied
         self.removed: frozenset[int] = frozenset()
         self.lost: Machine | None = None  # it has lost data, and has to be removed and added again
+        self.lost_image: dict[str, bytes | None] = {}  # what its disk was left with
         self.is_changing = False  # the operator is in the middle of a change
         self.is_spared = False  # no fault may begin
         self.is_lulled = False  # nobody writes
@@ -56,6 +59,7 @@ class Cluster:
         self.changed_at = -1e9  # when a change was last asked for
         self.awaited: dict[str, list[Callable[[Machine | None], object]]] = {}  # see `announce`
         self.on_retired: Callable[[Machine], object] = lambda machine: None
+        self._losses: Counter[str] = Counter()  # by machine
         self._roster_index = 0
         self._leaders: dict[int, int] = {}  # by term
         for machine in self.pool:
@@ -70,6 +74,10 @@ class Cluster:
         cannot win keeps resetting the timers of those that can."""
         rounds = 1 if self.settings.get("pre_vote", True) else 3
         return rounds * max(1.0, self.election_seconds)
+
+    @property
+    def is_piloted(self) -> bool:
+        return bool(self.settings.get("autopilot"))
 
     @property
     def election_seconds(self) -> float:
@@ -144,6 +152,8 @@ class Cluster:
         voters = [each for each in self.machines if self.is_voter(each)]
         if self.lost or self.is_changing or machine not in voters or len(voters) < 3 or not machine.member:
             return False
+        if self.is_piloted and self._losses[machine.name] >= PILOTED_LOSSES_MAX:
+            return False
         node = machine.member.consensus.node
         return len(self.machines) == len(self.roster) and all(
             each.member is not None
@@ -157,7 +167,8 @@ class Cluster:
 
     def roll_back(self, machine: Machine, image: dict[str, bytes | None]) -> None:
         """Kill a member, and put an earlier `Disk.image` in the place of its disk."""
-        self.lost = machine
+        self.lost, self.lost_image = machine, image
+        self._losses[machine.name] += 1
         machine.kill()
         machine.empty()
         machine.disk.put_back(image)

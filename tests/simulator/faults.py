@@ -37,6 +37,7 @@ TOGETHER = (  # kinds whose subtlest effects need each other, and a subset would
 LULL_SECONDS = 18.0
 CALMING_SECONDS = 6.0  # the longest that a lull waits for earlier faults to end
 SLOW_TURN_SECONDS = 1e-3
+GARBAGE = b"garbage!" * 1024  # covers both meta pages of a database
 LEADER = -1  # among a fault's machines
 
 
@@ -156,6 +157,16 @@ class Faults:
         cluster, machine = self._cluster, self._victim(fault)
         if machine.stored_members() == cluster.roster:
             self._undo(fault, partial(self._lose, fault, machine, machine.disk.image(), cluster.roster))
+
+    def damage_disk(self, fault: Fault) -> None:
+        """The same with its present files, but garbage at the start of the database or of the log."""
+        machine = self._victim(fault)
+        image, ending = machine.disk.image(), "/snap/db" if fault.amount < 0.5 else ".wal"
+        for path, data in image.items():
+            if data and path.endswith(ending):
+                image[path] = GARBAGE + data[len(GARBAGE) :]
+        if machine.stored_members() == self._cluster.roster:
+            self._lose(fault, machine, image, self._cluster.roster)
 
     def _lose(
         self, fault: Fault, machine: Machine, image: dict[str, bytes | None], roster: object, tries: int = 20
@@ -367,6 +378,7 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
     "power lost everywhere": (3, Faults.lose_all_power),
     "disk emptied": (3, Faults.lose_disk),
     "disk rolled back": (3, Faults.roll_disk_back),
+    "disk damaged": (0, Faults.damage_disk),  # only `plan` adds it, for the autopilot
     "stutters": (4, Faults.stutter),
     "starved": (8, Faults.starve),
     "applying stalls": (6, Faults.stall),
@@ -393,7 +405,7 @@ KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
 
 def schedule_of(rnd: random.Random, seconds: float, *, has_fsync: bool) -> list[Fault]:
     """Return a random schedule for a run of `seconds`, with some of the kinds of faults."""
-    kinds = list(KINDS)
+    kinds = [kind for kind in KINDS if KINDS[kind][0]]
     rnd.shuffle(kinds)
     kinds = kinds[: rnd.choice((2, 3, 5, 8, 12, len(kinds)))]
     kinds += rnd.choice(TOGETHER) if rnd.random() < 0.5 else ()

@@ -20,6 +20,8 @@ OF_LOST_DATA = (
     b"has lost what it had acknowledged",
     b"may have lost entries",
     b"has already been bootstrapped",
+    b"is corrupt at offset 0",
+    b"not a bbolt database",
 )
 HAS_SERVED = b"has served in this cluster before"
 OF_JOINING = (  # the peers are out of reach, lag behind, or are being downgraded

@@ -59,19 +59,9 @@ class Staffing:
             for machine in () if cluster.is_abandoned else cluster.pool:
                 self._tend(machine, cluster.listed(machine))
 
-    def _follow_healing(self, machine: Machine, listed: Member | None) -> None:
-        """Touch nothing. Raise Violation if the autopilot removes a member that has its data."""
-        cluster = self._cluster
-        if machine.member_id in cluster.removed and machine is not cluster.lost:
-            raise Violation(f"the autopilot has removed {machine.name}, which has lost nothing")
-        if listed is not None and listed.id != machine.member_id and not listed.is_learner:
-            machine.member_id, cluster.lost = listed.id, None
-
     def _tend(self, machine: Machine, listed: Member | None) -> None:
         cluster = self._cluster
-        if cluster.settings.get("autopilot"):
-            self._follow_healing(machine, listed)
-        elif listed is None:
+        if listed is None:
             now = cluster.world.now
             if not machine.is_out and now > self._ends.setdefault(machine.member_id, now + self._lingering()):
                 cluster.retire(machine)
@@ -106,7 +96,9 @@ class Reconfiguring:
             await self._pause(self._random.choice((0.0, 2 * self._pause_seconds * self._random.random())))
             cluster.look()
             cluster.is_changing = True
-            if cluster.lost is not None and not cluster.settings.get("autopilot"):
+            if cluster.lost is not None and cluster.is_piloted:
+                self.trouble = f"the autopilot does not heal {cluster.lost.name}"
+            elif cluster.lost is not None:
                 await self._replace_lost(cluster.lost)
             elif self._is_busy and not self.is_stopped:
                 await self._next_deed()()

@@ -151,7 +151,8 @@ def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
 
 def prepare() -> None:
     """Turn automatic garbage collection and the list of tasks off. Call once, after all imports."""
-    for name in ("pyetcd.archive.archiver", "encodings.idna"):  # else each worker would import them again
+    lazy = "pyetcd.archive.archiver", "pyetcd.autopilot.pilot", "pyetcd.server.healing_host", "encodings.idna"
+    for name in lazy:  # else each worker would import them again
         import_module(name)
     for name in ("_all_tasks", "_scheduled_tasks"):  # by Python's version; no simulated code lists tasks
         if (tasks := vars(asyncio.tasks).get(name)) is not None:

@@ -6,7 +6,6 @@ what needs a rare one, or what needs their absence.
 
 from __future__ import annotations
 
-import os
 import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -33,6 +32,7 @@ LOADS = {  # with the share of the runs that have each
     "monitor": 0.25,
     "troubled founding": 0.25,
 }
+PILOTED_EVERY = 8  # the seeds that are its multiples run with `--autopilot`
 PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
 QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
@@ -110,17 +110,19 @@ def draw(seed: int, seconds: float) -> Plan:
         disaster=disaster,
         schedule=faults.schedule_of(choice, seconds, has_fsync=not settings["unsafe_no_fsync"]),
     )
-    return _piloted(plan, choice, seconds) if os.environ.get("SIMULATE_AUTOPILOT") else plan
+    return _piloted(plan, choice, seconds) if seed % PILOTED_EVERY == 0 else plan
 
 
 def _piloted(plan: Plan, choice: random.Random, seconds: float) -> Plan:
-    """The same world, in which members lose their data more often, and no operator replaces them."""
-    kinds = choice.choices(("disk emptied", "disk rolled back"), k=6)
+    """The same world, in which members lose their data more often, and no operator replaces them.
+
+    No quota is reached, because the autopilot would compact history that the checks need.
+    """
+    kinds = choice.choices(("disk emptied", "disk rolled back", "disk damaged"), k=8)
+    places = (tuple(choice.sample(range(MACHINES), MACHINES)) for _ in kinds)
     losses = [
-        faults.Fault(
-            choice.random() * seconds, kind, tuple(choice.sample(range(MACHINES), MACHINES)), 2.0, 0.5
-        )
-        for kind in kinds
+        faults.Fault(choice.random() * seconds, kind, machines, 2.0, choice.random())
+        for kind, machines in zip(kinds, places, strict=True)
     ]
     return replace(
         plan,

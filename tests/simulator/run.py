@@ -26,6 +26,7 @@ from simulator.echo import Echo
 from simulator.faults import Fault, Faults
 from simulator.flood import Flood
 from simulator.founding import found_with_trouble
+from simulator.healing import Healing
 from simulator.leases import Holder
 from simulator.load import Client, Operation, Watcher
 from simulator.machine import Machine
@@ -118,7 +119,8 @@ class Run:
         if not cluster.until(lambda: all(machine.is_ready for machine in cluster.machines), START_SECONDS):
             raise Violation("the cluster does not start")
         cluster.look()
-        self._keep(Staffing(self._prober, cluster).run, self._prober)
+        staff = Healing(cluster) if cluster.is_piloted else Staffing(self._prober, cluster)
+        self._keep(staff.run, self._prober)
         begin = self._seconds * BEFORE_A_DISASTER if self.plan.disaster else 0.0
         if self.plan.disaster:
             self._recover(begin)
