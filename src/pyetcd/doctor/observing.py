@@ -24,9 +24,9 @@ from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import AuthenticationFailed, Compacted, EtcdError, Unavailable
 from pyetcd.doctor import handshakes
 from pyetcd.doctor.facts import Observed, Sample, Seen
-from pyetcd.doctor.scrapes import Scrape
+from pyetcd.doctor.scrapes import Scrape, scrape
 from pyetcd.explore import Progress, Space
-from pyetcd.explore.metrics import Unknown, fetch
+from pyetcd.explore.metrics import Unknown
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.net.endpoints import Target
 
@@ -44,7 +44,9 @@ T = TypeVar("T")
 
 class Effort(Enum):
     LIGHT = auto()  # asks only for status and metrics, so it may be repeated every few seconds
-    BOUNDED = auto()  # hashes up to HASH_BYTES_MAX, and reads the first keys of a crowded database
+    BOUNDED = (
+        auto()
+    )  # hashes up to HASH_BYTES_MAX, and reads the latest history and first keys of a crowded database
     FULL = auto()
 
 
@@ -147,7 +149,7 @@ def _stand_in(url: str, sample: Sample) -> Member:
 def _sample(client: Client) -> Sample:
     """Metrics replace the status where a login is impossible: at a learner, or without a leader."""
     try:
-        metrics = _scrape(client)
+        metrics = scrape(client.config.targets[0], client.config.tls, client.config.timeout)
     except Unknown as error:
         if str(error).endswith(REFUSED):  # the client would try again until its timeout
             return Sample(error=f"{client.endpoints[0]}: {REFUSED}")
@@ -163,16 +165,6 @@ def _sample(client: Client) -> Sample:
         if metrics.label("etcd_server_id", "server_id"):
             return Sample(_status_in(metrics), metrics, str(error))
         return Sample(error=str(error).removeprefix("etcd is unavailable: "))
-
-
-def _scrape(client: Client) -> Scrape:
-    config = client.config
-    target = config.targets[0]
-    if target.address.startswith("unix"):
-        return Scrape()
-    scheme = "https" if target.speaks_tls(config.tls is not None) else "http"
-    text = fetch(f"{scheme}://{target.name}/metrics", config.tls, config.timeout)
-    return Scrape.parse(text, time.time())
 
 
 def _status_in(metrics: Scrape) -> Status:
@@ -240,13 +232,17 @@ def _may_have_keys(client: Client, revision: int) -> bool:
 
 
 def _space(observed: Observed, clients: Mapping[str, Client], effort: Effort) -> Progress[Space] | None:
-    """Read the keys from a follower, but only if a finding will show them."""
+    """Read history and keys from a follower, if a finding will show them. The progress is in keys."""
     current = _current(observed)
     if not current or not any(seen.is_crowded for seen, _ in observed.responding):
         return None
-    began, step = time.monotonic(), None
-    for step in explore.space(clients[current[0][0].endpoint], depth=2, most=5):
+    began, scan = time.monotonic(), None
+    for step in explore.space(clients[current[0][0].endpoint], depth=2, most=5, history="latest"):
+        if (replayed := step.result.replayed) is None:  # the history comes first, and has its own bound
+            began = time.monotonic()
+            continue
+        scan = Progress(step.done - replayed.revisions, step.total - replayed.revisions, step.result)
         is_much = step.result.total.size > SCAN_BYTES_MAX or time.monotonic() - began > SCAN_SECONDS
         if is_much and effort is not Effort.FULL:
             break
-    return step
+    return scan
