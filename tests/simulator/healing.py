@@ -63,7 +63,7 @@ class Healing:
         """Only a leader that remembers its acknowledgements notices a rollback. Under another one, the member
         fetches what it lacks like any follower, and has all of it once it has published itself."""
         member = machine.member
-        if member is None or not machine.is_ready or member.peers._amnesia.is_in_doubt:
+        if member is None or not machine.is_ready or member.peers.is_accused:
             return False
         if not self._cluster.lost_image:
             raise Violation(f"{machine.name} serves under its old ID with an empty disk")

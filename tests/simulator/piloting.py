@@ -112,6 +112,26 @@ async def a_member_that_has_begun_to_join_founds_nothing(stage: Stage) -> None:
     await healed(stage, victim, old_id)
 
 
+async def a_rollback_that_a_snapshot_covers_heals(stage: Stage) -> None:
+    """The snapshot comes before the loss is certain. The member then serves, but would never vote again."""
+    leader = await stage.leader()
+    victim, _ = stage.others(leader)
+    await stage.put(leader, b"key", b"value")
+    await asyncio.sleep(6.0)
+    image = victim.disk.image()
+    await stage.put(victim, b"other")
+    await asyncio.sleep(1.0)
+    stage.cluster.look()
+    stage.cluster.roll_back(victim, image)
+    stage.start_again(victim)
+    await stage.until(lambda: bool(victim.member and victim.member.peers.is_accused), "it is not accused")
+    await asyncio.gather(*(stage.put(leader, b"other") for _ in range(300)))
+    await stage.serves(victim)
+    assert victim.member is not None
+    assert victim.member.peers.is_accused
+    await healed(stage, victim, victim.member_id)
+
+
 async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
     """The same learner waits with `--shadow`, and is promoted without it."""
     cluster, leader = stage.cluster, await stage.leader()
@@ -132,6 +152,10 @@ async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
 
 
 SCHEDULES = (
+    Schedule(
+        a_rollback_that_a_snapshot_covers_heals,
+        settings={**PILOTED, "snapshot_count": 5, "snapshot_catchup_entries": 1},
+    ),
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),
     Schedule(a_member_whose_flags_name_one_peer_heals, settings=PILOTED),

@@ -115,6 +115,11 @@ class Peers:
         self._transport = transport
         self._outgoing = outgoing
 
+    @property
+    def is_accused(self) -> bool:
+        """Whether this member does not vote, because a leader has said that its log has lost entries."""
+        return self._amnesia.is_in_doubt and not self._amnesia.is_unknown
+
     # Membership
 
     def begin(self, first: Iterable[Member], remotes: Iterable[Member]) -> None:
