@@ -445,6 +445,25 @@ IMAGINED = (
         "a read without values takes a key for new once a compaction has dropped its history",
         ("mvcc/index.py", "if self.history.pop(key) is not None:", "if self.history.pop(key) and False:"),
     ),
+    _defect(
+        "the autopilot replaces a founder that starts late",
+        ("autopilot/decisions.py", "if member.client_urls}", "if member.is_started}"),
+    ),
+    _defect(
+        "the autopilot moves data aside before the removal",
+        ("autopilot/rejoining.py", " and await _has_successor(wire, claimant, lists):", ":"),
+        schedule="healing_waits_for_a_quorum",
+    ),
+    _defect(
+        "the autopilot forgets that its member has begun to join",
+        ("autopilot/rejoining.py", "if cluster_id == founding.id and ", "if False and "),
+        schedule="a_member_that_has_begun_to_join_founds_nothing",
+    ),
+    _defect(
+        "the autopilot promotes a shadow",
+        ("member/admin/reconfigure.py", " and not member.is_shadow", ""),
+        schedule="a_learner_is_promoted_unless_it_is_a_shadow",
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED
