@@ -369,6 +369,8 @@ async def _serve(
     if not ending.has_failed:
         await asyncio.gather(server.say_goodbye(), member.transfer.before_stop())
     member.cease()
+    if outside.pilot is not None:
+        outside.pilot.stop()
     await certificates.stop()
     if expiry is not None:
         expiry.stop()
