@@ -640,9 +640,13 @@ class Member:
         await self.background.cancel_tasks()
         self.leases.stop()
         await self.store.close()
+        failure: Exception | None = None
         try:
             await self.backend.close()
-        finally:  # an embedded member's process lives on, and would keep the log locked
-            await in_thread(self._opened.executor, self._opened.wal.close)
+        except Exception as error:  # an embedded member's process lives on, and must not keep the log locked
+            failure = error
+        await in_thread(self._opened.executor, self._opened.wal.close)
+        if failure is not None:
+            raise failure
         if self.archive is not None:
             await self.archive.close()

@@ -67,8 +67,9 @@ def judge(files: Files, fd: int, stop: Stop, secret: bytes) -> Verdict:
     """Classify the point where reading the last segment stopped. `secret` identifies its marks."""
     written_end = end_of_data(files, fd, stop.offset)
     if stop.offset == 0:
-        what = "holds nothing but zeros" if written_end <= 0 else stop.damage or "begins with zeros"
-        return Verdict(damage=f"the segment {what}")
+        if written_end <= 0:
+            return Verdict(damage="the segment holds nothing but zeros")
+        return Verdict(damage=stop.damage or "the segment begins with zeros")
     if stop.is_whole:
         return Verdict(damage=stop.damage)
     if not stop.damage and written_end <= stop.offset:
