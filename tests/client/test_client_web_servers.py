@@ -24,10 +24,21 @@ COMMANDS = {
 @only_pyetcd
 @pytest.mark.parametrize("program", COMMANDS)
 def test_recycled_workers_end_only_their_own_leases(program, server, other):
-    def visit(path):
-        with closing(HTTPConnection(*listener.getsockname(), timeout=PATIENCE)) as connection:
+    def ask(path):
+        with closing(HTTPConnection(*listener.getsockname(), timeout=PATIENCE / 2)) as connection:
             connection.request("GET", path)
             return json.load(connection.getresponse())
+
+    def visit(path):
+        try:
+            return ask(path)
+        except TimeoutError:
+            if program != "uwsgi":
+                raise
+        # uWSGI forks without the GIL. If a thread of the master had it, the worker hangs at its birth.
+        for worker in Path(f"/proc/{master.pid}/task/{master.pid}/children").read_text().split():
+            os.kill(int(worker), signal.SIGKILL)
+        return ask(path)
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         fd = listener.fileno()

@@ -28,7 +28,7 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 LINK = re.compile(r"\]\(([^)#\s]+)(#[^)]*)?\)")
 FETCHED = re.compile(r"""<(?:script|img|link|iframe|source)\b[^>]*(?:src|href)=["']?(?:https?:)?//[^>]*>""")
 # Flags of other programs, in commands that pages show.
-NOT_OURS = {"logger"}
+NOT_OURS = {"logger", "no-hooks"}
 
 
 @pytest.fixture(scope="module")

@@ -175,7 +175,7 @@ def test_a_follower_learns_a_time_to_live_though_the_leadership_ends_meanwhile(t
             await ask(member, LeaseGrantRequest(ID=1, TTL=100))
             await ask(member, PutRequest(key=b"a", lease=1))
 
-            async def losing_leadership(job: object) -> None:
+            async def losing_leadership(job: object, goes_first: bool) -> None:
                 member.leases.demote()
 
             jobs = SimpleNamespace(run=losing_leadership)

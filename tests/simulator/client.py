@@ -31,8 +31,7 @@ class CallFailed(Exception):
     @property
     def needs_login(self) -> bool:
         """Whether the token is unknown, or is a signed one from before a change of the rights."""
-        texts = ("revision of auth store is old", "invalid auth token")  # the Lock service has other codes
-        return self.code == UNAUTHENTICATED or self.message.endswith(texts)
+        return self.code == UNAUTHENTICATED or self.message.endswith("revision of auth store is old")
 
 
 class Stream:

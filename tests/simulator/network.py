@@ -186,7 +186,8 @@ class Flow(Event):
             if whole:
                 self._deliver(item.what, item.data)
             elif item.what == "part" and len(item.data) > 1:
-                self._deliver("part", item.data[: chance.randrange(1, len(item.data))])
+                end = chance.randrange(1, len(item.data))  # compiled, a slice would evaluate this twice
+                self._deliver("part", item.data[:end])
         self.close()
 
     def close(self) -> None:

@@ -70,6 +70,8 @@ class Settling:
                 return tasks[0].result()
             except CallFailed as error:
                 trouble = str(error)
+                if error.message.endswith("invalid auth token"):  # the Lock service gives it no code
+                    self._around.metadata = ()  # makes `Users` log in again
         raise Violation(f"{what} fails for {seconds} s though all is sound: {trouble}")
 
     def check(self) -> None:
