@@ -13,6 +13,7 @@ from simulator.world import World
 LATE_ERROR_SECONDS = 5.0  # a disk that is sound again may still report an earlier failure for this long
 REMOVED = b"data-dir used by this member must be removed"
 REFUSED_CHANGE = "Validation on configuration change failed"
+FAILED_PROMOTION = b"failed to auto-promote a learner"
 OUR_FAULT = b"request handler failed"  # only a warning
 REFUSALS = "rejecting promote learner: learner is not ready", "Health check error"  # errors, as in etcd
 OF_DISKS = b"o space left on device", b"nput/output error"  # Go begins them in lower case
@@ -65,6 +66,8 @@ class Journal:
         self.lines.append((self._world.now, machine.name, level, line))
         if REMOVED in line:
             machine.is_removed = True
+        if FAILED_PROMOTION in line:  # the leader's own change, which is retried like an operator's
+            self.doubtful_changes += 1
         if level < logs.ERROR and OUR_FAULT not in line:
             return
         fields, told = (
