@@ -303,6 +303,7 @@ async def lock_that_was_given_up_while_a_role_changed(stage: Stage) -> None:
         request = LockRequest(name=b"lock", lease=lease)
         asking = stage.ask(follower, lock, request, LockResponse, 0.7 + 0.0005 * count)
         waiting.append(asyncio.ensure_future(failure_of(asking)))
+    await asyncio.sleep(0.2)  # until all have their places
     while not all(asking.done() for asking in waiting):
         grant = AuthRoleGrantPermissionRequest(name="some", perm=Permission(key=b"key"))
         path = "/etcdserverpb.Auth/RoleGrantPermission"
