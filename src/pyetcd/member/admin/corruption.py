@@ -381,12 +381,13 @@ class Corruption:
         """
         revision, others = self._revision(), [member for member in self._others() if member.id in ids]
         await asyncio.sleep(APPLYING_SECONDS)
-        asks = asyncio.gather(*(self._ask(member, revision, HASHING_SECONDS) for member in others))
+        asks = [asyncio.create_task(self._ask(member, revision, HASHING_SECONDS)) for member in others]
         try:
             own = await self._hash_kv(revision)
-            answers = await asks
+            answers = [await ask for ask in asks]
         finally:
-            asks.cancel()
+            for ask in asks:
+                ask.cancel()
         hashes = {self._cluster.local_id: own.hash}
         for member, theirs, _ in answers:
             if theirs is not None and theirs.compact_revision == own.compact_revision:
