@@ -22,9 +22,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from urllib.request import ProxyHandler, build_opener
 
+from bench.cluster import Cluster
 from bench.load import LoadFailed, Sample, run
 from bench.machine import describe
-from bench.process import Threads, anonymous_bytes
+from bench.process import anonymous_bytes
 from bench.programs import NotBuilt, Programs, build
 from bench.rounds import progress
 from bench.servers import GO, KINDS, QUOTA_BYTES, SNAPSHOT_COUNT, Server, ServerFailed, free_ports
@@ -84,25 +85,11 @@ class TlsMember(Server):
         return float(found[1])
 
 
-@dataclass
-class TlsCluster:
+class TlsCluster(Cluster):
     """Once it runs, the leader is the last of `members`, so a single connection goes to a follower."""
 
-    kind: str
-    members: list[TlsMember]
-
-    @property
-    def endpoint(self) -> str:
-        return ",".join(member.endpoint for member in self.members)
-
-    def cpu_seconds(self) -> float:
-        return sum(member.cpu_seconds() for member in self.members)
-
-    def kernel_seconds(self) -> float:
-        return sum(member.kernel_seconds() for member in self.members)
-
-    def thread_seconds(self) -> Threads:
-        return {thread: used for member in self.members for thread, used in member.thread_seconds().items()}
+    def __init__(self, kind: str, members: Sequence[TlsMember]) -> None:
+        self.kind, self.members = kind, list(members)
 
     def leader_changes(self) -> int:
         return int(max(member.metric("etcd_server_leader_changes_seen_total") for member in self.members))

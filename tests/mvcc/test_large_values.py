@@ -35,7 +35,7 @@ def test_many_large_values_are_read_in_short_steps(ask: Callable[[Store], object
         assert store._reader.cost_bytes - before < 3 << 20
         before = store._reader.cost_bytes
         try:
-            next(job)  # type: ignore[call-overload]
+            next(job)
         except StopIteration as stop:
             answer = stop.value
             break
