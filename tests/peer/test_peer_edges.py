@@ -121,6 +121,16 @@ def test_a_peer_that_asks_for_our_streams_is_active_though_it_answers_nothing(ne
     run(work())
 
 
+def test_a_request_that_fails_late_leaves_no_peer_inactive_whose_streams_are_open(net: Net) -> None:
+    async def work() -> None:
+        one, _ = await pair()
+        one.transport._peers[2].link.status.deactivate("pipeline", "write", "i/o timeout")
+        await asyncio.sleep(5)
+        assert one.transport.active_since(2) is not None
+
+    run(work())
+
+
 def test_the_rest_of_a_chunk_is_dropped_once_its_sender_is_removed(net: Net) -> None:
     async def work() -> None:
         one, two = await pair()

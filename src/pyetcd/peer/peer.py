@@ -60,7 +60,10 @@ class Peer:
         self._appends = OutgoingStream(link, kinds.MSGAPP, outbox)
         self._messages = OutgoingStream(link, kinds.MESSAGE, outbox)
         self.snapshots = SnapshotSender(link)
-        self._incoming = [IncomingStream(link, kind, self.receive) for kind in (kinds.MSGAPP, kinds.MESSAGE)]
+        self._incoming = [
+            IncomingStream(link, kind, self.receive, lambda: self._messages.attached)
+            for kind in (kinds.MSGAPP, kinds.MESSAGE)
+        ]
         self._prober = Prober(link, tuple(urls))
         self._ending: list[asyncio.Task[None]] = []
         _log.info("started remote peer", {"remote-peer-id": hex_id(link.id)})

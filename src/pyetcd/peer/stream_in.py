@@ -41,12 +41,22 @@ Decoder = MessageDecoder | MsgAppV2Decoder
 
 
 class IncomingStream:
-    """One kind of stream from one peer. It connects on construction and passes each message to `receive`."""
+    """One kind of stream from one peer. It connects on construction and passes each message to `receive`.
 
-    def __init__(self, link: Link, kind: StreamKind, receive: Callable[[Message], None]) -> None:
+    `can_answer` says whether a stream to that peer is open too.
+    """
+
+    def __init__(
+        self,
+        link: Link,
+        kind: StreamKind,
+        receive: Callable[[Message], None],
+        can_answer: Callable[[], bool] = bool,
+    ) -> None:
         self._link = link
         self._kind = kind
         self._receive = receive
+        self._can_answer = can_answer
         self._path = f"{kind.path}/{hex_id(link.identity.local_id)}"
         self._headers = link.identity.stream_headers(link.id)
         self._attempt: _Attempt | None = None
@@ -109,6 +119,8 @@ class IncomingStream:
         """Decode a chunk and deliver its messages."""
         link = self._link
         link.counters.received_bytes += len(chunk)
+        if not link.status.active and self._can_answer():
+            link.status.activate()  # a request has failed late, and no other may follow while streams are open
         try:
             messages = decoder.feed(chunk)
         except BadStream as error:
