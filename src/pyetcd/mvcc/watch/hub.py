@@ -162,10 +162,10 @@ class WatchHub:
         self._sender.on_overrun = lambda call: self._loop.call_soon(lambda: on_overrun(call))
 
     def writable(self, stream: WatchStream) -> None:
-        """Resume the stalled watchers of a stream that has become writable."""
+        """Resume the stalled watchers of a stream that has become writable, the one furthest behind first."""
         self._sender.full.discard(stream.call)
         stalled, stream.stalled = stream.stalled, {}
-        for watcher in stalled:
+        for watcher in sorted(stalled, key=lambda each: each.next_revision):
             del self._stalled[watcher]
             self._catch_up.add(watcher)
 
