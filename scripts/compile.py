@@ -44,7 +44,7 @@ HOT = (
     "member/replication/{slow_disks,thinning,ticker,window}.py",
     "member/client_requests/{identity,quota,reads,requests,token_waits,writes}.py",
     "member/leasing/{leases,renewals}.py",
-    "member/{member,turn}.py",
+    "member/{member,response_budget,turn}.py",
     "member/telemetry/{phases,request_times}.py",
     "metrics/histogram.py",
     "api/dispatch.py",

@@ -75,12 +75,6 @@ class Meta:
     def connection(self) -> int:
         """Tells the clients' connections apart. Except for Unix sockets, it follows from `peer`."""
     @property
-    def unsent_bytes(self) -> int:
-        """The size of the HTTP/2 responses that the connection has not taken yet; 0 if constructed."""
-    @property
-    def certificate_expires(self) -> int | None:
-        """When the client's verified certificate ends, in Unix time."""
-    @property
     def is_secure(self) -> bool:
         """Whether the connection uses TLS."""
     @property
@@ -259,6 +253,8 @@ class Server:
         """Return the wire's refusals that no other counter covers: reason, count, latest client address."""
     def held_bytes(self) -> tuple[int, int]:
         """The size of unanswered requests (see `Limits.request_bytes`) and of unsent HTTP/2 responses."""
+    def unsent_bytes(self, meta: Meta) -> int:
+        """The part of those responses that belongs to the connection of `meta`; 0 if that was constructed."""
     def heaviest(self, most: int) -> list[tuple[int, str, int, int, int, int, int]]:
         """Return the connections that hold most, and after them those that have moved most.
 

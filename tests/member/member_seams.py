@@ -306,6 +306,8 @@ def silent_wire() -> PeerWire:
 class _Call(GrpcCall):
     """A unary call that ends in a future instead of crossing a simulated network."""
 
+    backlog = 0
+
     def __init__(self, response: asyncio.Future[bytes]) -> None:
         self._response = response
 

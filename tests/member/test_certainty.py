@@ -36,7 +36,7 @@ class Gate:
 
     def _pass(self, running: Any) -> None:
         if self.is_shut:
-            self._jobs._running.append(running)
+            running.turn = self._jobs._turns
         else:
             self._slice(running)
 

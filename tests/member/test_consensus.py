@@ -102,7 +102,9 @@ class Member:
     long an entry takes.
     """
 
-    def __init__(self, directory: Path, *, busy_on: bytes | None = None) -> None:
+    def __init__(
+        self, directory: Path, *, busy_on: bytes | None = None, applying_bytes: int = 1 << 20
+    ) -> None:
         self.wake = Wake()
         self.appender = LogThread(self.wake)
         self.applied: list[bytes] = []
@@ -132,6 +134,7 @@ class Member:
             storage=self.log,
             random=random.Random(1),
             async_storage=True,
+            max_message_bytes=applying_bytes,
         )
         node = Node(config)
         if fresh:
@@ -307,6 +310,25 @@ def test_a_long_backlog_is_applied_over_several_turns(tmp_path: Path) -> None:
         member.turns.turn()
     assert member.applied == expected
     member.close()
+
+
+def test_a_log_that_raft_hands_out_in_parts_is_replayed_without_waiting_for_ticks(tmp_path: Path) -> None:
+    member = Member(tmp_path)
+    member.lead()
+    for number in range(100):
+        member.consensus.propose(b"%d" % number)
+    member.consensus.flush()
+    member.until(lambda: len(member.applied) == 100)
+    member.consensus.propose(b"with it the log notes that the others are committed")
+    member.consensus.flush()
+    member.until(lambda: len(member.applied) == 101)
+    member.close()
+    again = Member(tmp_path, applying_bytes=50)
+    again.consensus.flush()
+    while again.turns.next:
+        again.turns.turn()
+    assert again.applied[:100] == member.applied[:100]
+    again.close()
 
 
 def test_a_failed_write_ends_it_and_what_was_not_durable_is_never_applied(tmp_path: Path) -> None:

@@ -35,6 +35,9 @@ TINY: Sequence[Limits] = (
         SAMPLED_KEYS=16,
     ),
     _of("api.dispatch", MAX_EVENTS_PER_TURN=2),
+    _of("api.server", STREAM_BACKLOG_BYTES=256)
+    | _of("api.services.range_stream", BACKLOG_BYTES=1024)
+    | _of("api.services.reply_in_pieces", BACKLOG_BYTES=1024),
     _of("lease.checkpointer", BATCH_MAX=1),
     _of("lease.deadlines", TICK_LEASES=1, SWEEP_MIN=1),
     _of("lease.lease", MANY_KEYS=8),
@@ -49,7 +52,10 @@ TINY: Sequence[Limits] = (
     | _of("member.replication.fair_queue", LIGHT_BYTES=2000)
     | _of("member.client_requests.writes", LIGHT_BYTES=2000),
     _of("member.admin.corruption", LATE_SECONDS=2.0),
-    _of("member.jobs", MAX_RUNNING=2),
+    _of("member.jobs", MAX_RUNNING=2, MAX_JOBS=50),
+    _of("member.response_budget", SHARE=0.001, LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
+    | _of("member.jobs", TURN_BYTES=8192),
+    _of("mvcc.listing", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
     _of("member.bootstrap.opening", MAX_MESSAGE_BYTES=200),
     _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10),

@@ -13,7 +13,7 @@ import random
 import sys
 import time as real_time
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import lru_cache
@@ -24,6 +24,7 @@ from typing import Any
 import bcrypt
 
 from pyetcd import logs
+from pyetcd._native import Meta
 from pyetcd.api import dispatch, server
 from pyetcd.api.plain_http import metrics_port
 from pyetcd.logs import lines
@@ -136,7 +137,15 @@ async def _run_once(*arguments: Any, real: Any = run._run_once) -> int:
 def _member(*arguments: Any) -> Member:
     """Create a member and expose it to the checks."""
     member = Member(*arguments)
-    current().machine.member = member
+    around, waits_for_room = current(), member.jobs.waits_for_room
+
+    def noting(meta: Meta, resume: Callable[[], None]) -> bool:
+        if waits := waits_for_room(meta, resume):
+            around.machine.lacked_room_at[meta.peer] = around.world.now
+        return waits
+
+    member.jobs.waits_for_room = noting  # type: ignore[method-assign]
+    around.machine.member = member
     return member
 
 

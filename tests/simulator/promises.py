@@ -7,6 +7,8 @@ from functools import partial
 
 from pyetcd import logs
 from pyetcd.proto.rpc_pb2 import (
+    CompactionRequest,
+    CompactionResponse,
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseKeepAliveRequest,
@@ -17,10 +19,13 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseTimeToLiveResponse,
     PutRequest,
     PutResponse,
+    RangeRequest,
+    RangeResponse,
 )
+from simulator import limits
 from simulator.client import CallFailed, Stream
 from simulator.machine import Machine
-from simulator.stage import KV, Schedule, Stage, failure_of
+from simulator.stage import KV, LIMITS, Schedule, Stage, failure_of
 
 TTL = 5
 
@@ -196,7 +201,46 @@ async def followers_whose_disks_hang(stage: Stage) -> None:
     assert await failure_of(stage.put(leader, b"key", seconds=0.5)), "it is acknowledged without a quorum"
 
 
+async def list_that_is_not_read(stage: Stage) -> None:
+    """A list that is sent in pieces outlasts a compaction, but does not hold it up for ever."""
+    limits.apply({**LIMITS, "api.services.reply_in_pieces.BACKLOG_BYTES": 1 << 20})
+    leader = await stage.leader()
+    assert leader.member is not None
+    keys, store = [b"k%02d" % number for number in range(20)], leader.member.store
+    for key in keys:
+        await stage.put(leader, key, bytes(100_000))
+    request = RangeRequest(key=b"k", range_end=b"l")
+    slow, stopped = (Stream(stage.around, leader.client_address, KV + "Range", (), request) for _ in range(2))
+    slow.call.pause()
+    stopped.call.pause()
+    await asyncio.sleep(1)
+    revision = await stage.delete(leader, keys[-1])
+    await stage.ask(leader, KV + "Compact", CompactionRequest(revision=revision), CompactionResponse)
+    await asyncio.sleep(10)
+    slow.call.resume()
+    assert [kv.key for kv in RangeResponse.FromString(await slow.receive(5)).kvs] == keys
+    assert store.kept_revision < revision
+    await stage.until(lambda: store.kept_revision == revision, "the compaction waits for ever", 60, 1.0)
+    stopped.call.resume()
+    assert "has been compacted" in await failure_of(stopped.receive(5))
+
+
+async def read_given_up_without_a_leader(stage: Stage) -> None:
+    """A read whose client has gone while it waited for its index is not run."""
+    follower = stage.others(await stage.leader())[0]
+    assert follower.member is not None
+    links = stage.cut_off(follower)
+    request, before = RangeRequest(key=b"k", range_end=b"l"), follower.member.store.counts.ranges
+    assert await failure_of(stage.ask(follower, KV + "Range", request, RangeResponse, seconds=0.05))
+    await asyncio.sleep(0.05)
+    stage.heal(follower, links)
+    await stage.get(follower, b"k")
+    assert follower.member.store.counts.ranges == before + 1
+
+
 SCHEDULES = (
+    Schedule(list_that_is_not_read, size=1),
+    Schedule(read_given_up_without_a_leader),
     Schedule(followers_whose_disks_hang),
     Schedule(end_that_waits_for_a_disk),
     Schedule(one_leader_in_a_term, size=5),

@@ -313,6 +313,7 @@ def _held(machine: Machine) -> dict[str, object]:
         "bytes of queued proposals": member.consensus.waiting_bytes,
         "reads": len(member.reads),
         "jobs": len(member.jobs),
+        "bytes kept for responses": member.responses.kept_bytes,
         "revocations": member.leases.revoker._under_way,
         "a forced snapshot": member.retention._forced,
         "unapplied entries": member.committed_index - member.applied_index,

@@ -118,6 +118,7 @@ class Server:
         self._events: list[tuple[Any, ...]] = []
         self._given_up: set[int] = set()  # calls whose clients have gone since events were drained
         self._calls: dict[int, Exchange | GrpcCall] = {}
+        self._sending: dict[GrpcCall, None] = {}  # those that may have a backlog
         self._count = 0
         self._addresses: list[str] = []
         self.is_closed = False
@@ -180,8 +181,14 @@ class Server:
         for call, body in replies:
             connection = self._calls.pop(call, None)
             if isinstance(connection, GrpcCall):
+                self._sending[connection] = None
                 connection.reply(joined(body))
         return []
+
+    def reply_in_parts(self, call: int, message_bytes: int) -> None:
+        connection = self._calls.get(call)
+        if isinstance(connection, GrpcCall):
+            connection.owed_bytes = message_bytes
 
     def finish_many(self, ends: Sequence[tuple[int, int, str]]) -> list[Any]:
         for call, code, message in ends:
@@ -198,6 +205,8 @@ class Server:
         for call, body in messages:
             connection = self._calls.get(call)
             unsent.append(-1 if connection is None else connection.send(self, joined(body)))
+            if isinstance(connection, GrpcCall):
+                self._sending[connection] = None
         return unsent
 
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
@@ -265,7 +274,12 @@ class Server:
         return []
 
     def held_bytes(self) -> tuple[int, int]:
-        return 0, 0
+        return 0, sum([call.backlog for call in self._sending])
+
+    def unsent_bytes(self, meta: Meta) -> int:
+        """All calls of one machine count as one connection."""
+        self._sending = {call: None for call in self._sending if call.backlog}
+        return sum([call.backlog for call in self._sending if call.peer == meta.peer])
 
     def heaviest(self, most: int) -> list[tuple[int, str, int, int, int, int, int]]:
         return []
@@ -501,7 +515,11 @@ class GrpcCall(Connection):
         self.was_answered = False  # the server has replied, even if the reply was lost
         self.on_member_told: Callable[[], None] | None = None  # that the client has left
         self.on_opened: Callable[[], None] | None = None  # the call has reached a member
+        self.peer = f"{self.source}:50000"
+        self.meta: Meta | None = None
+        self.owed_bytes: int | None = None  # of a unary response that is sent in parts
         self.times_full = 0
+        self._parts: list[bytes] = []
         self._full_seconds = 0.0
         self._full_since: float | None = None
         self._unread: list[tuple[str, Any]] | None = None  # while the client pauses
@@ -525,6 +543,10 @@ class GrpcCall(Connection):
         unread, self._unread, self._unread_bytes = self._unread or [], None, 0
         for what, data in unread:
             self.returned(what, data)
+
+    @property
+    def backlog(self) -> int:
+        return 0 if self.is_over else self.down.unsent + self._unread_bytes
 
     @property
     def full_seconds(self) -> float:
@@ -555,7 +577,7 @@ class GrpcCall(Connection):
             return
         if self._unread is not None:
             self._unread.append((what, data))
-            self._unread_bytes += len(data) if what == "message" else 0
+            self._unread_bytes += 0 if what == "end" else len(data)
             return
         if what == "end":
             self._end()
@@ -563,6 +585,11 @@ class GrpcCall(Connection):
             self._full_seconds, self._full_since = self.full_seconds, None
             if self._server is not None and self._served in self._server._calls:
                 self._server.tell(WRITABLE, self._served)
+        if what == "part":
+            self._parts.append(data)
+            return
+        if what == "end" and self._parts and not data[0]:
+            self._told("message", b"".join(self._parts))
         self._told(what, data)
 
     # The server
@@ -588,7 +615,7 @@ class GrpcCall(Connection):
         place, _ = server.methods[self._method]
         self._server = server
         self._served = server.add(self)
-        meta = _meta(f"{self.source}:50000", self._address, tuple(self._metadata), self._timeout_seconds)
+        meta = self.meta = _meta(self.peer, self._address, tuple(self._metadata), self._timeout_seconds)
         if self.on_opened is not None:
             self.on_opened()
         server.tell(OPEN if payload is None else UNARY, self._served, place, payload, meta)
@@ -612,10 +639,14 @@ class GrpcCall(Connection):
         self.to_client(0, "end", (0, ""))
 
     def finish(self, code: int, message: str) -> None:
+        assert code or not self.owed_bytes, "a response has the size that was announced"
+        self.was_answered = self.was_answered or self.owed_bytes is not None
         self.to_client(0, "end", (code, message))
 
     def send(self, by: Server, data: bytes) -> int:
-        self.to_client(len(data), "message", data)
+        if self.owed_bytes is not None:
+            self.owed_bytes -= len(data)
+        self.to_client(len(data), "message" if self.owed_bytes is None else "part", data)
         backlog = self.down.unsent + self._unread_bytes
         if backlog > client_port.STREAM_BACKLOG_BYTES and self._full_since is None:
             self._full_since = self.network.world.now

@@ -117,6 +117,7 @@ class Outbox:
         self.failures = Failures()
         self._loop = loop
         self._ends: list[tuple[int, int, str]] = []
+        self._told: dict[int, Body] = {}  # for those of `_ends` that were sent in parts
         self._callbacks: list[Callable[[], object]] = []
         self._scheduled = False  # a flush is due, by callback or at the end of the turn
 
@@ -138,6 +139,16 @@ class Outbox:
         self.replies.append((call, body))
         if not self._scheduled:
             self._schedule()
+
+    def reply_in_parts(self, call: int, size: int, sender: Stream) -> None:
+        """Begin a unary response of `size` bytes. `sender` goes on as with a stream, up to `finish_parts`."""
+        self._server.reply_in_parts(call, size)
+        self.streams[call] = sender
+
+    def finish_parts(self, call: int, told: Body) -> None:
+        """Finish a response that was sent in parts. `on_slow` gets `told` in its place."""
+        self._told[call] = told
+        self.finish(call, OK, "")
 
     def finish(self, call: int, code: int, message: str) -> None:
         """Finish a call or stream with a gRPC status. It gets no more events."""
@@ -186,9 +197,10 @@ class Outbox:
             except FAILURES as error:  # the replies have left nevertheless
                 self.failures.note(error)
         if self._ends:
-            ends, self._ends = self._ends, []
+            ends, self._ends, told, self._told = self._ends, [], self._told, {}
             for event, at, seconds in self._server.finish_many(ends):
-                self.failures.contain(partial(self.on_slow, event, None, seconds, ends[at][1], ends[at][2]))
+                call, code, message = ends[at]
+                self.failures.contain(partial(self.on_slow, event, told.get(call), seconds, code, message))
         self.server.end_turn()
 
 

@@ -108,6 +108,7 @@ class ClientServer:
             streamed_paths=STREAMED if config.enable_grpc_gateway else (),
             threads=min(max(usable_cores() - 1, 1), WIRE_THREADS),  # the loop needs a core too
         )
+        member.responses.wire = self._server
         self._outbox = outbox = Outbox(self._server, loop)
         outbox.on_slow = outbox.local.on_slow = observers.unary_ended
         outbox.on_stream_end = observers.stream_ended
@@ -152,7 +153,7 @@ class ClientServer:
         client, places = LocalClient(member, self.hub, outbox.local), Places()
         return [
             KV(member, outbox),
-            Watch(self.hub, leadership, outbox.finish, may_watch),
+            Watch(self.hub, leadership, outbox.finish, may_watch, member.jobs.waits_for_room),
             Leases(member, outbox, leadership),
             Cluster(member, unix),
             Maintenance(member, outbox, self._health),
@@ -213,6 +214,7 @@ class ClientServer:
 
     def _calls_ended(self, calls: Collection[int]) -> None:
         self._member.writes.ended(calls)
+        self._member.reads.abandon(calls)
         self._member.jobs.abandon(calls)
 
     def _plain_http(self, registry: Registry, metrics: MemberMetrics) -> HttpRoutes:

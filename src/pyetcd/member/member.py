@@ -60,6 +60,7 @@ from pyetcd.member.replication.retention import Retention
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.ticker import Ticker
+from pyetcd.member.response_budget import ResponseBudget
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.raft_log import leader_line
 from pyetcd.member.telemetry.request_times import RequestTimes
@@ -113,7 +114,9 @@ class Member:
         self._request_ids = RequestIds(self.id, unix_ms)
         self.inquiries = Inquiries()
         self._has_applied = asyncio.Event()
-        self.jobs = Jobs(loop)
+        self.responses = ResponseBudget(loop, config.effective_memory_budget_bytes)
+        self.jobs = Jobs(loop, self.responses)
+        self.jobs.kept = lambda: self.store.kept_bytes
         self.background = Background(loop, self.jobs, on_failure)
         if opened.position.index:  # otherwise raft may count founders whose entries are not applied yet
             configuration.check(opened.node.config.conf_state(), opened.cluster, opened.position.index)
@@ -397,10 +400,12 @@ class Member:
         """Linearizable reads need not wait."""
         return self.reads.are_current
 
-    def when_current(self, run: Callable[[], None], fail: Callable[[Exception], None]) -> None:
+    def when_current(
+        self, run: Callable[[], None], fail: Callable[[Exception], None], call: int | None = None
+    ) -> None:
         """Call `run` once everything acknowledged before now is applied here, or `fail` when that takes too
-        long."""
-        self.reads.add(run, fail)
+        long or the client of `call` has gone."""
+        self.reads.add(run, fail, call)
 
     async def current(self) -> None:
         """Wait until every write acknowledged before now is applied here."""

@@ -11,7 +11,8 @@ The steps follow etcd's order (server/etcdserver/txn/range.go), because clients 
 * keys_only omits only the values, as in etcd 3.6. etcd 3.7 also omits the leases, which identify locks,
   unless the sort target is VALUE.
 
-A range is one generator. Its first slices run immediately, so a small range never becomes a job.
+A range is one generator. Its first slices run immediately, so a small range never becomes a job. If its
+caller can send the response in pieces, a large range in key order leaves its records out (see `listing`).
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from pyetcd.mvcc.answer import Answer, Job, Work, started
+from pyetcd.mvcc.listing import LeftOut, Listing
 from pyetcd.mvcc.reader import MAX_ROWS, SLICE_KEYS, Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.revision import main_of, whole_main
@@ -29,6 +31,7 @@ from pyetcd.proto.splice import varint, view
 
 AT_ONCE_SLICES = 4  # 1,024 keys or 2 MiB, about 3 ms
 TOP_ROWS = 1024  # up to this limit only the best rows so far are held while sorting
+ROW_BYTES: Final = 100  # of a row that is being sorted, without a copied value
 MAX_INT64: Final = (1 << 63) - 1
 
 Parts: TypeAlias = list[bytes]
@@ -96,11 +99,11 @@ class Ranges:
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
 
-    def body(self, request: RangeRequest, bound: int) -> Parts | Job[Parts]:
+    def body(self, request: RangeRequest, bound: int, left_out: LeftOut | None = None) -> Parts | Job[Parts]:
         """Encode the RangeResponse, without its header, for the state at `bound`."""
         if not request.range_end:
             return self._single(request, bound)
-        return run_at_once(self._range(request, bound))
+        return run_at_once(self._range(request, bound, left_out))
 
     def body_later(self, request: RangeRequest, bound: int) -> Job[Parts]:
         """Like `body`, but read nothing in this step."""
@@ -112,7 +115,7 @@ class Ranges:
             yield
             yield  # the operation before this one may have filled the slice
             if request.range_end:
-                return (yield from self._range(request, bound))
+                return (yield from self._range(request, bound, None))
             while (revision := reader.revision_of(request.key, bound)) and not reader.has([revision]):
                 yield
             return self._single(request, bound)
@@ -124,7 +127,12 @@ class Ranges:
                 yield
             while not self._reader.has(some):
                 yield
-            parts += kvs(request, self._reader.records(some))
+            parts += self._kept(request, self._reader.records(some))
+
+    def _kept(self, request: RangeRequest, records: list[bytes]) -> Parts:
+        parts = kvs(request, records)
+        self._reader.keep(parts)
+        return parts
 
     def _single(self, request: RangeRequest, bound: int) -> Parts:
         revision = self._reader.revision_of(request.key, bound)
@@ -135,22 +143,22 @@ class Ranges:
         records = self._reader.records([revision])
         if has_filters(request) and not _passes(request, records[0]):
             return [COUNT_ONE]
-        return [*kvs(request, records), COUNT_ONE]
+        return [*self._kept(request, records), COUNT_ONE]
 
-    def _range(self, request: RangeRequest, bound: int) -> Job[Parts]:
+    def _range(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         reader = self._reader
         with reader.pins.at(whole_main(bound), "a range"):
             if request.count_only:
                 count = yield from reader.count(request.key, upper_end(request.range_end), bound)
                 return [b"\x20" + varint(count)] if count else []
             if default_order(request) and request.sort_target == KEY and not has_filters(request):
-                return (yield from self._plain(request, bound))
+                return (yield from self._plain(request, bound, left_out))
             last = yield from self._last(request, bound)
             if last is not None:
                 return last
             return (yield from self._selected(request, bound))
 
-    def _plain(self, request: RangeRequest, bound: int) -> Job[Parts]:
+    def _plain(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         """Answer a range in key order, holding only the records of the response."""
         reader = self._reader
         start, end, limit = request.key, upper_end(request.range_end), request.limit
@@ -159,25 +167,20 @@ class Ranges:
             total = yield from reader.count(start, end, bound)
         wanted = MAX_ROWS if total is None else min(limit, total) if limit > 0 else total
         parts: Parts = []
-        last = start
-        found = 0
-        keys_only = request.keys_only
-        for keys, revisions in reader.rows(start, end, bound, wanted, pages_in=not keys_only):
-            if keys:
-                if keys_only:
-                    records = yield from reader.without_values(keys, revisions)
-                else:
-                    records = reader.records(revisions)
-                parts += kvs(request, records)
-                found += len(keys)
-                last = keys[-1]
-            if found < wanted:
+        listing = Listing(reader, start, end, bound, wanted, request.keys_only)
+        for _ in listing.read(parts):
+            if left_out is not None and not left_out.may_keep(listing):
+                reader.let_go(parts)
                 yield
+                yield from left_out.take(listing)
+                break
+            yield
+        found = listing.found
         if total is None:
             total = found
         elif found < total:
             parts.append(MORE)
-            reader.keep_count(last + b"\0", end, bound, total - found)
+            reader.keep_count(listing.last + b"\0", end, bound, total - found)
         if total:
             parts.append(b"\x20" + varint(total))
         return parts
@@ -222,7 +225,10 @@ class Ranges:
         reads_records = filtered or request.sort_target not in (KEY, MOD)
         for keys, revisions in reader.rows(start, end, bound, wanted, pages_in=reads_records):
             if keys:
-                rows.add(self._sort_rows(request, keys, revisions, filtered))
+                found = self._sort_rows(request, keys, revisions, filtered)
+                if isinstance(rows, SortedRows) or rows.added < limit:
+                    reader.kept_bytes += _size_of(found, request.sort_target)
+                rows.add(found)
             yield
         more = 0 < limit < rows.added
         left = limit if more else rows.added
@@ -259,6 +265,11 @@ class Ranges:
                 continue
             rows.append((sort_key(target, key, revision, record), revision))
         return rows
+
+
+def _size_of(rows: list[Row], target: int) -> int:
+    values = [len(key) for key, _ in rows if isinstance(key, bytes)] if target == VALUE else []
+    return ROW_BYTES * len(rows) + sum(values)
 
 
 def sort_key(target: int, key: bytes, revision: int, record: bytes) -> bytes | int:

@@ -42,7 +42,8 @@ class MissingRecord(Exception):
 class Reader:
     """Reads of one store.
 
-    `cost_bytes` only grows. Its difference across a step measures the work of that step.
+    Two running totals describe a step by their change across it. `cost_bytes` measures its work, and
+    `kept_bytes` what it has set aside for a response.
     """
 
     def __init__(
@@ -61,7 +62,23 @@ class Reader:
         self.kept_revision = compact_revision  # no compaction beyond it has begun to remove records
         self.pins = Pins()
         self.cost_bytes = 0
+        self.kept_bytes = 0
+        self.is_replaced = False  # the backend holds another database now
         self._counts: dict[tuple[int, bytes, bytes | None], int] = {}
+
+    def keep(self, parts: list[bytes]) -> int:
+        """Count parts of a response as kept, and return their size."""
+        size = 0
+        for part in parts:
+            size += len(part)
+        self.kept_bytes += size
+        return size
+
+    def let_go(self, parts: list[bytes]) -> None:
+        """Empty a list of kept parts."""
+        for part in parts:
+            self.kept_bytes -= len(part)
+        parts.clear()
 
     # Single keys
 

@@ -42,6 +42,10 @@ class Heads:
             return [delimited(self._tag, records)]
         return [part for record in records for part in (self(len(record)), record)]
 
+    def packed_size(self, length: int) -> int:
+        """The number of bytes that `pack` makes of a record of this length."""
+        return len(self._tag) + len(varint(length)) + length
+
     def pack_without_values(self, records: list[bytes]) -> list[bytes]:
         """Like `pack`, for keys_only (0.05 us a record, against 0.9 us through `without_value`)."""
         packed = delimited_without(self._tag, records, _TAGS, _VALUE_TAG)

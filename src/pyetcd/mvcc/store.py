@@ -23,6 +23,7 @@ from pyetcd.mvcc.existing import Existing
 from pyetcd.mvcc.hash import Hashes, KeyValueHash, hash_kv
 from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.large_records import SLICE_BYTES
+from pyetcd.mvcc.listing import LeftOut
 from pyetcd.mvcc.needs import needs
 from pyetcd.mvcc.ranges import Ranges, as_answer, has_filters, resolve
 from pyetcd.mvcc.reader import Reader
@@ -103,6 +104,7 @@ class Store:
         cannot decide what to remove from the new database. The counters carry over.
         """
         self._compactor.stop()
+        self._reader.is_replaced = True
         writer, transactions, compactor = self._writer, self._transactions, self._compactor
         self._background(self._index.drop())
         self._begin(restored)
@@ -142,6 +144,16 @@ class Store:
         return Counts(ranges, writer.puts, writer.deletes, transactions.transactions, writer.put_bytes)
 
     @property
+    def cost_bytes(self) -> int:
+        """A running total of the work of reads (see `Reader`)."""
+        return self._reader.cost_bytes
+
+    @property
+    def kept_bytes(self) -> int:
+        """A running total of what reads have set aside for their responses (see `Reader`)."""
+        return self._reader.kept_bytes
+
+    @property
     def key_count(self) -> int:
         """The number of keys that exist now."""
         return len(self._index.keys)
@@ -179,29 +191,29 @@ class Store:
         revision = self._live.get(key)
         return revision is None or self._reader.cache.get(revision) is not None
 
-    def _once_there(self, request: RangeRequest | TxnRequest) -> Job[Answer]:
+    def _once_there(self, request: RangeRequest | TxnRequest, left_out: LeftOut | None = None) -> Job[Answer]:
         """Answer a read once its records are paged in."""
         while self.waits_for(request):
             yield
-        work = self.range(request) if isinstance(request, RangeRequest) else self.txn_read(request)
+        work = self.range(request, left_out) if isinstance(request, RangeRequest) else self.txn_read(request)
         return work if isinstance(work, Answer) else (yield from work)
 
     # Reads
 
-    def range(self, request: RangeRequest | PlainGet) -> Work:
+    def range(self, request: RangeRequest | PlainGet, left_out: LeftOut | None = None) -> Work:
         """Answer a RangeRequest. Raises COMPACTED or FUTURE_REVISION."""
         if isinstance(request, PlainGet):
             if self._backend.paging is None or self._is_cached(request.key):
                 return self.get(request.key)
             return self.range(request.message())
         if self.waits_for(request):
-            return self._once_there(request)
+            return self._once_there(request, left_out)
         if not request.range_end and request.revision <= 0 and not _has_options(request):
             return self.get(request.key)
         self._ranges_run += 1
         current = self._writer.revision
         bound = bound_of(resolve(request.revision, current, self._reader.compact_revision))
-        return as_answer(current, self._ranges.body(request, bound))
+        return as_answer(current, self._ranges.body(request, bound, left_out))
 
     def get(self, key: bytes) -> Answer:
         """The latest state of one key, as a RangeResponse (1.5 us)."""
@@ -230,7 +242,7 @@ class Store:
                 if message is not None:
                     self._ranges_run += 2 if MORE in message.body else 1
                 yield message
-                if self._reader is not reader:
+                if reader.is_replaced:
                     raise errors.LEADER_CHANGED
         except errors.EtcdError:
             self._ranges_run += 1

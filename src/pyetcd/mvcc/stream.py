@@ -85,8 +85,9 @@ def range_stream(reader: Reader, request: RangeRequest, current: int, target_byt
                 parts += records
             else:
                 found += records
-            size += sum(map(len, records))
+            size += reader.keep(records)
             taken += len(some)
+        reader.kept_bytes -= size  # the wire counts the message from here on
         last_key, revisions = rows.take(taken)
         more = bool(rows.revisions)
         if found:

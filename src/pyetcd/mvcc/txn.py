@@ -378,7 +378,9 @@ class Transactions:
             records: Parts = []
             count = 0
             for _, revisions in reader.rows(start, end, bound):
-                records += PREV_KVS.pack(reader.records(revisions))
+                packed = PREV_KVS.pack(reader.records(revisions))
+                reader.keep(packed)
+                records += packed
                 count += len(revisions)
                 yield
             return [b"\x10" + varint(count), *records] if count else []

@@ -120,7 +120,7 @@ class IncomingStream:
         link = self._link
         link.counters.received_bytes += len(chunk)
         if not link.status.active and self._can_answer():
-            link.status.activate()  # a request has failed late, and no other may follow while streams are open
+            link.status.activate()  # a request failed late, and none follows while the streams are open
         try:
             messages = decoder.feed(chunk)
         except BadStream as error:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 LIMITS: Mapping[str, Mapping[str, int]] = {
-    "api.server": {"STREAM_BACKLOG_BYTES": 256, "GRPC_OVERHEAD_BYTES": 64},  # the second sizes fragments
+    "api.server": {"GRPC_OVERHEAD_BYTES": 64},  # sizes fragments
     "auth.entries": {"CALLERS_MAX": 1},
     "auth.remembered": {"ENTRIES_MAX": 1},
     "auth.store": {"CACHED_MAX": 1},
@@ -22,10 +22,12 @@ LIMITS: Mapping[str, Mapping[str, int]] = {
         "ROUND_BYTES": 256,
         "ROUND_WATCHERS": 1,
         "ROUNDS": 1,
+        "FIRST_ROUNDS": 1,
         "NEAR_REVISIONS": 1,
+        "CLOSE_REVISIONS": 1,
         "ADMIT_PER_TURN": 1,
     },
     "mvcc.watch.group": {"BATCH_BYTES": 128, "BATCH_REVISIONS": 1, "JOIN_PARTS": 2},
     "mvcc.watch.hub": {"GATHER_BYTES": 128, "CLOSE_PER_TURN": 1},
-    "mvcc.watch.send": {"GATHER_MESSAGES": 1, "GATHER_BYTES": 128},
+    "mvcc.watch.send": {"GATHER_MESSAGES": 1, "FREE_BACKLOG_BYTES": 128, "GATHER_BYTES": 128},
 }

@@ -71,7 +71,8 @@ class WatchJudge:
         size, look = response.ByteSize(), call.look()
         call.check_header(response.header)
         is_slow = wire.full_seconds + wire.times_full * TURN_SECONDS >= PROMPT_SECONDS
-        moment = Moment(look, is_slow or look.hashes is not call.before.hashes)
+        has_lacked_room = call.machine.lacked_room_at.get(wire.peer, -1.0) >= call.sent_at
+        moment = Moment(look, is_slow or has_lacked_room or look.hashes is not call.before.hashes)
         self._needed = max(self._needed, response.header.revision, response.compact_revision)
         self._chronicle.once(self._needed, partial(self._check, response, size, moment))
 

@@ -142,6 +142,12 @@ pub struct Meta {
     timeout_seconds: Option<f64>,
 }
 
+impl Meta {
+    pub fn unsent_bytes(&self) -> usize {
+        self.description.responses().map_or(0, |gauge| gauge.own())
+    }
+}
+
 #[pymethods]
 impl Meta {
     /// Build the metadata of a call that did not arrive over gRPC.
@@ -187,16 +193,6 @@ impl Meta {
     #[getter]
     fn connection(&self) -> u64 {
         self.description.peer.number
-    }
-
-    #[getter]
-    fn unsent_bytes(&self) -> usize {
-        self.description.responses().map_or(0, |gauge| gauge.own())
-    }
-
-    #[getter]
-    fn certificate_expires(&self) -> Option<i64> {
-        self.description.peer.certificate_end
     }
 
     #[getter]

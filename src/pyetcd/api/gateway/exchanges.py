@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, TypeVar
 from pyetcd._native import CANCEL, FAILURES, Meta, Server
 from pyetcd.api.dispatch import Dispatcher, Outbox
 from pyetcd.api.gateway import decode
+from pyetcd.api.gateway.encode import json_of
 from pyetcd.api.gateway.fields import Table
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
@@ -39,6 +40,7 @@ from pyetcd.proto.errors import (
 JSON: Final[Headers] = (("Content-Type", "application/json"),)
 FROM_GRPC: Final[Headers] = (("Grpc-Metadata-Content-Type", "application/grpc"),)  # Go's answers have it
 LATE: Final = EtcdError(DEADLINE_EXCEEDED_CODE, "context deadline exceeded")
+CONVERTING_COPIES: Final = 3  # of a response: the message and its JSON, which is larger
 
 Result = TypeVar("Result")
 
@@ -140,7 +142,14 @@ class Exchange(ABC):
             self._give_up(LATE.code)
             self.ended(LATE.code, LATE.message)
 
-    def _run(self, job: Generator[None, None, Result], done: Callable[[Result], None]) -> None:
+    def _run_json(self, body: Body, done: Callable[[list[bytes]], None]) -> None:
+        """Convert a unary response to JSON."""
+        message = joined(body)
+        self._run(json_of(self._rpc.response, message), done, CONVERTING_COPIES * len(message))
+
+    def _run(
+        self, job: Generator[None, None, Result], done: Callable[[Result], None], kept_bytes: int = 0
+    ) -> None:
         """Run the first slice now and the rest as a job. Only one such job may run at a time."""
 
         def finished(result: Result) -> None:
@@ -157,7 +166,8 @@ class Exchange(ABC):
         except FAILURES as error:
             self._failed(error)
         else:
-            self._running = self._parts.jobs.start(job, finished, self._failed)
+            jobs, meta = self._parts.jobs, self._meta
+            self._running = jobs.start(job, finished, self._failed, meta=meta, kept_bytes=kept_bytes)
 
     def _failed(self, error: Exception) -> None:
         """Cancel the call and report the error of a failed conversion."""

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from pyetcd._native import UNARY, Meta
-from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, ExchangeParts, first_message, joined
+from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, ExchangeParts, first_message
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
@@ -26,7 +25,7 @@ class Unary(Exchange):
 
     def replied(self, body: Body) -> None:
         self._call = 0
-        self._run(json_of(self._rpc.response, joined(body)), self._answer)
+        self._run_json(body, self._answer)
 
     def _answer(self, pieces: list[bytes]) -> None:
         self._let_go()

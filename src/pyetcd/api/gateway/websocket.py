@@ -22,8 +22,7 @@ from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
 from pyetcd._native import FAILURES, HALF_CLOSE, MESSAGE, OPEN, UNARY, HttpRequest, Meta
 from pyetcd.api.gateway import decode
-from pyetcd.api.gateway.encode import json_of
-from pyetcd.api.gateway.exchanges import ExchangeParts, check_size, joined
+from pyetcd.api.gateway.exchanges import ExchangeParts, check_size
 from pyetcd.api.gateway.handshake import acceptance
 from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import UNEXPECTED_EOF, BadJson, value_end
@@ -176,7 +175,7 @@ class WebSocket(ResponseHalf):
 
     def replied(self, body: Body) -> None:
         self._call = 0
-        self._run(json_of(self._rpc.response, joined(body)), self._answer)
+        self._run_json(body, self._answer)
 
     def _answer(self, pieces: list[bytes]) -> None:
         self._put(pieces)

@@ -2,12 +2,14 @@
 
 Writes go through the raft log. Range and read-only Txn are answered from the store; a linearizable one first
 waits until this member has applied every acknowledged write. A small read is answered in the turn in which it
-arrives. A read of many keys runs as a job.
+arrives. A read of many keys runs as a job, and a large list is sent in pieces. If the connection has no room
+for responses, or the turn has read enough, a read of any size waits for its connection's turn.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -15,12 +17,14 @@ from google.protobuf.message import DecodeError
 from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.services.range_stream import RangeStream
+from pyetcd.api.services.reply_in_pieces import ReplyInPieces
 from pyetcd.auth.caller import NOBODY, Caller
 from pyetcd.member.client_requests.quota import cost_of, put_cost, txn_cost
 from pyetcd.member.client_requests.requests import Done
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
 from pyetcd.mvcc.answer import Answer
+from pyetcd.mvcc.listing import LeftOut
 from pyetcd.proto import deep, errors, strict
 from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_puts, plain_update
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
@@ -57,36 +61,58 @@ class Read:
         self._begun = 0.0  # when the wait ended
         self._has_waited = False
         self._caller: Caller | None = None  # None: anonymous, or authentication is off
+        self._left_out: LeftOut | None = None
 
     def start(self, serializable: bool) -> None:
         if serializable or self._member.reads_are_current:
             self._begun = self._asked
-            self._read()
+            self._read_in_turn()
         else:
-            self._member.when_current(self._after_wait, self._fail)
+            self._member.when_current(self._after_wait, self._fail, self._call)
 
     def _after_wait(self) -> None:
         self._has_waited = True
         self._begun = self._member.times.clock()
-        self._read()
+        self._read_in_turn()
+
+    def _read_in_turn(self) -> None:
+        member = self._member
+        if member.responses.admits(self._meta):
+            self._read()
+        elif member.jobs.is_full_for(self._meta):
+            self._fail(errors.TOO_MANY_REQUESTS())
+        else:
+            member.jobs.in_turn(self._read, self._fail, self._meta, self._call)
 
     def _read(self) -> None:
         member, request = self._member, self._request
+        store = member.store
+        cost, kept = store.cost_bytes, store.kept_bytes
         try:
             if member.auth.enabled:
                 self._check_permission()
-            store = member.store
             if isinstance(request, PlainGet):  # compiled, only a check for one of our classes is cheap
                 work = store.range(request)
+            elif isinstance(request, TxnRequest):
+                work = store.txn_read(request)
             else:
-                work = store.txn_read(request) if isinstance(request, TxnRequest) else store.range(request)
+                if request.range_end and self._call >= 0:  # the gateway needs the whole response
+                    self._left_out = LeftOut(partial(member.responses.has_room, self._meta))
+                work = store.range(request, self._left_out)
         except FAILURES as error:
             self._fail(error)
             return
+        member.responses.spend(store.cost_bytes - cost)
         if isinstance(work, Answer):
             self._succeed(work)
+        elif member.jobs.is_full_for(self._meta):
+            work.close()
+            self._fail(errors.TOO_MANY_REQUESTS())
         else:
-            member.jobs.start(work, self._after_job, self._fail, call=self._call)
+            kept = store.kept_bytes - kept
+            member.jobs.start(
+                work, self._after_job, self._fail, call=self._call, meta=self._meta, kept_bytes=kept
+            )
 
     def _check_permission(self) -> None:
         member, request = self._member, self._request
@@ -110,21 +136,29 @@ class Read:
             self._succeed(answer)
 
     def _succeed(self, answer: Answer) -> None:
-        times = self._member.times
+        member, left_out = self._member, self._left_out
+        times = member.times
         ended = times.clock()
         is_txn = not isinstance(self._request, PlainGet) and isinstance(self._request, TxnRequest)
         if is_txn or ended - self._asked >= times.told_seconds:
-            times.read(self._message(), self._asked, self._begun, answer, None)
+            left_out_bytes = 0 if left_out is None else left_out.size_bytes
+            times.read(self._message(), self._asked, self._begun, answer, None, left_out_bytes)
         elif self._has_waited:  # quick ranges are counted in bulk, which is cheaper
             times.waited(self._asked, self._begun, ended)
         else:
             times.ranged(ended - self._asked)
-        self._outbox.reply(self._call, self._member.encode(answer))
+        if left_out is None or not left_out.size_bytes:
+            self._outbox.reply(self._call, member.encode(answer))
+        else:
+            reply = ReplyInPieces(member.jobs, self._outbox, self._call, self._meta, left_out, answer.body)
+            reply.begin(member.header(answer.revision))
 
     def _message(self) -> RangeRequest | TxnRequest:
         return self._request.message() if isinstance(self._request, PlainGet) else self._request
 
     def _fail(self, error: Exception) -> None:
+        if self._left_out is not None:
+            self._left_out.close()
         self._member.times.read(self._message(), self._asked, self._begun, None, error)
         self._outbox.fail(self._call, error)
 

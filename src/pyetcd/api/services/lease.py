@@ -104,7 +104,7 @@ class Leases:
                     raise errors.AUTH_OLD_REVISION
                 if caller is not None and request.keys:  # more keys may have been attached since
                     self._member.checks.read_lease(caller, request.ID)
-                self._answer(call, self._time_to_live(request))
+                self._answer(call, meta, self._time_to_live(request))
             except FAILURES as error:
                 fail(error)
 
@@ -163,7 +163,7 @@ class Leases:
             caller = self._member.identity.caller(meta)
             if caller is None:
                 raise errors.USER_EMPTY
-        self._answer(call, _at_once(self._list(caller)))
+        self._answer(call, meta, _at_once(self._list(caller)))
         return None
 
     def _list(self, caller: Caller | None) -> Job[Answer]:
@@ -187,7 +187,7 @@ class Leases:
     def _with_revision(self, response: LeaseTimeToLiveResponse) -> Answer:
         return Answer(self._member.store.revision, (response.SerializeToString(),))
 
-    def _answer(self, call: int, work: Work) -> None:
+    def _answer(self, call: int, meta: Meta, work: Work) -> None:
         if isinstance(work, Answer):
             self._finish(call, work, None)
             return
@@ -196,6 +196,7 @@ class Leases:
             lambda answer: self._finish(call, answer, None),
             lambda error: self._outbox.fail(call, error),
             call=call,
+            meta=meta,
         )
 
     # Streams

@@ -31,6 +31,7 @@ class RangeStream(OneRequest[RangeRequest]):
         self._call = call
         self._stream: Stream | None = None
         self._running: JobHandle | None = None
+        self._is_cancelled = False
         self._times = member.times
         self._begun = 0.0  # when the reading of the next message began, loop time
 
@@ -45,6 +46,11 @@ class RangeStream(OneRequest[RangeRequest]):
             self._member.when_current(lambda: self._read_from_store(request), self._fail)
 
     def _read_from_store(self, request: RangeRequest) -> None:
+        if self._is_cancelled:
+            return
+        if self._member.jobs.is_full_for(self._meta):
+            self._fail(errors.TOO_MANY_REQUESTS())
+            return
         auth = self._member.auth
         if auth.enabled:
             try:
@@ -54,12 +60,13 @@ class RangeStream(OneRequest[RangeRequest]):
                 self._fail(error)
                 return
         self._stream = self._member.store.range_stream(request, self._member.config.max_request_bytes)
-        self._resume()
+        self._resume(queues=True)
 
-    def _resume(self) -> None:
+    def _resume(self, queues: bool) -> None:
         if self._stream is not None and self._running is None:
             self._begun = self._times.clock()
-            self._running = self._member.jobs.start(self._read(self._stream), self._paused, self._fail)
+            job, meta = self._read(self._stream), self._meta
+            self._running = self._member.jobs.start(job, self._paused, self._fail, meta=meta, queues=queues)
 
     def _read(self, stream: Stream) -> Job[bool]:
         """Send until the range is done (True) or the client is behind (False)."""
@@ -103,9 +110,10 @@ class RangeStream(OneRequest[RangeRequest]):
         self._outbox.fail(self._call, error)
 
     def on_cancel(self) -> None:
+        self._is_cancelled = True
         if self._running is not None:
             self._running.cancel()
         self._running = self._stream = None
 
     def on_writable(self) -> None:
-        self._resume()
+        self._resume(queues=False)

@@ -29,6 +29,9 @@ Permit = Callable[[Meta, bytes, bytes], None]
 """`(meta of the stream, key, range_end)`: raises EtcdError if the range may not be watched.
 """
 
+WaitsForRoom = Callable[[Meta, Callable[[], None]], bool]
+"""`(meta, resume)`: returns whether the connection must wait. If so, it later calls `resume`."""
+
 MALFORMED = "grpc: failed to unmarshal the received message: proto: cannot parse invalid wire-format data"
 OVERRUN = "etcdserver: too many requests on a watch stream whose answers are not read"
 
@@ -48,7 +51,15 @@ _log = logs.get("api")
 class Watch:
     """etcdserverpb.Watch."""
 
-    def __init__(self, hub: WatchHub, leadership: Leadership, finish: Finish, permit: Permit) -> None:
+    def __init__(
+        self,
+        hub: WatchHub,
+        leadership: Leadership,
+        finish: Finish,
+        permit: Permit,
+        waits_for_room: WaitsForRoom = lambda meta, resume: False,
+    ) -> None:
+        self._waits_for_room = waits_for_room
         self._hub = hub
         self._leadership = leadership
         self._finish = finish
@@ -56,6 +67,7 @@ class Watch:
         self._open: dict[int, WatchCall] = {}
         self.streams: Mapping[str, OpenStream] = {"/etcdserverpb.Watch/Watch": self.watch}
         hub.set_overrun(self._overrun)
+        hub.set_must_wait(self._must_wait)
 
     def watch(self, call: int, meta: Meta) -> WatchCall:
         self._leadership.admit(call, meta, lambda error: self.end(call, error.code, error.message))
@@ -75,6 +87,15 @@ class Watch:
             self._leadership.forget(call)
             self._hub.close(stream.watchers)
 
+    def _must_wait(self, call: int) -> bool:
+        stream = self._open.get(call)
+        return stream is not None and self._waits_for_room(stream.meta, lambda: self._resume(call))
+
+    def _resume(self, call: int) -> None:
+        stream = self._open.get(call)
+        if stream is not None:
+            stream.on_writable()
+
     def _overrun(self, call: int) -> None:
         _log.warn("closing a watch stream whose client does not read", {"call": call})
         self.end(call, RESOURCE_EXHAUSTED, OVERRUN)
@@ -83,15 +104,15 @@ class Watch:
 class WatchCall:
     """One open stream."""
 
-    __slots__ = ("_call", "_hub", "_meta", "_permit", "_service", "watchers")
+    __slots__ = ("_call", "_hub", "_permit", "_service", "meta", "watchers")
 
     def __init__(self, service: Watch, hub: WatchHub, permit: Permit, call: int, meta: Meta) -> None:
         self._service = service
         self._hub = hub
         self._permit = permit
         self._call = call
-        self._meta = meta
-        self.watchers: WatchStream = hub.open(call)
+        self.meta = meta
+        self.watchers: WatchStream = hub.open(call, meta.connection)
 
     def on_message(self, payload: bytes) -> None:
         creation = plain_watch(payload)
@@ -118,7 +139,7 @@ class WatchCall:
             self._hub.refuse(self.watchers, errors.COMPACTED.message)
             return
         try:
-            self._permit(self._meta, key, request.range_end)
+            self._permit(self.meta, key, request.range_end)
         except EtcdError as error:
             self._hub.refuse(self.watchers, _as_go_prints(error))
             return

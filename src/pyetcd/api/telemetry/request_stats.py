@@ -7,6 +7,7 @@ calls and reports only the slow ones, so the others cost nothing.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError, Message
@@ -68,6 +69,14 @@ class RequestStats:
             _log.warn("request stats", fields)
 
 
+class Abridged(list[bytes]):
+    """The last parts of a response of `size_bytes`."""
+
+    def __init__(self, parts: Sequence[bytes], size_bytes: int) -> None:
+        super().__init__(parts)
+        self.size_bytes = size_bytes
+
+
 def _sizes(kind: type[Message] | None, payload: bytes, body: Body | None) -> dict[str, object]:
     """Counts, sizes and the text of a request and its answer."""
     if kind is None:
@@ -77,7 +86,7 @@ def _sizes(kind: type[Message] | None, payload: bytes, body: Body | None) -> dic
     except DecodeError:
         return _row(0, len(payload), 0, 0, "")
     parts = [] if body is None else [body] if isinstance(body, bytes) else list(body)
-    answer_size = sum(map(len, parts))
+    answer_size = body.size_bytes if isinstance(body, Abridged) else sum(map(len, parts))
     text = Shown(lambda: request_text(request))
     if isinstance(request, TxnRequest):
         if body is None:

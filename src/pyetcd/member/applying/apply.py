@@ -179,6 +179,7 @@ class Applier:
                 lambda answer: self._done(running, answer, None),
                 lambda error: self._done(running, None, error),
                 call=running.waiter.token,
+                meta=running.waiter.meta,
             )
         return True
 

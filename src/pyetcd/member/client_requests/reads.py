@@ -14,12 +14,13 @@ Rules that hold here:
   commit, because the leader may have dropped it until then. When the leader changes, the round fails with
   "leader changed", as in etcd (server/etcdserver/read).
 * Each read fails at its own deadline with "request timed out". The round continues for the others.
+* A read ends with its call, and the round continues then too.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from pyetcd import logs
 from pyetcd.logs.gotext import duration
@@ -40,9 +41,10 @@ Fail = Callable[[Exception], object]
 class WaitingRead:
     """A read that waits; `deadline` is loop time."""
 
-    __slots__ = ("deadline", "fail", "run")
+    __slots__ = ("call", "deadline", "fail", "run")
 
-    def __init__(self, run: Run, fail: Fail, deadline: float) -> None:
+    def __init__(self, run: Run, fail: Fail, deadline: float, call: int | None = None) -> None:
+        self.call = call
         self.run = run
         self.fail = fail
         self.deadline = deadline
@@ -85,14 +87,21 @@ class Reads:
     def __len__(self) -> int:
         return len(self._gathering) + len(self._round)
 
-    def add(self, run: Run, fail: Fail) -> None:
+    def add(self, run: Run, fail: Fail, call: int | None = None) -> None:
         """Call `run` once everything acknowledged before now is applied here, or `fail`."""
         if self._stopped:
             fail(errors.STOPPED())
         elif self.are_current:
             run()
         else:
-            self._gathering.append(WaitingRead(run, fail, self._clock() + self._timeout_seconds))
+            self._gathering.append(WaitingRead(run, fail, self._clock() + self._timeout_seconds, call))
+
+    def abandon(self, calls: Collection[int]) -> None:
+        """End the reads of calls whose clients have gone, with CANCELED."""
+        for reader in self._round + self._gathering:
+            if reader.call in calls:
+                fail, reader.run, reader.fail = reader.fail, lambda: None, lambda error: None
+                fail(errors.CANCELED())
 
     def set_current(self, current: bool) -> None:
         """Set whether reads may skip the wait. If so, run all that are waiting."""

@@ -211,8 +211,10 @@ class Consensus:
                 last = self.node.last_index
                 awaited = self.node.is_leader and last > self.node.committed_index
                 self._pacing.sent(self._appending[-1][0], last if awaited else 0)
-            if (proposed or self.applied_index > applied_before) and self._may_propose():
-                self._flush_soon()  # the window may have room, and no event need follow
+            if applied_before < self.applied_index < self.node.committed_index:
+                self._flush_soon()  # raft hands out committed entries in parts, and no event need follow
+            elif (proposed or self.applied_index > applied_before) and self._may_propose():
+                self._flush_soon()  # the window may have room
         except (OSError, InvariantBroken) as error:
             self._fail(error)
 

@@ -125,6 +125,7 @@ class RequestTimes:
         begun: float,
         answer: Answer | None,
         error: Exception | None,
+        left_out_bytes: int = 0,
     ) -> None:
         """Record a read that failed, waited or was slow. It arrived at `asked`, and reading started at
         `begun`. As in etcd, a read-only transaction is timed from `begun`.
@@ -140,9 +141,9 @@ class RequestTimes:
         self.request_duration.cell(success, kind).observe(took)
         if took > self.warn_seconds:
             text = Shown(lambda: request_text(request))
-            self._warn(took, prefix, text, _read_answer_text(request, answer), error)
+            self._warn(took, prefix, text, _read_answer_text(request, answer, left_out_bytes), error)
         if now - asked > SLOW_SECONDS:
-            count = _count(answer) if isinstance(request, RangeRequest) else None
+            count = _count(answer) if isinstance(request, RangeRequest) and not left_out_bytes else None
             self.slow_requests.read(request, asked, begun, now, count, response_revision(answer))
 
     def slow_apply(
@@ -203,11 +204,11 @@ def _size(answer: Answer) -> int:
     return sum(map(len, answer.body)) + 3 + len(varint(answer.revision))
 
 
-def _read_answer_text(request: RangeRequest | TxnRequest, answer: Answer | None) -> str:
+def _read_answer_text(request: RangeRequest | TxnRequest, answer: Answer | None, left_out_bytes: int) -> str:
     if answer is None:
         return ""
-    size = _size(answer)
-    if size > PARSED_BYTES_MAX:
+    size = _size(answer) + left_out_bytes
+    if left_out_bytes or size > PARSED_BYTES_MAX:
         return f"size:{size}"
     if isinstance(request, RangeRequest):
         count = len(_parsed(RangeResponse, answer.body).kvs)

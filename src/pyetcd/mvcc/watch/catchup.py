@@ -7,6 +7,9 @@ a round reaches the current revision, its watchers become live.
 Several rounds run side by side, so a watcher that is a few revisions behind does not wait for one that is a
 million behind. Up to `ROUND_WATCHERS` watchers share a round, and identical watchers share its messages.
 
+A round belongs to the connection whose watcher began it, and connections take turns, a slice each. One that
+has no round may begin one beyond `ROUNDS`, so it never waits for the long histories of another.
+
 Rules that hold here:
 
 * A watcher belongs to at most one round. It joins before the round has read anything that it wants.
@@ -33,7 +36,9 @@ SLICES_PER_FLUSH = 8
 ROUND_BYTES = 1 << 20  # a round flushes at this size; what a full stream cannot take is read again
 ROUND_WATCHERS = 1024
 ROUNDS = 8
+FIRST_ROUNDS = 32  # beyond those, for connections that have none
 NEAR_REVISIONS = 10_000  # a watcher joins a running round that is at most this far behind it
+CLOSE_REVISIONS = 32  # the same, if it could have a first round instead
 ADMIT_PER_TURN = 1024
 RETRY_SECONDS = 0.005  # when history has nothing more to read yet (a large deletion is being settled)
 
@@ -47,9 +52,10 @@ class Round:
     paged in, or did not fit into the slice.
     """
 
-    __slots__ = ("audience", "events", "slices", "unheard")
+    __slots__ = ("audience", "connection", "events", "slices", "unheard")
 
-    def __init__(self, history: History, start_revision: int) -> None:
+    def __init__(self, history: History, start_revision: int, connection: int = 0) -> None:
+        self.connection = connection
         self.audience = Audience(history.previous_record)
         self.events = history.events(start_revision)
         self.slices = 0
@@ -93,8 +99,7 @@ class CatchUp:
         self._compacted = compacted
         self._stall = stall
         self._queue: dict[Watcher, None] = {}
-        self._rounds: list[Round] = []
-        self._turn_at = 0
+        self._rounds: list[Round] = []  # in the order of their turns
         self._scheduled = False
 
     def __len__(self) -> int:
@@ -151,38 +156,44 @@ class CatchUp:
         self._scheduled = False
         self._admit()
         read = not self._rounds
-        for _ in range(len(self._rounds)):
-            self._turn_at = (self._turn_at + 1) % len(self._rounds)
-            each = self._rounds[self._turn_at]
+        for each in self._rounds.copy():
+            self._send_back(each)
             read = self._slice(each)
             if read:
                 break
         if self._rounds or self._queue:
             self._schedule(read)
 
+    def _send_back(self, served: Round) -> None:
+        """Move a round to the end of the order, and the other rounds of its connection just before it."""
+        self._rounds.sort(key=lambda each: (each.connection == served.connection) + (each is served))
+
     # Admission
 
     def _admit(self) -> None:
         # Admit the oldest first, so that watchers at slightly later revisions can share its round.
         for watcher in sorted(islice(self._queue, ADMIT_PER_TURN), key=_next_revision):
+            del self._queue[watcher]
             if watcher.next_revision < self._history.kept_revision:
-                del self._queue[watcher]
                 self._compacted(watcher)
                 continue
             chosen = self._choose(watcher)
             if chosen is None:
+                self._queue[watcher] = None  # behind those that have not been looked at
                 continue
-            del self._queue[watcher]
             watcher.move(CATCHING_UP)
             chosen.audience.join(watcher, watcher.next_revision, self._sender.flushes)
 
     def _choose(self, watcher: Watcher) -> Round | None:
         """Pick a round shortly behind the watcher, else a new round, else the nearest one behind it."""
+        connection, count = watcher.stream.connection, len(self._rounds)
+        has_none = all(each.connection != connection for each in self._rounds)
+        is_first = has_none and count < ROUNDS + FIRST_ROUNDS
         for each in self._rounds:
-            if each.takes(watcher, NEAR_REVISIONS):
+            if each.takes(watcher, CLOSE_REVISIONS if is_first else NEAR_REVISIONS):
                 return each
-        if len(self._rounds) < ROUNDS:
-            fresh = Round(self._history, watcher.next_revision)
+        if is_first or count < ROUNDS:
+            fresh = Round(self._history, watcher.next_revision, connection)
             self._rounds.append(fresh)
             return fresh
         far = self._history.revision

@@ -59,10 +59,11 @@ class Shape(NamedTuple):
 class WatchStream:
     """One client stream: its watchers by id, and those of them that wait for it to be writable."""
 
-    __slots__ = ("call", "heard", "next_id", "opened_at", "progress", "stalled", "watchers")
+    __slots__ = ("call", "connection", "heard", "next_id", "opened_at", "progress", "stalled", "watchers")
 
-    def __init__(self, call: int, now: float) -> None:
+    def __init__(self, call: int, now: float, connection: int = 0) -> None:
         self.call = call
+        self.connection = connection
         self.opened_at = now  # loop time
         self.watchers: dict[int, Watcher] = {}
         self.next_id = 0

@@ -134,9 +134,9 @@ class WatchHub:
 
     # Streams
 
-    def open(self, call: int) -> WatchStream:
+    def open(self, call: int, connection: int = 0) -> WatchStream:
         self.streams += 1
-        return WatchStream(call, self._loop.time())
+        return WatchStream(call, self._loop.time(), connection)
 
     def close(self, stream: WatchStream) -> None:
         """Remove a closed stream and its watchers. Call this once per stream."""
@@ -160,6 +160,10 @@ class WatchHub:
         """Set the callback for a stream whose client keeps sending requests but reads no responses."""
         # The callback is deferred, because it closes a stream that the hub may be working on.
         self._sender.on_overrun = lambda call: self._loop.call_soon(lambda: on_overrun(call))
+
+    def set_must_wait(self, must_wait: Callable[[int], bool]) -> None:
+        """Set the question whether a stream with a backlog counts as full already. `writable` must follow."""
+        self._sender.must_wait = must_wait
 
     def writable(self, stream: WatchStream) -> None:
         """Resume the stalled watchers of a stream that has become writable, the one furthest behind first."""

@@ -3,7 +3,8 @@
 After each message, the wire reports the stream's backlog in bytes. A stream above the backlog limit is *full*
 until the wire reports it writable. Events for a full stream are not buffered. The watcher is *stalled* at its
 first unsent revision, and later catches up from the backend. A slow stream therefore costs its backlog limit
-plus one message, however many watchers it has and however long it sleeps.
+plus one message, however many watchers it has and however long it sleeps. A stream is full much
+sooner if its connection has no room in the member's budget for responses.
 
 Rules that hold here:
 
@@ -23,6 +24,7 @@ from pyetcd.proto.splice import field_varint
 
 GATHER_MESSAGES = 256  # messages to single streams in one call of the wire
 GATHER_BYTES = 1 << 20
+FREE_BACKLOG_BYTES = 16 << 10  # a stream asks for room for a larger backlog or message
 # A client that never reads its responses is cut off at this multiple of the backlog limit.
 OVERRUN_FACTOR: Final = 16
 TIMES_KEPT: Final = 1000
@@ -62,6 +64,8 @@ class Sender:
         self.times: list[Sent] = []  # up to TIMES_KEPT; the metrics drain it
         self._clock = clock
         self.on_overrun: Callable[[int], object] = lambda call: None
+        self.must_wait: Callable[[int], bool] = lambda call: False
+        self._free_bytes = min(FREE_BACKLOG_BYTES, backlog_bytes_max)
         self._wire = wire
         self._header = header
         self._backlog_bytes_max = backlog_bytes_max
@@ -124,6 +128,8 @@ class Sender:
         group.sent = self.flushes
         if len(group.cohorts) > 1 and len(batch.parts) > 8 and not group.fragment:
             batch.parts = [b"".join(batch.parts)]
+        if batch.size > self._free_bytes:
+            self._ask_for_room([watcher.stream.call for watcher in group.watchers()])
         sole = group.sole
         if sole is not None:
             if sole.stream.call in self.full:
@@ -154,7 +160,7 @@ class Sender:
             return
         self.messages_sent += len(calls)
         backlogs = self._wire.send_fanout(calls, body)
-        if max(backlogs) > self._backlog_bytes_max:
+        if max(backlogs) > self._free_bytes:
             self._note_full(calls, backlogs)
 
     def _send_singles(self) -> None:
@@ -163,12 +169,18 @@ class Sender:
             self._single_bytes = 0
             self.messages_sent += len(single)
             backlogs = self._wire.send_many(single)
-            if max(backlogs) > self._backlog_bytes_max:
+            if max(backlogs) > self._free_bytes:
                 self._note_full([call for call, _ in single], backlogs)
 
     def _note_full(self, calls: Sequence[int], backlogs: Sequence[int]) -> None:
-        bound = self._backlog_bytes_max
-        self.full.update(call for call, backlog in zip(calls, backlogs, strict=True) if backlog > bound)
+        sent = list(zip(calls, backlogs, strict=True))
+        self.full.update([call for call, backlog in sent if backlog > self._backlog_bytes_max])
+        self._ask_for_room([call for call, backlog in sent if backlog > self._free_bytes])
+
+    def _ask_for_room(self, calls: list[int]) -> None:
+        for call in calls:
+            if call not in self.full and self.must_wait(call):
+                self.full.add(call)
 
 
 def _stall_full(cohort: Cohort, full: set[int], revision: int, stall: Stall) -> None:

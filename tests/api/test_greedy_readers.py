@@ -1,0 +1,82 @@
+"""A member, as a process, beside a client that asks for much and reads nothing."""
+
+from __future__ import annotations
+
+import socket
+import time
+import urllib.request
+
+import grpc
+import pytest
+from h2.connection import H2Connection
+from servers import Etcd
+
+from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchRequest
+
+BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
+ALL = RangeRequest(key=b"k", range_end=b"l")
+GREEDY = {
+    "list": ("KV/Range", ALL),
+    "get": ("KV/Range", RangeRequest(key=b"k000")),
+    "stream": ("KV/RangeStream", ALL),
+    "transaction": (
+        "KV/Txn",
+        TxnRequest(success=[RequestOp(request_range={"key": b"k", "range_end": b"k01"})]),
+    ),
+    "watch": (
+        "Watch/Watch",
+        WatchRequest(create_request={"key": b"k", "range_end": b"l", "start_revision": 1}),
+    ),
+}
+
+
+@pytest.fixture(scope="module")
+def member(tmp_path_factory):
+    member = Etcd(tmp_path_factory.mktemp("member"), memory_budget_bytes=BUDGET)
+    for number in range(KEYS):
+        member.put(b"k%03d" % number, VALUE)
+    yield member
+    member.close()
+
+
+def unsent_bytes(member):
+    with urllib.request.urlopen(member.client_url + "/metrics") as page:
+        lines = page.read().decode().splitlines()
+    return next(float(line.split()[1]) for line in lines if 'wire_held_bytes{part="responses"}' in line)
+
+
+def until(holds):
+    for _ in range(3000):
+        if holds():
+            return
+        time.sleep(0.01)
+    pytest.fail("it did not happen")
+
+
+def listed(member):
+    address = member.client_url.removeprefix("http://")
+    with grpc.insecure_channel(address, [("grpc.max_receive_message_length", -1)]) as channel:
+        answer = channel.unary_unary("/etcdserverpb.KV/Range")(ALL.SerializeToString(), timeout=60)
+    return RangeResponse.FromString(answer)
+
+
+@pytest.mark.parametrize("kind", GREEDY)
+def test_it_holds_no_more_than_the_budget_and_others_get_a_list_larger_than_that(member, kind):
+    path, request = GREEDY[kind]
+    host, port = member.client_url.removeprefix("http://").split(":")
+    client, message = H2Connection(), request.SerializeToString()
+    client.initiate_connection()
+    head = {":method": "POST", ":scheme": "http", ":authority": host, ":path": f"/etcdserverpb.{path}"}
+    with socket.create_connection((host, int(port))) as connection:
+        for number in range(400 if kind in ("list", "get", "transaction") else 40):
+            client.send_headers(2 * number + 1, [*head.items(), ("content-type", "application/grpc")])
+            client.send_data(2 * number + 1, len(message).to_bytes(5, "big") + message, end_stream=True)
+            connection.sendall(client.data_to_send())
+            if kind == "watch":  # so that they share no messages
+                member.range(b"nothing")
+        until(lambda: unsent_bytes(member) > BUDGET // 8)
+        for _ in range(3):
+            answer = listed(member)
+            assert ([kv.value for kv in answer.kvs], answer.count) == ([VALUE] * KEYS, KEYS)
+            assert unsent_bytes(member) < BUDGET
+    until(lambda: unsent_bytes(member) == 0)

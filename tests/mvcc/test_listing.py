@@ -1,0 +1,87 @@
+"""A large range leaves its records out, and they follow in pieces from its revision."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from mvcc_fakes import Background, Book, MemoryBackend
+
+from pyetcd.mvcc.answer import Answer, finish
+from pyetcd.mvcc.listing import KEPT_BYTES, LeftOut
+from pyetcd.mvcc.restore import restore
+from pyetcd.mvcc.store import Store
+from pyetcd.proto import errors
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest
+
+ALL = RangeRequest(key=b"k", range_end=b"l")
+
+
+def store_of(*runs: tuple[int, int], key_bytes: int = 0) -> Store:
+    """Each run is a number of keys and the size of their values."""
+    store = Store(MemoryBackend(), Book(), Background())
+    for size in (size for count, size in runs for _ in range(count)):
+        store.put_simple((b"k%05d" % store.revision).ljust(key_bytes), bytes(size))
+    return store
+
+
+def body(store: Store, request: RangeRequest, left_out: LeftOut | None = None) -> bytes:
+    work = store.range(request, left_out)
+    return b"".join((work if isinstance(work, Answer) else finish(work)).body)
+
+
+@settings(max_examples=40)
+@given(
+    st.lists(st.sampled_from([(1, 0), (700, 10), (600, 900), (300, 5000), (20, 100_000)]), max_size=4),
+    st.sampled_from((0, 1, 310, 1000)),
+    st.booleans(),
+    st.booleans(),
+)
+def test_the_pieces_are_the_whole_response_whatever_is_written_meanwhile(runs, limit, keys_only, is_past):
+    store = store_of((300, 5000), *runs, key_bytes=5000 * keys_only)
+    revision = store.revision - 1 if is_past else 0
+    request = RangeRequest(key=b"k", range_end=b"l", limit=limit, keys_only=keys_only, revision=revision)
+    whole, kept, left_out = body(store, request), store.kept_bytes, LeftOut(lambda more: False)
+    tail = body(store, request, left_out)
+    assert bool(left_out.size_bytes) == (limit != 1)
+    if left_out.size_bytes:
+        store.delete_range(DeleteRangeRequest(key=b"k00100", range_end=b"k00200"))
+        store.put_simple(b"k00002x", b"new")
+        pieces = [b"".join(piece) for piece in left_out.pieces()]
+        assert max(map(len, pieces)) < 3 << 20
+        assert sum(map(len, pieces)) == left_out.size_bytes
+        assert store.kept_bytes == kept
+        tail = b"".join(pieces) + tail
+    assert tail == whole
+
+
+def test_large_records_are_read_once_but_for_the_first():
+    store, left_out = store_of((100, 100_000)), LeftOut(lambda more: True)
+    body(store, ALL, left_out)
+    assert left_out.size_bytes > 10_000_000
+    assert store.cost_bytes < 2 * KEPT_BYTES
+
+
+@pytest.mark.parametrize("has_room", [True, False])
+def test_tiny_records_are_kept_while_there_is_room(has_room):
+    left_out = LeftOut(lambda more: has_room)
+    body(store_of((5000, 500)), ALL, left_out)
+    assert bool(left_out.size_bytes) != has_room
+
+
+def test_what_is_left_out_is_pinned_until_it_is_closed():
+    store, left_out = store_of((30, 100_000)), LeftOut(lambda more: True)
+    body(store, ALL, left_out)
+    assert store._reader.pins.below(store.revision + 1)
+    left_out.close()
+    assert not store._reader.pins.below(store.revision + 1)
+
+
+def test_no_piece_comes_from_another_database():
+    store, left_out = store_of((30, 100_000)), LeftOut(lambda more: True)
+    body(store, ALL, left_out)
+    pieces = left_out.pieces()
+    next(pieces)
+    store.replace(finish(restore(store._reader.backend)))
+    with pytest.raises(errors.LEADER_CHANGED):
+        next(pieces)
