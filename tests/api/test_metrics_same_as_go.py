@@ -312,8 +312,10 @@ def test_real_etcds_families_are_all_there_and_of_the_same_type(pair: Pair) -> N
     assert extra <= {
         "pyetcd_internal_errors_total",
         "pyetcd_loop_lag_seconds",
+        "pyetcd_memory_bytes",
         "pyetcd_wire_refusals_total",
         "pyetcd_wire_held_bytes",
+        "pyetcd_connection_info",
         "pyetcd_connection_queued_write_bytes",
         "pyetcd_connection_received_bytes_total",
         "pyetcd_connection_request_bytes",

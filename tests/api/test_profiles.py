@@ -74,6 +74,10 @@ def test_the_heap_shows_what_was_allocated_meanwhile_and_by_whom(member: Etcd) -
     assert sizes == sorted(sizes, reverse=True)
     assert 0 < sum(sizes) <= total
     assert "pyetcd" in text
+    title, *parts = (line.split() for line in text.split("\n\n")[1].splitlines())
+    changes = {part: int(change) for part, _, change in parts}
+    assert title == ["part", "bytes", "change"]
+    assert min(changes["index"], changes["log"], changes["caches"]) > 0
     assert get(member, "/heap?seconds=1")[0] == 200, "traced anew"
 
 

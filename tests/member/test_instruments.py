@@ -15,6 +15,7 @@ from whole_members import ask, configured, put, serving
 
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry.instruments import Instruments
+from pyetcd.member.telemetry.memory import MemoryParts
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.member.telemetry.process_metrics import Pauses, ProcessMetrics
 from pyetcd.metrics import Registry
@@ -90,6 +91,23 @@ def test_a_snapshot_shows_while_it_is_applied_and_its_saving_is_timed_from_its_s
     run(work())
 
 
+def test_a_write_moves_from_the_requests_into_the_log_and_the_caches(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            parts = MemoryParts(member, lambda: (0, 0))
+
+            def megabytes() -> dict[str, int]:
+                return {part: size >> 20 for part, size in parts.sizes().items() if size >> 20}
+
+            putting = asyncio.create_task(put(member, b"key", bytes(1 << 20)))
+            await asyncio.sleep(0)
+            assert "requests" in megabytes()
+            await putting
+            assert megabytes() == {"log": 1, "caches": 1}
+
+    run(work())
+
+
 def test_the_quantiles_of_collections_are_those_of_their_pauses() -> None:
     times = iter([0.0, 3.0, 10.0, 11.0, 20.0, 22.0])
     gc.disable()
@@ -108,3 +126,14 @@ def test_the_memory_of_the_process_is_read_where_the_system_tells_it() -> None:
     registry = Registry()
     ProcessMetrics(registry, OsFiles(), float, float).close()
     assert (value(registry, "go_memstats_heap_sys_bytes") > 1 << 20) == Path("/proc/self/status").exists()
+
+
+def test_what_cannot_be_measured_has_no_value() -> None:
+    class WithoutProc(OsFiles):
+        def exists(self, path: str) -> bool:
+            return False
+
+    registry = Registry()
+    ProcessMetrics(registry, WithoutProc(), float, float).close()
+    for name in ("go_memstats_alloc_bytes_total", "go_memstats_heap_idle_bytes", "go_threads"):
+        assert f"\n{name} NaN\n" in registry.expose().decode()

@@ -123,7 +123,7 @@ PATHS: Final = (
     HttpPath("/livez/", _PROBED, Need.NOBODY),
     HttpPath("/readyz", _PROBED, Need.NOBODY),
     HttpPath("/readyz/", _PROBED, Need.NOBODY),
-    HttpPath("/metrics", _PROBED, Need.NOBODY),
+    HttpPath("/metrics", _PROBED, Need.NOBODY),  # only root on a client port sees the private families
     HttpPath("/version", Port.CLIENT, Need.NOBODY),
     HttpPath("/debug/vars", Port.CLIENT, Need.NOBODY),
     HttpPath("/debug/pprof/", Port.CLIENT, Need.ROOT),  # tracing allocations slows the member down

@@ -40,7 +40,7 @@ from pyetcd.api.services.lease import Leases
 from pyetcd.api.services.maintenance import Maintenance
 from pyetcd.api.services.watch import Watch
 from pyetcd.api.telemetry.call_observers import CallObservers
-from pyetcd.api.telemetry.connection_metrics import export_connections
+from pyetcd.api.telemetry.connection_metrics import ConnectionMetrics
 from pyetcd.api.telemetry.grpc_metrics import CALLER_HEADER, HANDLING_BOUNDS, GrpcMetrics
 from pyetcd.api.telemetry.refusals import Refusals
 from pyetcd.api.telemetry.wire_metrics import bind_wire
@@ -49,6 +49,7 @@ from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.member.telemetry.memory import MemoryParts
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.watch.hub import WatchHub
@@ -130,10 +131,14 @@ class ClientServer:
         self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
         member.pause_guard.has_backlog = lambda: self._dispatcher.has_more
         self._metrics_port: MetricsPort | None = None
+        self._memory = MemoryParts(member, self._server.held_bytes)
+        self._memory.export(registry)
         self._http: HttpRoutes = self._plain_http(registry, metrics)
         self._count_calls(registry, metrics)
         outbox.failures.export(registry, lambda: member.transport.internal_errors)
         self._refusals = Refusals(registry, self._server.refusals, loop)
+        queued = member.consensus.waiting_by_connection
+        self._connections = ConnectionMetrics(registry, self._server, queued, member.samples, loop)
         self._entrances: Sequence[Entrance] = ()
         self._serving = False
         self._leadership_timer: asyncio.TimerHandle | None = None
@@ -164,8 +169,10 @@ class ClientServer:
 
     def _check_watch(self, meta: Meta, key: bytes, range_end: bytes) -> None:
         member = self._member
+        caller = member.identity.caller(meta)
         if member.auth.enabled:
-            member.auth.check_read(member.identity.caller(meta) or NOBODY, key, range_end)
+            member.auth.check_read(caller or NOBODY, key, range_end)
+        member.samples.watch(meta, caller, key)
 
     def _intercepted(self, services: Sequence[object], authorities: Authorities | None) -> Dispatcher:
         """Wrap the services' handlers in the interceptors, and return their dispatcher."""
@@ -241,7 +248,7 @@ class ClientServer:
         if config.enable_pprof or config.logging.level == "debug":
             from pyetcd.api.plain_http.pprof import Profiles
 
-            profiles = Profiles()
+            profiles = Profiles(self._memory.sizes)
             if config.enable_pprof:
                 _log.info("pprof is enabled", {"path": profiles.prefix[:-1]})
         return HttpRoutes(
@@ -278,7 +285,6 @@ class ClientServer:
             extensive=self._member.config.metrics == "extensive",
         )
         bind_wire(metrics, lambda: counts.with_bytes(server.message_bytes()), self.hub)
-        export_connections(registry, server, self._member.consensus.waiting_by_connection)
 
     def certificates(self) -> list[tuple[str, int]]:
         """Return the common names of the connected clients, each with the end of its earliest certificate."""
@@ -329,6 +335,7 @@ class ClientServer:
         self._server.stop_accepting()
         self._serving = False
         self._refusals.close()
+        self._connections.close()
         if self._leadership_timer is not None:
             self._leadership_timer.cancel()
         await self._dispatcher.close()

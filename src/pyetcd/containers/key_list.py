@@ -189,6 +189,17 @@ class KeyList:
         upper = bisect_left(self._chunks[high], end) if high < len(self._lasts) else 0
         return max(sum(self._sizes[low:high]) + upper - inside, 0)
 
+    def spread(self, count: int) -> list[bytes]:
+        """Return about `count` keys, at equal distances."""
+        step = max(self._length // count, 1)
+        keys: list[bytes] = []
+        at = 0
+        for chunk in self._chunks:
+            if at < len(chunk):
+                keys += chunk[at::step]
+            at = (at - len(chunk)) % step
+        return keys
+
     def first_from(self, start: bytes) -> bytes | None:
         """The first key that is not before `start`."""
         at = bisect_left(self._lasts, start)

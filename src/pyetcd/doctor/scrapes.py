@@ -14,6 +14,7 @@ from pyetcd.net.endpoints import Target
 
 _LINE = re.compile(r"^([A-Za-z_]\w*)(?:\{(.*)\})? (\S+)$", re.MULTILINE)
 _LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
+_ESCAPE = re.compile(r"\\(.)")
 
 Series = tuple[Mapping[str, str], float]
 
@@ -34,7 +35,7 @@ class Scrape:
             except ValueError:
                 continue
             if math.isfinite(value):
-                families.setdefault(name, []).append((dict(_LABEL.findall(labels)), value))
+                families.setdefault(name, []).append((_labels(labels), value))
         return cls(families, at)
 
     def series(self, name: str, **wanted: str) -> list[Series]:
@@ -72,9 +73,20 @@ class Scrape:
         return Scrape(gained, self.at)
 
 
-def scrape(target: Target, tls: Tls | None, seconds: float) -> Scrape:
-    """Fetch the metrics of a client port. Those of a Unix socket are empty. Raises Unknown."""
+def _labels(text: str) -> dict[str, str]:
+    found = dict(_LABEL.findall(text))
+    if "\\" not in text:
+        return found
+    return {name: _ESCAPE.sub(_unescaped, value) for name, value in found.items()}
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    return "\n" if escape[1] == "n" else escape[1]
+
+
+def scrape(target: Target, tls: Tls | None, seconds: float, token: str = "") -> Scrape:
+    """Fetch a client port's metrics as the user of `token`. A Unix socket's are empty. Raises Unknown."""
     if target.address.startswith("unix"):
         return Scrape()
     scheme = "https" if target.speaks_tls(tls is not None) else "http"
-    return Scrape.parse(fetch(f"{scheme}://{target.name}/metrics", tls, seconds), time.time())
+    return Scrape.parse(fetch(f"{scheme}://{target.name}/metrics", tls, seconds, token), time.time())

@@ -62,6 +62,7 @@ from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.ticker import Ticker
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.raft_log import leader_line
+from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.member.turn import Turn
@@ -112,6 +113,8 @@ class Member:
         self._headers = ResponseHeaders(self.cluster_id, self.id)
         self._request_ids = RequestIds(self.id, unix_ms)
         self.inquiries = Inquiries()
+        self.samples = RequestSamples()
+        self.log_cache = opened.storage
         self._has_applied = asyncio.Event()
         self.jobs = Jobs(loop)
         self.background = Background(loop, self.jobs, on_failure)
@@ -263,6 +266,7 @@ class Member:
             self.transport,
             turn,
             self.times,
+            self.samples,
             self.background,
             loop,
         )
@@ -351,6 +355,11 @@ class Member:
 
     def _applied_index(self) -> int:
         return self.state.applied_index
+
+    @property
+    def pending_bytes(self) -> int:
+        """The size of this member's unanswered proposals."""
+        return self._waiters.bytes
 
     @property
     def pending_proposals(self) -> int:

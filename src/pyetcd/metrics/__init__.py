@@ -50,9 +50,13 @@ class Gauge(Counter):
 
 
 class Family:
-    """The base class for all series that share a metric name. `write` appends their lines."""
+    """The base class for all series that share a metric name. `write` appends their lines.
+
+    A private family names users or keys, and is exposed only to those who may read all keys.
+    """
 
     kind = ""
+    is_private = False
 
     def __init__(self, name: str, text: str) -> None:
         self.name = name
@@ -279,10 +283,10 @@ class Registry:
         return name in self._families
 
     def expose(self) -> bytes:
-        """Return all families in Prometheus' text format, sorted by name. Omit any that fails to read."""
+        """Return the public families in Prometheus' text format, by name. Omit any that fails to read."""
         return b"".join(self.parts())
 
-    def parts(self) -> Iterator[bytes]:
+    def parts(self, with_private: bool = False) -> Iterator[bytes]:
         """`expose` in slices of about a millisecond, for a caller that lets others run in between."""
         out: list[str] = []
         for gather in self._gatherers:
@@ -291,6 +295,8 @@ class Registry:
             except Exception as error:
                 self._complain(repr(gather), error)
         for name in sorted(self._families):
+            if self._families[name].is_private and not with_private:
+                continue
             mark = len(out)
             try:
                 self._families[name].write(out)

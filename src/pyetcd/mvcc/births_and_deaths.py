@@ -35,6 +35,11 @@ class BirthsAndDeaths:
         self._keys: list[bytes] = []
         self._blocks: list[tuple[int, Block]] = []
 
+    @property
+    def count(self) -> int:
+        """The number of entries besides the blocks."""
+        return len(self._keys)
+
     def add(self, revision: int, key: bytes) -> None:
         """Record a birth, or a death if `revision` is marked as a tombstone (0.15 us)."""
         self._revisions.append(revision)

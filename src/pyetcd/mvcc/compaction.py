@@ -238,6 +238,7 @@ class Compactor:
                 backend.delete(schema.KEY, bucket)
                 index.large.remove(number, record)
                 removed += 1
+        index.records -= removed
         return removed
 
     def _hasher(self, previous: int, revision: int) -> Job[Hasher]:

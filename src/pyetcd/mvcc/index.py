@@ -10,6 +10,7 @@ The index stores little. Sizes are bytes per key at a million keys, without the 
 * `dead` holds the keys that have only history, in order.
 * `births_and_deaths` corrects counts at older revisions.
 * `large` holds the sizes of large records.
+* `records` counts the revisions in `live` and `history`.
 
 Rules that hold here:
 
@@ -40,7 +41,7 @@ from pyetcd.mvcc.revision import SHIFT, TOMBSTONE, bound_of
 class KeyIndex:
     """The index of one store. Its callers, not its methods, check for pending deletions."""
 
-    __slots__ = ("births_and_deaths", "dead", "history", "keys", "large", "live", "origins", "top")
+    __slots__ = ("births_and_deaths", "dead", "history", "keys", "large", "live", "origins", "records", "top")
 
     def __init__(self, top: int = 0) -> None:
         self.live: Shards[bytes, int] = Shards()
@@ -50,6 +51,7 @@ class KeyIndex:
         self.keys = KeyList()
         self.dead = KeyList()
         self.births_and_deaths = BirthsAndDeaths(top)
+        self.records = 0
         self.top = top
 
     # Writing
@@ -60,6 +62,7 @@ class KeyIndex:
         `old` is the key's previous revision number, or 0 if the key did not exist.
         """
         self.top = revision
+        self.records += 1
         part = part_of(key)
         self.live.parts[part][key] = revision
         history = self.history.parts[part]
@@ -88,6 +91,7 @@ class KeyIndex:
         old = self.live.parts[part].pop(key)
         push(history, key, old)
         push(history, key, tombstone)
+        self.records += 1
         return old
 
     def bury_cut(self, keys: list[bytes], tombstones: range) -> None:

@@ -97,6 +97,7 @@ def _revision_in(backend: StoreBackend, key: bytes) -> int:
 def _take(rows: list[tuple[bytes, bytes]], index: KeyIndex, leases: Shards[bytes, int]) -> int:
     """Index one chunk of stored revisions, and return the number of the last one."""
     number = 0
+    index.records += len(rows)
     for at, number in enumerate(parse_bucket_keys([row[0] for row in rows])):
         record = rows[at][1]
         key = key_of(record)

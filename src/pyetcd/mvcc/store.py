@@ -128,6 +128,15 @@ class Store:
         """The history is whole from this revision on. It follows `compact_revision` (see `compaction`)."""
         return self._reader.kept_revision
 
+    @property
+    def index(self) -> KeyIndex:
+        """The current index, for estimates of its size. `replace` changes it."""
+        return self._index
+
+    @property
+    def cached_bytes(self) -> int:
+        return self._reader.cache.size_bytes
+
     def settle(self) -> Job[None]:
         """Settle all large deletions. Until then, their keys stay attached to leases."""
         while self._deletions.pending:

@@ -167,6 +167,23 @@ def test_the_heaviest_connections_are_named_and_all_that_wait() -> None:
     assert texts(view, (40, 24))[7] == "HEAVIEST CONNECTIONS  REQUESTS  WAITING"
 
 
+def test_a_connection_shows_its_user_and_the_prefix_of_its_heavier_direction() -> None:
+    def named(address: str, user: str, **figures: int) -> str:
+        labels = f'address="{address}",read_prefix="r/",user="{user}",watch_prefix="w/",write_prefix="\x1b/"'
+        return connection(address, **figures) + f"pyetcd_connection_info{{{labels}}} 1\n"
+
+    last = named("in:1", 'a\\"b', request_bytes=300_000) + named("out:1", "", response_bytes=200_000)
+    view = ClusterView(
+        [reporting(ONE, "one", "", last + connection("queued:1", queued_write_bytes=9))], None, "t"
+    )
+    assert texts(view, (72, 24))[-4:] == [
+        "HEAVIEST CONNECTIONS  USER  PREFIX   REQUESTS  RESPONSES  WAITING",
+        'in:1                  a"b   "\\x1b/"    300 kB        0 B        0',
+        "out:1                 -     r/ w/         0 B     200 kB        0",
+        "queued:1              -     -             0 B        0 B        0",
+    ]
+
+
 def test_certificates_near_their_end_stand_out() -> None:
     def ends(**days: float) -> str:
         series = 'pyetcd_certificate_expiry_timestamp_seconds{{of="{}"}} {}\n'
@@ -288,13 +305,13 @@ def test_one_view_goes_into_a_pipe(server: Etcdctl) -> None:
 def test_a_busy_client_of_a_real_member_is_named(own: Etcd) -> None:
     asker = Etcdctl(f"127.0.0.1:{own.port}")
     with pyetcd.connect(own.client_url) as client:
-        client.put("large", b"x" * 1_000_000)
+        client.put("large/key", b"x" * 1_000_000)
         process = asker.open("top", "--once", "--interval=1s", "--prefixes=false", "--command-timeout=30s")
         while process.poll() is None:
-            client.get("large")
+            client.get("large/key")
     titles, row = process.communicate()[0].decode().splitlines()[6:8]
     assert titles.startswith("HEAVIEST CONNECTIONS")
-    assert re.match(r"127\.0\.0\.1:\d+ +default +[0-9.]+ k?B +[0-9.]+ [kMG]B ", row)
+    assert re.match(r"127\.0\.0\.1:\d+ +large/ +default +[0-9.]+ k?B +[0-9.]+ [kMG]B ", row)
 
 
 def test_endpoints_that_do_not_answer_are_shown_beside_the_others(server: Etcdctl) -> None:
@@ -466,6 +483,12 @@ def test_users_see_what_they_may(tmp_path: Path) -> None:
         shown = root(*once).text
         assert "leader default  1 of 1 endpoints answer" in shown
         assert "permission denied" not in shown
+        with pyetcd.connect(member.client_url, user="ann", password="a") as client:
+            client.put("own/large", bytes(500_000))
+            process = root.open(*once, "--prefixes=false", "--command-timeout=30s")
+            while process.poll() is None:
+                client.get("own/large")
+        assert process.communicate()[0].decode().splitlines()[7].split()[1:3] == ["ann", "own/"]
         shown = ann("top", "--once", "--interval=3s").text  # time for the watch to log in and be refused
         assert "leader default  1 of 1 endpoints answer" in shown
         assert shown.endswith("permission denied\n"), "of the watch on all keys"

@@ -38,13 +38,13 @@ class Scrapes:
     def _rows(self) -> Iterable[Row]:
         return [((code,), count) for code, count in self._answered.items()]
 
-    async def answer(self, accepted_encodings: str) -> Reply:
+    async def answer(self, accepted_encodings: str, with_private: bool = False) -> Reply:
         """`accepted_encodings`: the request's Accept-Encoding."""
         self._flying.value += 1
         compressor = zlib.compressobj(_FAST, wbits=_GZIP_WINDOW) if _takes_gzip(accepted_encodings) else None
         parts: list[bytes] = []
         try:
-            for part in self._registry.parts():
+            for part in self._registry.parts(with_private):
                 parts.append(part if compressor is None else compressor.compress(part))
                 await asyncio.sleep(0)
         except FAILURES:

@@ -31,6 +31,7 @@ from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, PLAIN, TEXT, Hea
 from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT
 from pyetcd.former_names import renamed
 from pyetcd.logs import quote
+from pyetcd.proto.errors import EtcdError
 from pyetcd.runtime.version import SERVER_VERSION
 
 if TYPE_CHECKING:
@@ -199,7 +200,7 @@ class HttpRoutes:
     def _handler(self, request: HttpRequest, meta: Meta, path: str, query: str) -> _Handler | None:
         """Return what would answer the request, or None if the path is unknown or its flag is not set."""
         if path == "/metrics":
-            return partial(self._scrapes.answer, header(request, "accept-encoding"))
+            return partial(self._scrapes.answer, header(request, "accept-encoding"), self._may_read_all(meta))
         if self._checks.knows(path):
             if request.method != "GET":
                 return partial(_not_a_health_method, path)
@@ -220,6 +221,16 @@ class HttpRoutes:
         if self._recent is not None and path in self._recent.paths:
             return partial(self._recent.answer, path, query)
         return None
+
+    def _may_read_all(self, meta: Meta) -> bool:
+        """The metrics port is often open to more than the clients, so nobody there counts."""
+        if self._access is None:
+            return False
+        try:
+            self._member.identity.require_admin(meta)
+        except EtcdError:
+            return False
+        return True
 
     def _send(self, call: int, reply: Reply, headers: Headers) -> None:
         self._server.http_reply(call, reply.status, (*headers, *reply.headers), reply.body)

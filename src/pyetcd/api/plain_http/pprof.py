@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 from urllib.parse import parse_qs
 
@@ -24,17 +24,18 @@ SECONDS_MAX: Final = 600
 _INDEX: Final = {
     "cmdline": "the command line, with NUL between arguments",
     "profile": "where time goes: stacks and how often each was seen, for flame graphs; ?seconds=30",
-    "heap": "allocations made during the interval and not freed; ?seconds=5",
+    "heap": "the memory of each part, and the allocations of an interval that are not freed; ?seconds=5",
     "goroutine": "the stacks of all tasks and threads",
 }
 
 
 class Profiles:
-    """Serves the paths under PREFIX."""
+    """Serves the paths under PREFIX. `memory` returns the bytes of each part of a member."""
 
     prefix: Final = PREFIX
 
-    def __init__(self) -> None:
+    def __init__(self, memory: Callable[[], Mapping[str, int]] = dict) -> None:
+        self._memory = memory
         self._answers: dict[str, Callable[[str], Awaitable[Reply]]] = {
             "": self._index,
             "cmdline": self._command_line,
@@ -71,14 +72,16 @@ class Profiles:
         return Reply(200, TEXT, text)
 
     async def _heap(self, query: str) -> Reply:
+        before = self._memory()
         if not profiles.begin_allocations():
             return Reply.error(500, "Could not trace allocations: they are being traced already")
         try:
             await asyncio.sleep(_seconds(query, HEAP_SECONDS))
         finally:
             snapshot = profiles.end_allocations()
+        parts = profiles.parts(before, self._memory())
         loop = asyncio.get_running_loop()
-        return Reply(200, TEXT, await loop.run_in_executor(None, profiles.allocations, snapshot))
+        return Reply(200, TEXT, await loop.run_in_executor(None, profiles.allocations, snapshot, parts))
 
     async def _stacks(self, query: str) -> Reply:
         return Reply(200, TEXT, profiles.stacks(asyncio.all_tasks()))

@@ -75,6 +75,7 @@ class Read:
         try:
             if member.auth.enabled:
                 self._check_permission()
+            member.samples.read(self._meta, self._caller, request)
             store = member.store
             if isinstance(request, PlainGet):  # compiled, only a check for one of our classes is cheap
                 work = store.range(request)

@@ -53,6 +53,7 @@ class RangeStream(OneRequest[RangeRequest]):
             except EtcdError as error:
                 self._fail(error)
                 return
+        self._member.samples.read(self._meta, self._caller, request)
         self._stream = self._member.store.range_stream(request, self._member.config.max_request_bytes)
         self._resume()
 

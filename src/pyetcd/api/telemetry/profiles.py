@@ -2,8 +2,8 @@
 
 CPU time is sampled as in Go: SIGPROF fires for every 10 ms of CPU used, and its handler records the loop's
 stack. (A sampling thread would only get to run while the loop waits.) There is no cost unless a profile is
-running. Compiled code has no frames, so its time is attributed to its Python caller. The time of other
-threads is attributed to whatever the loop was doing.
+running. Compiled code has no frames, so its time and its allocations are attributed to its Python caller. The
+time of other threads is attributed to whatever the loop was doing.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import sys
 import traceback
 import tracemalloc
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from types import FrameType
 from typing import Final
 
@@ -23,6 +23,11 @@ SAMPLES_A_SECOND: Final = 100
 DEPTH_MAX: Final = 100
 SITES_MAX: Final = 100
 ALLOCATION_FRAMES: Final = 12
+LIMITS_OF_SITES: Final = (
+    "The sites below have only what Python allocated during the interval. Older memory and the buffers of\n"
+    "connections are missing. Compiled modules have no frames, so what the store, raft and the leases\n"
+    "allocate is charged to the interpreted line that called them, which is mostly `turn.run`.\n\n"
+)
 
 
 class Sampler:
@@ -88,11 +93,24 @@ def end_allocations() -> tracemalloc.Snapshot:
     return snapshot
 
 
-def allocations(snapshot: tracemalloc.Snapshot) -> bytes:
-    """Format allocations by call site, largest first."""
+def parts(before: Mapping[str, int], after: Mapping[str, int]) -> str:
+    """Format the bytes of each part and their change, largest first. Without parts, the text is empty."""
+    if not after:
+        return ""
+    ordered = sorted(after.items(), key=lambda part: -part[1])
+    rows = [f"{name:<10}{size:>14}{size - before[name]:>+14}\n" for name, size in ordered]
+    return "".join([f"{'part':<10}{'bytes':>14}{'change':>14}\n", *rows, "\n"])
+
+
+def allocations(snapshot: tracemalloc.Snapshot, of_parts: str = "") -> bytes:
+    """Format allocations by call site, largest first. `of_parts` goes between their sum and the sites."""
     found = snapshot.statistics("traceback")
     total = sum(each.size for each in found)
-    lines = [f"{total} bytes in {sum(each.count for each in found)} blocks are held\n\n"]
+    lines = [
+        f"{total} bytes in {sum(each.count for each in found)} blocks are held\n\n",
+        of_parts,
+        LIMITS_OF_SITES,
+    ]
     for each in found[:SITES_MAX]:
         lines.append(f"{each.size} bytes in {each.count} blocks\n")
         lines += [f"  {line.strip()}\n" for line in each.traceback.format()]

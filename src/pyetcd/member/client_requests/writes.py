@@ -30,6 +30,7 @@ from pyetcd.member.client_requests.requests import MAX_WAITING, Done, Token, Wai
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.fair_queue import LIGHT_BYTES
 from pyetcd.member.replication.proposals import THIS_MEMBER
+from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.member.turn import Turn
 from pyetcd.mvcc.answer import Answer
@@ -64,6 +65,7 @@ class Writes:
         transport: Transport,
         turn: Turn,
         times: RequestTimes,
+        samples: RequestSamples,
         background: Background,
         loop: asyncio.AbstractEventLoop,
     ) -> None:
@@ -85,6 +87,7 @@ class Writes:
         self._transport = transport
         self._turn = turn
         self._times = times
+        self._samples = samples
         self._background = background
         self._loop = loop
         self._clock: Callable[[], float] = loop.time
@@ -122,6 +125,8 @@ class Writes:
             caller = self._identity.caller(meta)
             if caller is not None:
                 size += 2 + len(caller.encoded)
+        if meta is not None:
+            self._samples.write(meta, caller, request, size)
         if size > self._max_request_bytes:
             self._check_size(kind, payload, caller)
         connection = THIS_MEMBER if meta is None else meta.connection

@@ -1,15 +1,17 @@
 """Exports the operating system's and the interpreter's statistics of this process as metrics.
 
 The names are those of Prometheus' process collector and of Go's runtime, because etcd's dashboards use both.
-Go's metrics report the nearest equivalent, as their HELP texts explain: goroutines are asyncio tasks, the
-heap is anonymous memory, and the collector is Python's cycle collector. Metrics without an equivalent are 0.
-/proc is read at each scrape, which takes about 200 us. Without it (macOS, a chroot), its figures are 0.
+Go's metrics report Python's equivalent, as their HELP texts explain: goroutines are asyncio tasks, the heap
+is anonymous memory, and the collector is Python's cycle collector. A metric without an equivalent is NaN,
+which Prometheus takes for no value. It is not left out, because etcd's own tests ask for every family.
+/proc is read at each scrape, which takes about 200 us. Without it (macOS, a chroot), its figures are NaN too.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
+import math
 import os
 import resource
 import sys
@@ -24,11 +26,25 @@ from pyetcd.storage.files import Files
 
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
-_INT64_MAX: Final = 2**63 - 1
-# CPython runs a full collection once the oldest generation has grown by a quarter.
-_FULL_COLLECTION_PERCENT: Final = 25
 _PAUSES_KEPT: Final = 256
 _QUANTILES: Final = (0.0, 0.25, 0.5, 0.75, 1.0)
+_ONLY_IN_GO: Final = (
+    "go_gc_gogc_percent",
+    "go_gc_gomemlimit_bytes",
+    "go_memstats_alloc_bytes_total",
+    "go_memstats_buck_hash_sys_bytes",
+    "go_memstats_frees_total",
+    "go_memstats_gc_sys_bytes",
+    "go_memstats_mallocs_total",
+    "go_memstats_mcache_inuse_bytes",
+    "go_memstats_mcache_sys_bytes",
+    "go_memstats_mspan_inuse_bytes",
+    "go_memstats_mspan_sys_bytes",
+    "go_memstats_next_gc_bytes",
+    "go_memstats_other_sys_bytes",
+    "go_memstats_stack_inuse_bytes",
+    "go_memstats_stack_sys_bytes",
+)
 
 
 class Pauses(Family):
@@ -82,7 +98,6 @@ class ProcessMetrics:
         self._stat: list[bytes] = []
         self._status: dict[bytes, int] = {}
         self._network: list[list[bytes]] = []
-        self._allocations = 0
         self._refresh()
         self._started = unix()
         if self._stat:
@@ -122,22 +137,10 @@ class ProcessMetrics:
         }
 
     def _memory(self) -> dict[str, tuple[str, Callable[[], Number]]]:
-        nothing: Callable[[], Number] = lambda: 0  # noqa: E731
         anonymous = self._anonymous
         return {
-            "go_gc_gogc_percent": (
-                "New objects, in percent of the old ones, that start a full collection.",
-                lambda: _FULL_COLLECTION_PERCENT,
-            ),
-            "go_gc_gomemlimit_bytes": (
-                "Memory that may be mapped.",
-                lambda: min(_memory_limit(), _INT64_MAX),
-            ),
+            **dict.fromkeys(_ONLY_IN_GO, ("No value: only Go has this.", lambda: math.nan)),
             "go_memstats_alloc_bytes": ("Anonymous memory in RAM.", anonymous),
-            "go_memstats_alloc_bytes_total": ("Most memory that was in RAM at once.", self._most),
-            "go_memstats_buck_hash_sys_bytes": ("Always 0: only Go has this.", nothing),
-            "go_memstats_frees_total": ("Objects freed by the cycle collector.", _collected),
-            "go_memstats_gc_sys_bytes": ("Always 0: only Go has this.", nothing),
             "go_memstats_heap_alloc_bytes": ("Anonymous memory in RAM.", anonymous),
             "go_memstats_heap_idle_bytes": ("Data segment that is not in RAM.", self._idle),
             "go_memstats_heap_inuse_bytes": ("Anonymous memory in RAM.", anonymous),
@@ -145,21 +148,9 @@ class ProcessMetrics:
             "go_memstats_heap_released_bytes": ("Data segment that is not in RAM.", self._idle),
             "go_memstats_heap_sys_bytes": ("Size of the data segment.", lambda: self._of_status(b"VmData")),
             "go_memstats_last_gc_time_seconds": ("Unix time of the last collection.", self._last_collection),
-            "go_memstats_mallocs_total": (
-                "Most blocks in use at once, and objects collected.",
-                self._mallocs,
-            ),
-            "go_memstats_mcache_inuse_bytes": ("Always 0: only Go has this.", nothing),
-            "go_memstats_mcache_sys_bytes": ("Always 0: only Go has this.", nothing),
-            "go_memstats_mspan_inuse_bytes": ("Always 0: only Go has this.", nothing),
-            "go_memstats_mspan_sys_bytes": ("Always 0: only Go has this.", nothing),
-            "go_memstats_next_gc_bytes": ("Always 0: only Go has this.", nothing),
-            "go_memstats_other_sys_bytes": ("Always 0: only Go has this.", nothing),
-            "go_memstats_stack_inuse_bytes": ("Stack of the main thread.", self._stack),
-            "go_memstats_stack_sys_bytes": ("Stack of the main thread.", self._stack),
             "go_memstats_sys_bytes": (
                 "Data segment and stack.",
-                lambda: self._of_status(b"VmData") + self._stack(),
+                lambda: self._of_status(b"VmData") + self._of_status(b"VmStk"),
             ),
         }
 
@@ -183,14 +174,14 @@ class ProcessMetrics:
         finally:
             self._files.close(fd)
 
-    def _of_stat(self, field: int) -> int:
-        return int(self._stat[field + 1 - 3]) if self._stat else 0
+    def _of_stat(self, field: int) -> Number:
+        return int(self._stat[field + 1 - 3]) if self._stat else math.nan
 
-    def _of_status(self, name: bytes) -> int:
-        return self._status.get(name, 0)
+    def _of_status(self, name: bytes) -> Number:
+        return self._status.get(name, math.nan)
 
-    def _bytes(self, column: int) -> int:
-        return sum(int(numbers[column]) for numbers in self._network)
+    def _bytes(self, column: int) -> Number:
+        return sum(int(numbers[column]) for numbers in self._network) if self._stat else math.nan
 
     def _descriptors(self) -> int:
         directory = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
@@ -200,21 +191,12 @@ class ProcessMetrics:
 
     # Memory
 
-    def _anonymous(self) -> int:
+    def _anonymous(self) -> Number:
         return self._of_status(b"RssAnon")
 
-    def _idle(self) -> int:
-        return max(0, self._of_status(b"VmData") - self._anonymous())
-
-    def _stack(self) -> int:
-        return self._of_status(b"VmStk")
-
-    def _most(self) -> int:
-        return self._of_status(b"VmHWM")
-
-    def _mallocs(self) -> int:
-        self._allocations = max(self._allocations, sys.getallocatedblocks() + _collected())
-        return self._allocations
+    def _idle(self) -> Number:
+        idle = self._of_status(b"VmData") - self._anonymous()
+        return 0 if idle < 0 else idle
 
     def _last_collection(self) -> float:
         return self.pauses.last_at
@@ -227,10 +209,6 @@ def usable_processors() -> int:
 def _cpu_seconds() -> float:
     times = os.times()
     return times.user + times.system
-
-
-def _collected() -> int:
-    return sum(generation["collected"] for generation in gc.get_stats())
 
 
 def _descriptor_limit() -> int:

@@ -29,6 +29,7 @@ from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 NO_LEAF: Final = "no leaf is found below this page"
 MAX_DEPTH: Final = 64  # the depth of a binary tree with 2**64 pages
 BRANCH_CACHE_PAGES: Final = 2048  # decoded, about 8 KB each at 17-byte keys
+CHILD_BYTES: Final = 112  # in a decoded branch page: a key of 17 bytes, a number, and two pointers
 SCAN_BYTES = 512 << 10  # of values in one slice of a long scan, plus one leaf: about 0.3 ms
 
 _KIND_AT: Final = 8  # offset of the low byte of a page's type
@@ -70,6 +71,12 @@ class Pages:
         self.map = view
         self.sums: array[int] | None = None
         self._branches: dict[int, tuple[list[bytes], Sequence[int]]] = {}
+
+    @property
+    def cached_bytes(self) -> int:
+        """Estimate the memory of the branch cache and of the checksums."""
+        children = sum(len(branch[1]) for branch in self._branches.values())
+        return children * CHILD_BYTES + (0 if self.sums is None else self.sums.itemsize * len(self.sums))
 
     def forget(self, page_id: int) -> None:
         """Evict a page that is about to be overwritten from the branch cache."""

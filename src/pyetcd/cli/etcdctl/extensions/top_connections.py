@@ -1,11 +1,12 @@
 """Finds the connections that burden the members, in the metrics of the last two polls.
 
-pyetcd reports its ten heaviest connections, and Go etcd none.
+pyetcd reports its heaviest connections and those that wait, and Go etcd none. With authentication on, only
+root learns their users and prefixes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from pyetcd.cli.etcdctl.extensions.top_samples import Seen
@@ -13,11 +14,15 @@ from pyetcd.cli.etcdctl.extensions.top_samples import Seen
 HEAVY_BYTES = 10_000  # held, or moved in a second; `top`'s own polls stay below it
 
 _RECEIVED, _SENT = "pyetcd_connection_received_bytes_total", "pyetcd_connection_sent_bytes_total"
+_NAMES = "pyetcd_connection_info"
 _GAUGES = ("request_bytes", "response_bytes", "waiting_requests", "queued_write_bytes")
 
 
 class Connection(NamedTuple):
-    """Rates are bytes per second, or None if the poll before did not list the connection."""
+    """Rates are bytes per second, or None if the poll before did not list the connection.
+
+    `names` has the labels of `pyetcd_connection_info`.
+    """
 
     address: str
     received_rate: float | None
@@ -26,6 +31,20 @@ class Connection(NamedTuple):
     response_bytes: int
     waiting_requests: int
     queued_write_bytes: int
+    names: Mapping[str, str]
+
+    @property
+    def waits(self) -> bool:
+        return bool(self.waiting_requests or self.queued_write_bytes)
+
+    @property
+    def prefixes(self) -> list[str]:
+        """What it writes, or if more bytes go the other way, what it reads and watches."""
+        written = [each for each in [self.names.get("write_prefix")] if each]
+        read = [each for kind in ("read", "watch") if (each := self.names.get(f"{kind}_prefix"))]
+        if self.request_bytes + (self.received_rate or 0) >= self.response_bytes + (self.sent_rate or 0):
+            return written or list(dict.fromkeys(read))
+        return list(dict.fromkeys(read)) or written
 
     @property
     def weight(self) -> float:
@@ -40,9 +59,13 @@ def heavy_connections(seen: Seen) -> Iterator[Connection]:
     metrics = seen.last.metrics
     for labels, _ in metrics.series(_RECEIVED):
         address = labels.get("address", "")
-        gauges = (metrics.whole(f"pyetcd_connection_{name}", address=address) for name in _GAUGES)
-        found = Connection(address, _rate(seen, _RECEIVED, address), _rate(seen, _SENT, address), *gauges)
-        if found.waiting_requests or found.weight >= HEAVY_BYTES:
+        requests, responses, waiting, queued = (
+            metrics.whole(f"pyetcd_connection_{name}", address=address) for name in _GAUGES
+        )
+        names = next((labels for labels, _ in metrics.series(_NAMES, address=address)), {})
+        rates = _rate(seen, _RECEIVED, address), _rate(seen, _SENT, address)
+        found = Connection(address, *rates, requests, responses, waiting, queued, names)
+        if found.waits or found.weight >= HEAVY_BYTES:
             yield found
 
 

@@ -131,8 +131,12 @@ class Asker(Worker):
         )
 
     def _metrics(self) -> Scrape:
-        try:
-            return scrape(Target(self.seen.endpoint), self._settings.tls, self._settings.command_timeout)
+        assert self._client is not None, "there is one once a round has begun"
+        settings = self._settings
+        try:  # root's token adds the connections' users and prefixes
+            return scrape(
+                Target(self.seen.endpoint), settings.tls, settings.command_timeout, self._client.token
+            )
         except Unknown:
             return Scrape()
 

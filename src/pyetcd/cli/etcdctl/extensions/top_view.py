@@ -32,6 +32,8 @@ LEAST_FIRST = ("VERSION", "BEHIND", "IN USE", "FSYNC", "QUOTA", "ENDPOINT", "REA
 HOT_TITLES = ("HOTTEST PREFIXES", "CHANGES/S", "SHARE")
 HEAVY_TITLES = (
     "HEAVIEST CONNECTIONS",
+    "USER",
+    "PREFIX",
     "MEMBER",
     "IN/S",
     "OUT/S",
@@ -40,9 +42,10 @@ HEAVY_TITLES = (
     "WAITING",
     "QUEUED",
 )
-HEAVY_LEAST_FIRST = ("QUEUED", "OUT/S", "IN/S", "MEMBER", "RESPONSES", "REQUESTS")
+HEAVY_LEAST_FIRST = ("QUEUED", "OUT/S", "IN/S", "MEMBER", "RESPONSES", "REQUESTS", "USER", "PREFIX")
+NAME_COLUMNS = 40  # at most, for a user and for the prefixes
 HEAVY_ROWS = 5  # besides the connections that wait
-LEFT_ALIGNED = {*TEXTS, HOT_TITLES[0], *HEAVY_TITLES[:2]}
+LEFT_ALIGNED = {*TEXTS, HOT_TITLES[0], *HEAVY_TITLES[:4]}
 CERT = "CERT"  # a column only if a member reports its certificates
 
 
@@ -182,13 +185,17 @@ class ClusterView:
     def _heavy(self, columns: int) -> list[Line]:
         found = [(one, self._name_at(each)) for each in self._seen for one in heavy_connections(each)]
         found.sort(key=lambda pair: -pair[0].weight)
-        found = [pair for rank, pair in enumerate(found) if rank < HEAVY_ROWS or pair[0].waiting_requests]
+        found = [pair for rank, pair in enumerate(found) if rank < HEAVY_ROWS or pair[0].waits]
         rows = []
         for one, member in found:
+            names = one.names.get("user", ""), " ".join(one.prefixes)
+            who = _escaped(one.address), *(cut(_escaped(name), NAME_COLUMNS) or UNKNOWN for name in names)
             sizes = map(_size, (one.received_rate, one.sent_rate, one.request_bytes, one.response_bytes))
             waits = str(one.waiting_requests), _size(one.queued_write_bytes)
-            rows.append(dict(zip(HEAVY_TITLES, (_escaped(one.address), member, *sizes, *waits), strict=True)))
-        titles = _fitting(list(HEAVY_TITLES), HEAVY_LEAST_FIRST, rows, columns)
+            rows.append(dict(zip(HEAVY_TITLES, (*who, member, *sizes, *waits), strict=True)))
+        empty = [title for title in ("USER", "PREFIX") if all(cells[title] == UNKNOWN for cells in rows)]
+        titles = [title for title in HEAVY_TITLES if title not in empty]
+        titles = _fitting(titles, HEAVY_LEAST_FIRST, rows, columns)
         return _table(rows, {title: _width(title, rows) for title in titles}) if rows else []
 
     def _hot(self, columns: int) -> list[Line]:

@@ -1,0 +1,102 @@
+"""Estimates where a member's memory is.
+
+Measuring would visit every object. Instead, the parts count their items and bytes, and this module adds what
+CPython spends on each. It looks at a bounded sample of keys, so an estimate takes about a millisecond. Memory
+that is free but has not gone back to the system belongs to no part.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import islice
+from sys import getsizeof
+from typing import Any, Final
+
+from pyetcd.containers.shards import Shards
+from pyetcd.member.member import Member
+from pyetcd.metrics import Registry
+from pyetcd.mvcc.index import KeyIndex
+from pyetcd.mvcc.past import WIDTH
+from pyetcd.raft.storage import MemoryStorage
+
+SAMPLED_KEYS: Final = 256
+SAMPLED_PASTS: Final = 2  # at each end of each shard
+
+# Sizes with the allocator's rounding to 16 bytes.
+POINTER_BYTES: Final = 8
+INT_BYTES: Final = 32
+BYTES_BYTES: Final = 40  # besides the content
+BYTEARRAY_BYTES: Final = 80  # besides the content
+ENTRY_BYTES: Final = 140  # besides its encoding
+LARGE_RECORD_BYTES: Final = 100
+
+
+class MemoryParts:
+    """The parts of one member. `held` returns the bytes of the requests and of the responses in the wire."""
+
+    def __init__(self, member: Member, held: Callable[[], tuple[int, int]]) -> None:
+        self._member = member
+        self._held = held
+
+    def export(self, registry: Registry) -> None:
+        registry.rows(
+            "pyetcd_memory_bytes", "gauge", "Estimated memory of a part of the member.", ("part",)
+        ).rows = lambda: [((part,), size) for part, size in self.sizes().items()]
+
+    def sizes(self) -> dict[str, int]:
+        """Return the bytes of each part."""
+        member = self._member
+        requests, responses = self._held()
+        # A write is also held as parsed, and as an entry. The leader's queue has its followers' entries too.
+        requests += member.pending_bytes + member.consensus.waiting_bytes
+        return {
+            "index": index_bytes(member.store.index),
+            "caches": member.store.cached_bytes + member.backend.database.pages.cached_bytes,
+            "log": log_bytes(member.log_cache),
+            "requests": requests,
+            "responses": responses,
+        }
+
+
+def log_bytes(log: MemoryStorage) -> int:
+    return log.size_bytes + ENTRY_BYTES * (log.last_index() + 1 - log.first_index())
+
+
+def index_bytes(index: KeyIndex) -> int:
+    live, with_history, listed = len(index.live), len(index.history), len(index.origins.listed)
+    keys = index.keys if len(index.keys) >= len(index.dead) else index.dead
+    key_bytes = BYTES_BYTES + _mean(map(len, keys.spread(SAMPLED_KEYS)))
+    tables = sum(_table_bytes(each) for each in (index.live, index.history, index.origins.listed))
+    pointers = len(index.keys) + len(index.dead) + 2 * index.births_and_deaths.count
+    # Each table has its own copy of a key, which came with a request or a record.
+    objects = (live + with_history) * key_bytes + live * INT_BYTES + listed * _listed_bytes(index, key_bytes)
+    others = pointers * POINTER_BYTES + index.large.count * LARGE_RECORD_BYTES
+    return round(tables + objects + _past_bytes(index, index.records - live) + others)
+
+
+def _listed_bytes(index: KeyIndex, key_bytes: float) -> float:
+    """An unknown origin is a shared number, and was listed with the key of `live`."""
+    return _mean(map(bool, _ends(index.origins.listed))) * (key_bytes + INT_BYTES)
+
+
+def _past_bytes(index: KeyIndex, revisions: int) -> float:
+    """The revisions are counted and not sampled, because a single key may have nearly all of them."""
+    keys = len(index.history)
+    singles = keys * _mean(isinstance(past, int) for past in _ends(index.history))
+    return singles * INT_BYTES + (keys - singles) * BYTEARRAY_BYTES + max(revisions - singles, 0) * WIDTH
+
+
+def _ends(table: Shards[bytes, Any]) -> Iterable[object]:
+    """Yield the oldest and the newest values."""
+    for part in table.parts:
+        yield from islice(part.values(), SAMPLED_PASTS)
+        yield from islice(reversed(part.values()), SAMPLED_PASTS)
+
+
+def _table_bytes(table: Shards[bytes, Any]) -> int:
+    return sum(map(getsizeof, table.parts))
+
+
+def _mean(numbers: Iterable[int]) -> float:
+    found = list(numbers)
+    return sum(found) / len(found) if found else 0.0
