@@ -7,20 +7,21 @@ that is free but has not gone back to the system belongs to no part.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from sys import getsizeof
-from typing import Any, Final
+from typing import Final, TypeVar
 
-from pyetcd.containers.shards import Shards
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
 from pyetcd.mvcc.index import KeyIndex
 from pyetcd.mvcc.past import WIDTH
 from pyetcd.raft.storage import MemoryStorage
 
+Value = TypeVar("Value")
+
 SAMPLED_KEYS: Final = 256
-SAMPLED_PASTS: Final = 2  # at each end of each shard
+SAMPLED_VALUES: Final = 2  # at each end of each shard
 
 # Sizes with the allocator's rounding to 16 bytes.
 POINTER_BYTES: Final = 8
@@ -47,8 +48,8 @@ class MemoryParts:
         """Return the bytes of each part."""
         member = self._member
         requests, responses = self._held()
-        # A write is also held as parsed, and as an entry. The leader's queue has its followers' entries too.
-        requests += member.pending_bytes + member.consensus.waiting_bytes
+        # A write is also held as received and as parsed. Its entry counts here until it is in the log.
+        requests += 2 * member.pending_bytes + member.consensus.waiting_bytes
         return {
             "index": index_bytes(member.store.index),
             "caches": member.store.cached_bytes + member.backend.database.pages.cached_bytes,
@@ -66,7 +67,7 @@ def index_bytes(index: KeyIndex) -> int:
     live, with_history, listed = len(index.live), len(index.history), len(index.origins.listed)
     keys = index.keys if len(index.keys) >= len(index.dead) else index.dead
     key_bytes = BYTES_BYTES + _mean(map(len, keys.spread(SAMPLED_KEYS)))
-    tables = sum(_table_bytes(each) for each in (index.live, index.history, index.origins.listed))
+    tables = sum(map(getsizeof, (*index.live.parts, *index.history.parts, *index.origins.listed.parts)))
     pointers = len(index.keys) + len(index.dead) + 2 * index.births_and_deaths.count
     # Each table has its own copy of a key, which came with a request or a record.
     objects = (live + with_history) * key_bytes + live * INT_BYTES + listed * _listed_bytes(index, key_bytes)
@@ -76,25 +77,21 @@ def index_bytes(index: KeyIndex) -> int:
 
 def _listed_bytes(index: KeyIndex, key_bytes: float) -> float:
     """An unknown origin is a shared number, and was listed with the key of `live`."""
-    return _mean(map(bool, _ends(index.origins.listed))) * (key_bytes + INT_BYTES)
+    return _mean(map(bool, _ends(index.origins.listed.parts))) * (key_bytes + INT_BYTES)
 
 
 def _past_bytes(index: KeyIndex, revisions: int) -> float:
     """The revisions are counted and not sampled, because a single key may have nearly all of them."""
     keys = len(index.history)
-    singles = keys * _mean(isinstance(past, int) for past in _ends(index.history))
+    singles = keys * _mean(isinstance(past, int) for past in _ends(index.history.parts))
     return singles * INT_BYTES + (keys - singles) * BYTEARRAY_BYTES + max(revisions - singles, 0) * WIDTH
 
 
-def _ends(table: Shards[bytes, Any]) -> Iterable[object]:
+def _ends(shards: Sequence[dict[bytes, Value]]) -> Iterator[Value]:
     """Yield the oldest and the newest values."""
-    for part in table.parts:
-        yield from islice(part.values(), SAMPLED_PASTS)
-        yield from islice(reversed(part.values()), SAMPLED_PASTS)
-
-
-def _table_bytes(table: Shards[bytes, Any]) -> int:
-    return sum(map(getsizeof, table.parts))
+    for shard in shards:
+        yield from islice(shard.values(), SAMPLED_VALUES)
+        yield from islice(reversed(shard.values()), SAMPLED_VALUES)
 
 
 def _mean(numbers: Iterable[int]) -> float:
