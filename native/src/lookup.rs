@@ -52,6 +52,7 @@ pub struct Cache {
     young: FxHashMap<u64, Py<PyBytes>>,
     old: FxHashMap<u64, Py<PyBytes>>,
     young_bytes: usize,
+    old_bytes: usize,
     generation_bytes: usize,
 }
 
@@ -65,7 +66,7 @@ impl Cache {
 impl Cache {
     #[new]
     fn new(generation_bytes: usize) -> Self {
-        Self { young: FxHashMap::default(), old: FxHashMap::default(), young_bytes: 0, generation_bytes }
+        Self { young: FxHashMap::default(), old: FxHashMap::default(), young_bytes: 0, old_bytes: 0, generation_bytes }
     }
 
     fn put(&mut self, number: &Bound<'_, PyAny>, value: Bound<'_, PyBytes>) {
@@ -75,7 +76,7 @@ impl Cache {
         if self.young_bytes > self.generation_bytes {
             std::mem::swap(&mut self.young, &mut self.old);
             self.young.clear();
-            self.young_bytes = 0;
+            self.old_bytes = std::mem::take(&mut self.young_bytes);
         }
     }
 
@@ -86,6 +87,10 @@ impl Cache {
     fn get_many(&self, numbers: &Bound<'_, PyList>) -> Vec<Option<&Py<PyBytes>>> {
         let numbers: Vec<Option<u64>> = numbers.iter().map(|number| word_of(&number)).collect();
         numbers.into_iter().map(|number| self.find(number?)).collect()
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.young_bytes + self.old_bytes
     }
 
     fn clear(&mut self) {

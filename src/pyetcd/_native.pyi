@@ -252,7 +252,10 @@ class Server:
     def refusals(self) -> list[tuple[str, int, str]]:
         """Return the wire's refusals that no other counter covers: reason, count, latest client address."""
     def held_bytes(self) -> tuple[int, int]:
-        """The size of unanswered requests (see `Limits.request_bytes`) and of unsent HTTP/2 responses."""
+        """The size of unanswered requests (see `Limits.request_bytes`) and of unsent responses.
+
+        A streamed HTTP/1.1 response is left out.
+        """
     def unsent_bytes(self, meta: Meta) -> int:
         """The part of those responses that belongs to the connection of `meta`; 0 if that was constructed."""
     def heaviest(self, most: int) -> list[tuple[int, str, int, int, int, int, int]]:
@@ -418,6 +421,7 @@ class Cache:
     def get(self, number: int) -> bytes | None: ...
     def get_many(self, numbers: list[int]) -> list[bytes | None]: ...
     def clear(self) -> None: ...
+    def size_bytes(self) -> int: ...
 
 def sharded_values(parts: list[dict[bytes, int]], keys: list[bytes]) -> list[int]:
     """`[parts[hash(key) % len(parts)][key] for key in keys]`. A subclass of bytes raises TypeError."""

@@ -30,7 +30,7 @@ from wire_harness import (
 from pyetcd._native import HttpRequest, Limits, Map, Meta, Server, Wake
 from pyetcd.api import failures
 from pyetcd.api.dispatch import Dispatcher, Outbox
-from pyetcd.api.gateway import streams, unary
+from pyetcd.api.gateway import exchanges, streams, unary
 from pyetcd.api.gateway.exchanges import ExchangeParts
 from pyetcd.api.gateway.gateway import Gateway
 from pyetcd.api.local.counts import LocalCounts
@@ -202,7 +202,7 @@ def failing_job(*_: object, **__: object) -> Iterator[None]:
     ("path", "owner", "name", "fault"),
     [
         ("/v3/kv/range", unary, "first_message", panic),
-        ("/v3/kv/range", unary, "json_of", failing_job),
+        ("/v3/kv/range", exchanges, "json_of", failing_job),
         ("/v3/kv/range", unary.Unary, "_ask", panic),
         ("/v3/watch", streams, "json_of", failing_job),
     ],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import http.client
 import socket
 import time
 import urllib.request
@@ -79,4 +80,14 @@ def test_it_holds_no_more_than_the_budget_and_others_get_a_list_larger_than_that
             answer = listed(member)
             assert ([kv.value for kv in answer.kvs], answer.count) == ([VALUE] * KEYS, KEYS)
             assert unsent_bytes(member) < BUDGET
+    until(lambda: unsent_bytes(member) == 0)
+
+
+def test_a_json_response_counts_until_its_client_has_gone(member):
+    host, port = member.client_url.removeprefix("http://").split(":")
+    connection = http.client.HTTPConnection(host, int(port))
+    connection.request("POST", "/v3/kv/range", b'{"key": "aw==", "range_end": "bA=="}')
+    until(lambda: unsent_bytes(member) > KEYS * len(VALUE))
+    assert listed(member).count == KEYS
+    connection.close()
     until(lambda: unsent_bytes(member) == 0)

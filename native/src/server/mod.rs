@@ -207,7 +207,7 @@ impl Server {
         self.seats.totals.bytes()
     }
 
-    /// The bytes of the HTTP/2 responses that the connection of this call has not taken yet.
+    /// The bytes of the responses that the connection of this call has not taken yet.
     #[allow(clippy::unused_self, reason = "the simulator replaces the server, and not the metadata")]
     fn unsent_bytes(&self, meta: &Meta) -> usize {
         meta.unsent_bytes()

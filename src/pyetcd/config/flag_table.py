@@ -171,7 +171,7 @@ _MEMBER_FLAGS: Final = (
         _U,
         "memory_budget_bytes",
         "0",
-        "Memory for work in progress. Requests get half of it; then the heaviest connections wait. "
+        "Memory for requests and responses in progress. Beyond it the heaviest connections wait. "
         "0: 256MiB, or a quarter of the cgroup's memory limit if that is less. Not in etcd.",
     ),
     ("max-txn-ops", _U, "max_txn_ops", "128", "Operations allowed in one branch of a transaction."),

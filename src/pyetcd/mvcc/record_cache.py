@@ -10,37 +10,22 @@ The cache saves half the CPU of listing 1,000 recently written keys, and about a
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from pyetcd._native import Cache
 
 GENERATION_BYTES = 8 << 20
-OVERHEAD_BYTES: Final = 160  # what the native tables count beside each record
 
 
 class RecordCache:
-    """Maps revision numbers to encoded records. The look-ups are bound once, which saves a call each."""
+    """Maps revision numbers to encoded records. The methods are bound once, which saves a look-up a call."""
 
-    __slots__ = ("_cache", "_old_bytes", "_put", "_young_bytes", "generation_bytes", "get", "get_many")
+    __slots__ = ("clear", "generation_bytes", "get", "get_many", "put", "size_bytes")
 
     def __init__(self, generation_bytes: int | None = None) -> None:
         self.generation_bytes = GENERATION_BYTES if generation_bytes is None else generation_bytes
-        self._cache = cache = Cache(self.generation_bytes)
-        self._young_bytes = self._old_bytes = 0
-        self._put: Callable[[int, bytes], None] = cache.put
+        cache = Cache(self.generation_bytes)
+        self.put: Callable[[int, bytes], None] = cache.put
         self.get: Callable[[int], bytes | None] = cache.get
         self.get_many: Callable[[list[int]], list[bytes | None]] = cache.get_many
-
-    @property
-    def size_bytes(self) -> int:
-        return self._young_bytes + self._old_bytes
-
-    def put(self, number: int, record: bytes) -> None:
-        self._put(number, record)
-        self._young_bytes += len(record) + OVERHEAD_BYTES
-        if self._young_bytes > self.generation_bytes:
-            self._old_bytes, self._young_bytes = self._young_bytes, 0
-
-    def clear(self) -> None:
-        self._cache.clear()
-        self._young_bytes = self._old_bytes = 0
+        self.clear: Callable[[], None] = cache.clear
+        self.size_bytes: Callable[[], int] = cache.size_bytes

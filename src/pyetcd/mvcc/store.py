@@ -137,7 +137,7 @@ class Store:
 
     @property
     def cached_bytes(self) -> int:
-        return self._reader.cache.size_bytes
+        return self._reader.cache.size_bytes()
 
     def settle(self) -> Job[None]:
         """Settle all large deletions. Until then, their keys stay attached to leases."""

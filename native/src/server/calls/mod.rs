@@ -597,7 +597,12 @@ impl Wire {
                     call.connection
                         .answer(|session| session.answer(call.stream_id, status, headers, body, &self.queues));
                 }
-                Some(Sink::H1(respond)) => drop(respond.send(Answer::new(status, headers, outflow::whole(body)))),
+                Some(Sink::H1(respond)) => {
+                    let unsent = Portion::new(&call.connection.seat.usage.responses, body.len());
+                    let mut whole = outflow::whole(body);
+                    whole.on_drop = Some(Box::new(move || drop(unsent)));
+                    drop(respond.send(Answer::new(status, headers, whole)));
+                }
                 Some(Sink::H2Open | Sink::H1Open(_)) | None => {}
             };
         }

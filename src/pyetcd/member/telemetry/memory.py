@@ -28,7 +28,7 @@ POINTER_BYTES: Final = 8
 INT_BYTES: Final = 32
 BYTES_BYTES: Final = 40  # besides the content
 BYTEARRAY_BYTES: Final = 80  # besides the content
-ENTRY_BYTES: Final = 140  # besides its encoding
+ENTRY_BYTES: Final = 120  # besides its encoding: 100 if it is compiled, and 140 if not
 LARGE_RECORD_BYTES: Final = 100
 
 
