@@ -12,13 +12,21 @@ import pytest
 from h2.connection import H2Connection
 from servers import Etcd
 
-from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, RequestOp, TxnRequest, WatchRequest
+from pyetcd.proto.rpc_pb2 import (
+    RangeRequest,
+    RangeResponse,
+    RequestOp,
+    SnapshotRequest,
+    TxnRequest,
+    WatchRequest,
+)
 
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
 ALL = RangeRequest(key=b"k", range_end=b"l")
 GREEDY = {
     "list": ("KV/Range", ALL),
     "get": ("KV/Range", RangeRequest(key=b"k000")),
+    "snapshot": ("Maintenance/Snapshot", SnapshotRequest()),
     "stream": ("KV/RangeStream", ALL),
     "transaction": (
         "KV/Txn",
@@ -69,7 +77,7 @@ def test_it_holds_no_more_than_the_budget_and_others_get_a_list_larger_than_that
     client.initiate_connection()
     head = {":method": "POST", ":scheme": "http", ":authority": host, ":path": f"/etcdserverpb.{path}"}
     with socket.create_connection((host, int(port))) as connection:
-        for number in range(400 if kind in ("list", "get", "transaction") else 40):
+        for number in range({"snapshot": 8, "stream": 40, "watch": 40}.get(kind, 400)):
             client.send_headers(2 * number + 1, [*head.items(), ("content-type", "application/grpc")])
             client.send_data(2 * number + 1, len(message).to_bytes(5, "big") + message, end_stream=True)
             connection.sendall(client.data_to_send())

@@ -103,6 +103,6 @@ def test_the_cache_counts_the_records_of_both_generations(records: int, traced: 
     before, cache = traced(), RecordCache(1 << 20)
     for number in range(records):
         cache.put(number, bytes(1000))
-    assert cache.size_bytes == pytest.approx(traced() - before, rel=ACCURACY)
+    assert cache.size_bytes() == pytest.approx(traced() - before, rel=ACCURACY)
     cache.clear()
-    assert cache.size_bytes == 0
+    assert cache.size_bytes() == 0

@@ -52,7 +52,9 @@ class Maintenance:
         self._member = member
         self._health = health
         self.streams: Mapping[str, OpenStream] = {
-            "/etcdserverpb.Maintenance/Snapshot": lambda call, meta: SnapshotStream(member, outbox, call),
+            "/etcdserverpb.Maintenance/Snapshot": lambda call, meta: SnapshotStream(
+                member, outbox, call, meta
+            ),
         }
         self.unary: Mapping[str, Unary] = {"/etcdserverpb.Maintenance/Status": self.status}
         self.coroutines: Mapping[str, AsyncUnary] = {

@@ -13,7 +13,7 @@ import hashlib
 from typing import Final
 
 from pyetcd import logs
-from pyetcd._native import FAILURES
+from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.one_request import OneRequest
 from pyetcd.logs.gotext import decimal_size
@@ -33,7 +33,8 @@ _log = logs.get("api")
 class SnapshotStream(OneRequest[SnapshotRequest]):
     """One open stream."""
 
-    def __init__(self, member: Member, outbox: Outbox, call: int) -> None:
+    def __init__(self, member: Member, outbox: Outbox, call: int, meta: Meta | None = None) -> None:
+        self._meta = meta
         self._member = member
         self._outbox = outbox
         self._call = call
@@ -93,5 +94,8 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
         """Send messages and wait for room for more. If the client has gone, `on_cancel` ends the wait."""
         self._writable.clear()
         backlog = self._outbox.server.send_many([(self._call, message) for message in messages])[-1]
-        if backlog < 0 or backlog > BACKLOG_BYTES:
+        if backlog < 0 or backlog > BACKLOG_BYTES or self._waits_for_room():
             await self._writable.wait()
+
+    def _waits_for_room(self) -> bool:
+        return self._meta is not None and self._member.jobs.waits_for_room(self._meta, self.on_writable)
