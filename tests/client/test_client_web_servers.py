@@ -14,38 +14,33 @@ import pytest
 from client_harness import PATIENCE, only_pyetcd, until
 
 # Each worker serves one request, and is then replaced.
+UWSGI = (
+    "uwsgi --master --http-socket fd://{fd} --module client_wsgi --need-app --max-requests 1"
+    " --min-worker-lifetime 0"
+)
 COMMANDS = {
-    "uwsgi": "--master --http-socket fd://{fd} --module client_wsgi --need-app --max-requests 1"
-    " --min-worker-lifetime 0",
-    "gunicorn": "--preload --bind fd://{fd} --max-requests 1 --no-control-socket client_wsgi",
+    "uwsgi": UWSGI,
+    "uwsgi-with-hooks": f"{UWSGI} --py-call-uwsgi-fork-hooks",
+    "gunicorn": "gunicorn --preload --bind fd://{fd} --max-requests 1 --no-control-socket client_wsgi",
 }
 
 
 @only_pyetcd
-@pytest.mark.parametrize("program", COMMANDS)
-def test_recycled_workers_end_only_their_own_leases(program, server, other):
-    def ask(path):
-        with closing(HTTPConnection(*listener.getsockname(), timeout=PATIENCE / 2)) as connection:
+@pytest.mark.parametrize("kind", COMMANDS)
+def test_recycled_workers_end_only_their_own_leases(kind, server, other):
+    def visit(path):
+        with closing(HTTPConnection(*listener.getsockname(), timeout=PATIENCE)) as connection:
             connection.request("GET", path)
             return json.load(connection.getresponse())
 
-    def visit(path):
-        try:
-            return ask(path)
-        except TimeoutError:
-            if program != "uwsgi":
-                raise
-        # uWSGI forks without the GIL. If a thread of the master had it, the worker hangs at its birth.
-        for worker in Path(f"/proc/{master.pid}/task/{master.pid}/children").read_text().split():
-            os.kill(int(worker), signal.SIGKILL)
-        return ask(path)
-
+    settings = {"CLIENT_ENDPOINT": server.client_url, "CLIENT_MASTER_SLEEPS": "1" if kind == "uwsgi" else ""}
     with socket.create_server(("127.0.0.1", 0)) as listener:
         fd = listener.fileno()
+        program, *arguments = COMMANDS[kind].format(fd=fd).split()
         with subprocess.Popen(
-            [Path(sys.executable).with_name(program), *COMMANDS[program].format(fd=fd).split()],
+            [Path(sys.executable).with_name(program), *arguments],
             cwd=Path(__file__).parent,
-            env=os.environ | {"CLIENT_ENDPOINT": server.client_url},
+            env=os.environ | settings,
             pass_fds=[fd],
             start_new_session=True,
         ) as master:
