@@ -245,6 +245,7 @@ def test_a_deposed_thread_neither_uses_nor_releases_the_lock_of_its_successor(ot
     assert lock.wait_lost(PATIENCE)
     with ThreadPoolExecutor(1) as successor:
         successor.submit(lock.acquire, PATIENCE).result()
+        assert (lock.held, successor.submit(lambda: lock.held).result()) == (False, True)
         assert not other.txn(when(lock.guard).then(put("k", "v")))
         with pytest.raises(pyetcd.LockLost):
             lock.release()

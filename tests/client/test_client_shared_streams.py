@@ -76,6 +76,14 @@ def test_a_watch_that_ends_leaves_the_others_running(client, other):
     assert [next(staying).text for _ in range(3)] == ["a", "b", "c"]
 
 
+def test_a_request_that_breaks_the_stream_fails_only_its_own_watch(client, other):
+    staying = client.watch("k")
+    with pytest.raises(pyetcd.InvalidRequest, match="larger than max"):
+        client.watch("k" * (3 << 20))
+    revision = other.put("k", "v").revision
+    assert next(staying).revision == revision
+
+
 @with_progress
 def test_a_watch_of_the_future_skips_the_present_and_blocks_no_progress(client, other):
     quiet = client.watch("quiet")

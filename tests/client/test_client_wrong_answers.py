@@ -95,6 +95,35 @@ def test_one_address_is_dialed_again_when_its_member_falls_silent(connect, relay
         assert watch.next(15).revision == revision
 
 
+@only_pyetcd
+def test_one_address_is_dialed_again_when_it_leads_to_another_kind_of_server(connect, server, other):
+    with other_grpc_server() as port, closing(Relay(port)) as balancer:
+        client = connect(balancer.url)
+        with pytest.raises(pyetcd.EtcdError, match="is not etcd"):
+            client.get("k")
+        balancer.port = server.port
+        assert client.get("k") is None
+
+
+@only_pyetcd
+def test_nothing_waits_on_a_connection_that_one_address_has_replaced(connect, relays, other, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.balancer.PING_SECONDS", 10 * PATIENCE)
+    frozen, healthy = (int(relay.url.partition(":")[2]) for relay in relays)
+    with closing(Relay(frozen)) as balancer, ThreadPoolExecutor() as pool:
+        client = connect(balancer.url, failover_timeout=0.05)
+        watch = client.watch("k")
+        relays[0].mute_after = b"marked"
+        reading = pool.submit(client.get, "marked", timeout=PATIENCE / 4)
+        client._connection.balancer.can_fail_over = False  # as if no check had finished yet
+        until(lambda: relays[0].muted)
+        balancer.port = healthy
+        client._connection.balancer.current.reset()  # as after another call's timeout
+        revision = other.put("k", "v").revision
+        assert reading.result() is None
+        assert watch.next(PATIENCE / 4).revision == revision
+
+
 def test_one_address_is_dialed_again_when_its_member_has_no_leader(tmp_path):
     def port_of(member):
         return int(member.endpoint.partition(":")[2])

@@ -178,7 +178,7 @@ class AsyncLock:
     @property
     def held(self) -> bool:
         """Whether the lock was acquired, and is neither released nor known to be lost. This makes no call."""
-        claim = self._claim
+        claim = self._own_claim()
         return claim is not None and not claim.lost
 
     @property
@@ -325,13 +325,16 @@ class AsyncLock:
     async def _oldest(self) -> RangeResult:
         return await self._client.range(self._prefix, prefix=True, limit=1, sort_by="create_revision")
 
-    def _acquired(self) -> _Claim:
+    def _own_claim(self) -> _Claim | None:
         """Return the caller's claim. A deposed holder must not use or release that of another thread."""
         forks.notice()
         claim = self._claim
         if self._deposed and (claim is None or not runtime.has_ended(claim.owner)):
             claim = self._deposed.get(runtime.current_task(), claim)
-        if claim is None:
+        return claim
+
+    def _acquired(self) -> _Claim:
+        if (claim := self._own_claim()) is None:
             raise RuntimeError(f"{_shown(self._prefix)} is not acquired")
         return claim
 

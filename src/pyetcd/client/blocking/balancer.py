@@ -22,7 +22,8 @@ A follower loses the writes that it has forwarded to a failed leader, and tells 
 
 One address may be a load balancer before several members. So the client leaves a member by dropping its
 connection too, and with a single endpoint, the "other members" of a check are new connections to it. Those
-may lead to the same member, so that check is slower, and never ends a write.
+may lead to the same member, so that check is slower, and never ends a write. Probes cannot vouch for a
+connection that was dropped, so reads and watches leave it when it is silent.
 
 Threads share this state without locks. A race costs at most one more probe or connection.
 """
@@ -154,6 +155,11 @@ class Balancer:
             self.current = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
             self.moved_at = monotonic()
             logger().debug("%s failed: %s", endpoint.url, reason)
+
+    def has_replaced(self, endpoint: Endpoint, channel: Channel) -> bool:
+        """Return whether probes may reach another member than `channel`, on a connection that has lasted."""
+        has_lasted = monotonic() - endpoint.opened_at >= self.step_seconds
+        return self._has_one_address and has_lasted and not endpoint.uses(channel)
 
     def watch_over(self, endpoint: Endpoint, heard_at: float) -> float:
         """Check an idle watch's member if that is due, and return the seconds until the next call."""

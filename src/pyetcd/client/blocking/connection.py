@@ -132,8 +132,8 @@ class Connection:
                 retry = True
             elif code == UNIMPLEMENTED:  # an older member, or another gRPC server
                 ignorant += 1
-                if retry := ignorant < len(balancer.endpoints):
-                    balancer.leave(endpoint, text, channel)
+                balancer.leave(endpoint, text, channel)
+                retry = ignorant <= len(balancer.endpoints)  # a new connection may reach another member
             else:
                 retry = self.refresh_credentials(token, text)
             if not rpc.repeatable and policy.may_have_applied(code, text, unsent):
@@ -181,8 +181,9 @@ class Connection:
         balancer, path, needs, sent_at = self.balancer, rpc.path, rpc.needs, monotonic()
         metadata = retries.metadata(token, has_leader=needs.needs_leader) if token else needs.metadata
         kind = _Exchange if path == KEEP_ALIVE else runtime.Call
+        channel = endpoint.channel()
         try:
-            call = kind(endpoint.channel(), path, request, metadata, deadline.left())
+            call = kind(channel, path, request, metadata, deadline.left())
         except OSError as error:  # such as a lack of file descriptors
             return policy.failure(f"this process cannot make a call: {error}", unsent=True)
         try:
@@ -194,6 +195,8 @@ class Connection:
                 failures = endpoint.failed_at if rpc.repeatable else endpoint.stalled_at
                 if failures.get(needs, NEVER) > sent_at:
                     return policy.failure("the member has stopped serving")
+                if rpc.repeatable and balancer.has_replaced(endpoint, channel):
+                    return policy.failure("the member has not answered, and its connection was replaced")
                 endpoint.token = token or endpoint.token
                 balancer.suspect(endpoint, needs)
                 # Sleep through a whole check unless its verdict is overdue. Thousands of calls may wait.

@@ -19,7 +19,7 @@ from pyetcd.client import codec, errors, policy
 from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.connection import Connection
 from pyetcd.proto import retries
-from pyetcd.proto.errors import CANCELED_CODE, OK, UNAVAILABLE, UNIMPLEMENTED
+from pyetcd.proto.errors import CANCELED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, UNIMPLEMENTED
 
 WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)
@@ -188,6 +188,9 @@ class WatchStream:
             if reply is None:
                 if max(self.endpoint.failed_at.values(), default=self._opened_at) > self._opened_at:
                     return self._failure(UNAVAILABLE, "the member has stopped serving")
+                is_silent = monotonic() - heard_at >= balancer.step_seconds
+                if is_silent and balancer.has_replaced(self.endpoint, self._channel):
+                    return MOVED
             elif reply[1] is None:
                 return self._failure(reply[2], reply[3])
             else:
@@ -195,6 +198,10 @@ class WatchStream:
                 self._sort(codec.WatchResponse(reply[1]))
 
     def _failure(self, code: int, text: str) -> errors.EtcdError:
+        if code == RESOURCE_EXHAUSTED and self._creating:  # one request was too large
+            largest = max(self._creating.values(), key=lambda subscription: len(subscription.request))
+            largest.end = errors.from_status(code, text)
+            return MOVED
         if code not in (OK, UNIMPLEMENTED) and not policy.is_transient(code, text):
             return errors.from_status(code, text)
         self._connection.balancer.leave(self.endpoint, text, self._channel)
