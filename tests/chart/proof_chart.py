@@ -221,6 +221,9 @@ def test_one_member_grows_to_three_even_if_it_is_down_and_a_rollback_shrinks_it(
         site.apply({"replicas": 2})
     with pytest.raises(Refused, match=r"tls\.peer\.enabled cannot change"):
         site.apply({"replicas": 1, "tls": {"peer": {"enabled": True, "secret": "peers"}}})
+    for fixed in ("fullnameOverride", "clusterDomain"):
+        with pytest.raises(Refused, match=f"{fixed} cannot change"):
+            site.apply({"replicas": 1, fixed: "other"})
     site.delete_claim("store-1")
     site.apply({"replicas": 2})
     site.settle(2)

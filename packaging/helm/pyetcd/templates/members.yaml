@@ -9,7 +9,17 @@ while they cannot reach the first. `lookup` finds nothing under `helm template`.
 {{- $before := dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-members" $name)) -}}
 {{- $served := or (dig "status" "readyReplicas" 0 $set) (eq (get $before "ETCD_INITIAL_CLUSTER_STATE") "existing") -}}
 
+{{- range dig "items" list (lookup "apps/v1" "StatefulSet" .Release.Namespace "") -}}
+  {{- $selector := dig "spec" "selector" "matchLabels" dict . -}}
+  {{- if and (deepEqual $selector (include "pyetcd.selector" $ | fromYaml)) (ne .metadata.name $name) -}}
+    {{- fail (printf "fullnameOverride cannot change, because an empty cluster would replace %s. Restore a backup into a new release." .metadata.name) -}}
+  {{- end -}}
+{{- end -}}
+
 {{- if $served -}}
+  {{- if and $before (not (hasSuffix (printf ".svc.%s:2380" .Values.clusterDomain) (get $before "ETCD_INITIAL_CLUSTER"))) -}}
+    {{- fail "clusterDomain cannot change, because the members have stored each other's URLs. Restore a backup into a new release." -}}
+  {{- end -}}
   {{- if ne .Values.tls.peer.enabled (contains "=https://" (get $before "ETCD_INITIAL_CLUSTER")) -}}
     {{- fail "tls.peer.enabled cannot change, because the members have stored each other's URLs. Restore a backup into a new release." -}}
   {{- end -}}
