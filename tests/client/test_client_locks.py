@@ -282,6 +282,7 @@ def test_a_waiter_whose_lease_runs_out_in_an_outage_queues_again(relay, connect,
             until(lambda: "still waiting for lock 'job'" in caplog.text and other.count("job/") == 1)
             client.config.timeout, relay.down = PATIENCE, False
         assert waiter.result(PATIENCE)
+    assert "the place in the queue of lock 'job' is lost" in caplog.text
 
 
 @only_pyetcd

@@ -113,6 +113,21 @@ def test_progress_that_was_requested_earlier_never_reaches_a_new_watch(connect, 
 
 
 @only_pyetcd
+def test_a_reader_of_many_watches_pauses_only_once_after_a_lost_connection(
+    connect, relay, other, monkeypatch
+):
+    client, pause = connect(relay.url, failover_timeout=PATIENCE), 0.2
+    monkeypatch.setattr("pyetcd.client.policy.backoff", lambda *_: pause)
+    first, *others = (client.watch("k") for _ in range(4))
+    relay.cut()
+    revision = other.put("k", "v").revision
+    assert next(first).revision == revision
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.runtime.sleep", lambda _: pytest.fail("it paused again"))
+    assert [next(watch).revision for watch in others] == [revision] * 3
+
+
+@only_pyetcd
 def test_new_connections_and_tokens_do_not_pile_up_streams(other):
     watches = []
     for _ in range(3 * watch_stream.STREAMS_MAX):

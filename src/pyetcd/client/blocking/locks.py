@@ -41,7 +41,7 @@ class _Claim(Lease):
         self.owner: object = runtime.current_task()
         self.reporter: object = None  # the thread or task that calls `on_lost`
         self.turn: list[runtime.Mutex] = []  # whoever pops the holder's turn releases it
-        self.in_block = False
+        self.in_block = self._was_held = False
         super().__init__(client._connection, ttl)
 
     @property
@@ -72,7 +72,7 @@ class _Claim(Lease):
 
     def hold(self, turn: runtime.Mutex, on_lost: OnLost | None) -> None:
         self.turn.append(turn)
-        self._on_lost = on_lost
+        self._on_lost, self._was_held = on_lost, True
         runtime.spawn(self._monitor, "pyetcd-lock")
 
     def _enqueue(self, value: bytes) -> None:
@@ -141,7 +141,8 @@ class _Claim(Lease):
                 self._watch.close()
 
     def _error(self) -> errors.LockLost:
-        return errors.LockLost(f"{_shown(self._prefix)} is lost: {self._loss}")
+        what = _shown(self._prefix) if self._was_held else f"the place in the queue of {_shown(self._prefix)}"
+        return errors.LockLost(f"{what} is lost: {self._loss}")
 
 
 def _shown(prefix: bytes) -> str:

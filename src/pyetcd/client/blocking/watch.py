@@ -201,7 +201,8 @@ class Watch(runtime.Startable):
         if subscription is not None:
             subscription.close()
 
-    def _back_off(self, problem: str) -> None:
+    def _back_off(self, problem: str, seconds_ago: float = 0.0) -> None:
+        """Pause from the moment of the failure, or a reader of many watches would pause for each in turn."""
         self._unsubscribe()
         if not self._failures:
             self._warning = self._connection.deadline()
@@ -210,7 +211,8 @@ class Watch(runtime.Startable):
             logger().warning("the watch of %r is still reconnecting: %s", self._span[0], problem)
         self._failures += 1
         self._problem, self._token_is_fresh = problem, False
-        self._retry = Deadline(policy.backoff(self._failures, len(self._connection.balancer.endpoints)))
+        pause = policy.backoff(self._failures, len(self._connection.balancer.endpoints))
+        self._retry = Deadline(pause - seconds_ago)
 
     def _handle(
         self, subscription: Subscription, news: codec.WatchResponse | errors.EtcdError | None
@@ -279,13 +281,13 @@ class Watch(runtime.Startable):
 
     def _ended(self, subscription: Subscription, error: errors.EtcdError) -> None:
         """Prepare a new subscription, or raise `error` if that would fail too."""
-        connection, token = self._connection, subscription.stream.token
+        connection, stream, token = self._connection, subscription.stream, subscription.stream.token
         if error is MOVED:
             self._unsubscribe()
         elif policy.is_transient(error.code, error.message) or connection.refresh_credentials(
             token, error.message
         ):
-            self._back_off(error.message)
+            self._back_off(error.message, monotonic() - stream.ended_at if error is stream.end else 0.0)
         elif connection.config.user and not self._token_is_fresh:
             # Older servers report an expired token as "permission denied".
             connection.discard_token(token)

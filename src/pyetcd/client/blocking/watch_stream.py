@@ -105,6 +105,7 @@ class WatchStream:
         self.endpoint = connection.balancer.current
         self.reactor = runtime.current_reactor()
         self.end: errors.EtcdError | None = None
+        self.ended_at = 0.0
         self.takes_more = True
         self._connection = connection
         self._channel = self.endpoint.channel()
@@ -164,7 +165,7 @@ class WatchStream:
         try:
             end = self._serve()
         finally:
-            self.takes_more, self.end = False, end
+            self.takes_more, self.ended_at, self.end = False, monotonic(), end
             self._stream.close()
             for group in (
                 self._orders.copy(),
