@@ -1,5 +1,6 @@
 """Leases, locks and elections are held, or their holder is told."""
 
+import asyncio
 import queue
 import subprocess
 import threading
@@ -252,6 +253,21 @@ def test_a_deposed_thread_neither_uses_nor_releases_the_lock_of_its_successor(ot
         assert other.count("job/") == 1
         successor.submit(lock.release).result()
     assert other.count() == 0
+
+
+@only_pyetcd
+def test_a_thread_without_a_loop_can_ask_whether_a_lock_is_held(server, other):
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            lock = client.lock("job", ttl=LONG)
+            await lock.acquire()
+            await client.delete(lock.key)
+            assert await lock.wait_lost(PATIENCE)
+            with other.lock("job", ttl=LONG):
+                assert not await asyncio.create_task(lock.try_acquire())  # which deposes this task
+                assert not await asyncio.to_thread(lambda: lock.held)
+
+    asyncio.run(main())
 
 
 @only_pyetcd

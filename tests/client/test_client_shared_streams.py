@@ -51,6 +51,26 @@ def test_lock_waiters_leave_streams_for_other_calls(narrow, connect):
         assert len(set(revisions)) == 110
 
 
+@pytest.fixture(scope="module")
+def rate_limited(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("rate_limited")
+    with closing(Etcd(directory, unsafe_no_fsync="true", max_requests_per_connection=20)) as server:
+        yield server
+
+
+def test_a_rate_limit_that_ends_the_stream_fails_no_watch_and_no_lock(rate_limited, connect, request):
+    client = connect(rate_limited.client_url, failover_timeout=PATIENCE)
+    lock = client.lock(request.node.name, ttl=LONG)
+    lock.acquire()
+    staying = client.watch("k")
+    while not client._connection.balancer.current.watch_pause_seconds:
+        client.watch("other").close()
+    with pyetcd.connect(rate_limited.client_url, timeout=PATIENCE) as writer:
+        revision = writer.put("k", "v").revision
+    assert next(staying).revision == revision
+    assert lock.held
+
+
 def test_a_watch_that_is_not_read_holds_back_no_other_and_loses_nothing(client, other, monkeypatch):
     for kind in ("aio", "blocking"):
         monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.UNREAD_BYTES_MAX", 5000)

@@ -103,6 +103,12 @@ def has_applied_all(reply: Reply | None) -> bool:
     return numbers.get(_APPLIED_FIELD, 0) >= numbers.get(_COMMITTED_FIELD, 0)
 
 
+def allowed_rate(text: str) -> int:
+    """Return the requests a second that a member allows, if it has refused one for that limit, or else 0."""
+    number = text.removesuffix(" a second").rpartition(", at most ")[2]
+    return int(number) if number.isdecimal() else 0
+
+
 def is_certificate_error(text: str) -> bool:
     return "x509: " in text or "remote error: tls: " in text
 

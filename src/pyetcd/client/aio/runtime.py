@@ -255,7 +255,10 @@ async def in_thread(work: Callable[..., T], *arguments: object) -> T:
 def current_task() -> object:
     import asyncio
 
-    return asyncio.current_task()
+    try:
+        return asyncio.current_task()
+    except RuntimeError:  # a thread without a loop may ask whether a lock is held
+        return None
 
 
 def has_ended(task: object) -> bool:

@@ -6,6 +6,9 @@ too much unread, and that watch subscribes again when it has caught up. A stream
 
 A client needs a further stream for each new token or connection, and after an unanswered request for
 progress. That answer names no watch, so a watch that joined later would take it for its own and skip events.
+
+One request can end the stream for all its watches. If it was too large, only its own watch fails. If it has
+exceeded a rate limit, all subscribe again, and from then on the requests keep to half of that rate.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from weakref import WeakValueDictionary
 from pyetcd.client import codec, errors, policy
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
+from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import CANCELED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, UNIMPLEMENTED
 
@@ -28,6 +32,7 @@ UNREAD_BYTES_MAX = 16 << 20  # of one subscription
 STREAM_UNREAD_BYTES_MAX = 512 << 20  # which the subscriptions of a stream share equally
 RESPONSE_OVERHEAD_BYTES = 400
 IDLE_SECONDS = 1.0  # how soon a pump notices watches that were garbage-collected
+TOO_LARGE = "message larger than max"
 
 MOVED = errors.EtcdError("the watch must subscribe again", CANCELED_CODE)
 """Ends a subscription that has not failed."""
@@ -114,6 +119,7 @@ class WatchStream:
         self._creating: dict[int, Subscription] = {}  # by the ID that we have asked for
         self._created: dict[int, Subscription] = {}
         self._unsent: deque[bytes] = deque()
+        self._pause = Deadline(0)
         self._last_id = 0  # a server that chooses IDs starts at 0, so it never picks the one that we ask for
         # Go's gRPC proxy chooses its own IDs and answers out of order, so it gets one creation at a time.
         self._takes_our_ids = False
@@ -184,9 +190,10 @@ class WatchStream:
             self._send()
             if self._must_end or (self._was_used and not self.size):
                 return MOVED
-            reply = await self._stream.receive(
-                min(balancer.watch_over(self.endpoint, heard_at), IDLE_SECONDS)
-            )
+            seconds = min(balancer.watch_over(self.endpoint, heard_at), IDLE_SECONDS)
+            if self._unsent and self.endpoint.watch_pause_seconds:
+                seconds = self._pause.cap(seconds)
+            reply = await self._stream.receive(seconds)
             if reply is None:
                 if max(self.endpoint.failed_at.values(), default=self._opened_at) > self._opened_at:
                     return self._failure(UNAVAILABLE, "the member has stopped serving")
@@ -200,13 +207,16 @@ class WatchStream:
                 self._sort(codec.WatchResponse(reply[1]))
 
     def _failure(self, code: int, text: str) -> errors.EtcdError:
-        if code == RESOURCE_EXHAUSTED and self._creating:  # one request was too large
+        if code in (OK, UNIMPLEMENTED) or policy.is_transient(code, text):
+            self._connection.balancer.leave(self.endpoint, text, self._channel)
+        elif TOO_LARGE in text and self._creating:
             largest = max(self._creating.values(), key=lambda subscription: len(subscription.request))
             largest.end = errors.from_status(code, text)
             return MOVED
-        if code not in (OK, UNIMPLEMENTED) and not policy.is_transient(code, text):
+        elif code != RESOURCE_EXHAUSTED or TOO_LARGE in text:
             return errors.from_status(code, text)
-        self._connection.balancer.leave(self.endpoint, text, self._channel)
+        elif rate := policy.allowed_rate(text):
+            self.endpoint.watch_pause_seconds = 2 / rate
         return errors.Unavailable(f"{self.endpoint.url}: {self.endpoint.explain(text)}", UNAVAILABLE)
 
     def _take_orders(self) -> None:
@@ -232,7 +242,10 @@ class WatchStream:
             self._wants_progress = False
             self._unanswered_progress += 1
             self._unsent.append(codec.PROGRESS_REQUEST)
-        while self._unsent and self._stream.send(self._unsent[0]):
+        while self._unsent and self._pause.passed():
+            self._pause = Deadline(self.endpoint.watch_pause_seconds)
+            if not self._stream.send(self._unsent[0]):
+                break
             self._unsent.popleft()
 
     def _sort(self, response: codec.WatchResponse) -> None:
