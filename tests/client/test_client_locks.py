@@ -1,5 +1,6 @@
 """Leases, locks and elections are held, or their holder is told."""
 
+import asyncio
 import queue
 import subprocess
 import threading
@@ -245,12 +246,28 @@ def test_a_deposed_thread_neither_uses_nor_releases_the_lock_of_its_successor(ot
     assert lock.wait_lost(PATIENCE)
     with ThreadPoolExecutor(1) as successor:
         successor.submit(lock.acquire, PATIENCE).result()
+        assert (lock.held, successor.submit(lambda: lock.held).result()) == (False, True)
         assert not other.txn(when(lock.guard).then(put("k", "v")))
         with pytest.raises(pyetcd.LockLost):
             lock.release()
         assert other.count("job/") == 1
         successor.submit(lock.release).result()
     assert other.count() == 0
+
+
+@only_pyetcd
+def test_a_thread_without_a_loop_can_ask_whether_a_lock_is_held(server, other):
+    async def main():
+        async with pyetcd.connect_async(server.client_url, timeout=PATIENCE) as client:
+            lock = client.lock("job", ttl=LONG)
+            await lock.acquire()
+            await client.delete(lock.key)
+            assert await lock.wait_lost(PATIENCE)
+            with other.lock("job", ttl=LONG):
+                assert not await asyncio.create_task(lock.try_acquire())  # which deposes this task
+                assert not await asyncio.to_thread(lambda: lock.held)
+
+    asyncio.run(main())
 
 
 @only_pyetcd
@@ -281,6 +298,7 @@ def test_a_waiter_whose_lease_runs_out_in_an_outage_queues_again(relay, connect,
             until(lambda: "still waiting for lock 'job'" in caplog.text and other.count("job/") == 1)
             client.config.timeout, relay.down = PATIENCE, False
         assert waiter.result(PATIENCE)
+    assert "the place in the queue of lock 'job' is lost" in caplog.text
 
 
 @only_pyetcd

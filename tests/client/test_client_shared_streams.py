@@ -51,6 +51,26 @@ def test_lock_waiters_leave_streams_for_other_calls(narrow, connect):
         assert len(set(revisions)) == 110
 
 
+@pytest.fixture(scope="module")
+def rate_limited(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("rate_limited")
+    with closing(Etcd(directory, unsafe_no_fsync="true", max_requests_per_connection=20)) as server:
+        yield server
+
+
+def test_a_rate_limit_that_ends_the_stream_fails_no_watch_and_no_lock(rate_limited, connect, request):
+    client = connect(rate_limited.client_url, failover_timeout=PATIENCE)
+    lock = client.lock(request.node.name, ttl=LONG)
+    lock.acquire()
+    staying = client.watch("k")
+    while not client._connection.balancer.current.watch_pause_seconds:
+        client.watch("other").close()
+    with pyetcd.connect(rate_limited.client_url, timeout=PATIENCE) as writer:
+        revision = writer.put("k", "v").revision
+    assert next(staying).revision == revision
+    assert lock.held
+
+
 def test_a_watch_that_is_not_read_holds_back_no_other_and_loses_nothing(client, other, monkeypatch):
     for kind in ("aio", "blocking"):
         monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.UNREAD_BYTES_MAX", 5000)
@@ -74,6 +94,14 @@ def test_a_watch_that_ends_leaves_the_others_running(client, other):
         client.watch("z", end="a")
     other.put("k", "c")
     assert [next(staying).text for _ in range(3)] == ["a", "b", "c"]
+
+
+def test_a_request_that_breaks_the_stream_fails_only_its_own_watch(client, other):
+    staying = client.watch("k")
+    with pytest.raises(pyetcd.InvalidRequest, match="larger than max"):
+        client.watch("k" * (3 << 20))
+    revision = other.put("k", "v").revision
+    assert next(staying).revision == revision
 
 
 @with_progress
@@ -102,6 +130,21 @@ def test_progress_that_was_requested_earlier_never_reaches_a_new_watch(connect, 
     replaying = client.watch("k", start_revision=first)
     assert getattr(replaying, "_target", replaying)._subscription.stream is not stream
     assert next(replaying).revision == first
+
+
+@only_pyetcd
+def test_a_reader_of_many_watches_pauses_only_once_after_a_lost_connection(
+    connect, relay, other, monkeypatch
+):
+    client, pause = connect(relay.url, failover_timeout=PATIENCE), 0.2
+    monkeypatch.setattr("pyetcd.client.policy.backoff", lambda *_: pause)
+    first, *others = (client.watch("k") for _ in range(4))
+    relay.cut()
+    revision = other.put("k", "v").revision
+    assert next(first).revision == revision
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.runtime.sleep", lambda _: pytest.fail("it paused again"))
+    assert [next(watch).revision for watch in others] == [revision] * 3
 
 
 @only_pyetcd
