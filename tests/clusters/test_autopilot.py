@@ -86,7 +86,7 @@ def done(member: Member, action: str) -> list[str]:
     """The sentences of one kind in the member's report."""
     return [
         row["reason"]
-        for row in json.loads(fetch(member.client_url + "/autopilot"))["actions"]
+        for row in json.loads(fetch(member.client_url + "/pyetcd/autopilot/actions"))["actions"]
         if row["action"] == action
     ]
 

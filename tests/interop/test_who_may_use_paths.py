@@ -135,7 +135,7 @@ def test_probes_and_scrapes_need_no_user(locked: Locked, port: Port, path: str) 
         ("GET", "/debug/requests", "", 200),
         ("GET", "/debug/events", "", 200),
         ("POST", "/pyetcd/archive/base", "", 202),
-        ("GET", "/autopilot", "", 200),
+        ("GET", "/pyetcd/autopilot/actions", "", 200),
     ],
 )
 def test_the_log_level_and_the_debug_pages_need_root(

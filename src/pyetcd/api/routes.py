@@ -115,6 +115,7 @@ TABLE: Final = (
 _PROBED: Final = Port.CLIENT | Port.METRICS
 ARCHIVE_REPORT: Final = "/health?verbose"  # only its field `archive`; the rest is `/health`
 ARCHIVE_BASE: Final = "/pyetcd/archive/base"
+AUTOPILOT_ACTIONS: Final = "/pyetcd/autopilot/actions"
 
 PATHS: Final = (
     HttpPath("/health", _PROBED, Need.NOBODY),
@@ -131,7 +132,7 @@ PATHS: Final = (
     HttpPath("/debug/events", Port.CLIENT, Need.ROOT),
     HttpPath("/config/local/log", Port.CLIENT, Need.ROOT),
     HttpPath(ARCHIVE_BASE, Port.CLIENT, Need.ROOT),
-    HttpPath("/autopilot", Port.CLIENT, Need.ROOT),  # its sentences name prefixes of keys
+    HttpPath(AUTOPILOT_ACTIONS, Port.CLIENT, Need.ROOT),  # its sentences name prefixes of keys
     HttpPath("/raft", Port.PEER, Need.PEER),
     HttpPath("/raft/probing", Port.PEER, Need.PEER),
     HttpPath("/raft/snapshot", Port.PEER, Need.PEER),

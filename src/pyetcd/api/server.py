@@ -263,7 +263,7 @@ class ClientServer:
     def report_to_autopilot(
         self, actions: Callable[[], Sequence[object]], on_damage: Callable[[BaseException], None]
     ) -> None:
-        """Show `actions` at `/autopilot`, and call `on_damage` when a request reads a damaged page."""
+        """Show `actions` over HTTP, and call `on_damage` when a request reads a damaged page."""
         self._actions, self._outbox.on_damage = actions, on_damage
 
     def _count_calls(self, registry: Registry, metrics: MemberMetrics) -> None:

@@ -112,7 +112,7 @@ def _archive(context: Context, client: Client, scrape: Scrape) -> object:
 def _autopilot(context: Context, client: Client, scrape: Scrape) -> object:
     if not scrape.series("pyetcd_autopilot_actions_total"):
         raise _Missing("The autopilot is off. Start members with --autopilot to turn it on.")
-    return _as_root(context, client, "/autopilot", "actions")
+    return _as_root(context, client, "/pyetcd/autopilot/actions", "actions")
 
 
 def _as_root(context: Context, client: Client, path: str, field: str) -> object:

@@ -28,7 +28,7 @@ from pyetcd.api.plain_http import log_level as http_log_level
 from pyetcd.api.plain_http.health import HealthChecks, HealthSource
 from pyetcd.api.plain_http.metrics import Scrapes
 from pyetcd.api.plain_http.reply import NOT_ALLOWED, NOT_FOUND, PLAIN, TEXT, Headers, Replier, Reply, escaped
-from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT
+from pyetcd.api.routes import ARCHIVE_BASE, ARCHIVE_REPORT, AUTOPILOT_ACTIONS
 from pyetcd.former_names import renamed
 from pyetcd.logs import quote
 from pyetcd.runtime.version import SERVER_VERSION
@@ -88,7 +88,7 @@ class HttpRoutes:
     JSON-serializable result. `gateway` handles the paths under `/v3/`. Without `access`, the port is
     metrics-only. `is_secure` says whether a request came over TLS. `ignores_names` says whether a
     certificate's name identifies a user over gRPC, which it does not through the gateway. `autopilot` gives
-    the body of `/autopilot`.
+    the body of `AUTOPILOT_ACTIONS`.
     """
 
     def __init__(
@@ -209,7 +209,7 @@ class HttpRoutes:
             if request.method != "GET":
                 return lambda: NOT_ALLOWED
             return self._version if path == "/version" else self._vars
-        if path == "/autopilot" and self._autopilot is not None:
+        if path == AUTOPILOT_ACTIONS and self._autopilot is not None:
             return partial(_json, self._autopilot) if request.method == "GET" else lambda: NOT_ALLOWED
         if path == http_log_level.PATH:
             return partial(self._change_log_level, request, meta)
