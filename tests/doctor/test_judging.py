@@ -11,6 +11,7 @@ from pyetcd.doctor import Finding, Observed, judge
 from pyetcd.doctor.facts import Certificate, Sample, Seen
 from pyetcd.doctor.scrapes import Scrape
 from pyetcd.explore import KeyHistory, Progress, Space, Stretch, Usage
+from pyetcd.proto.errors import DOES_NOT_VOTE
 
 NOW, DAY, MB = 2_000_000_000, 86400, 1_000_000
 HEALTHY = Status(0, 0xC1, 50, "3.7.5", 1, 10 * MB, 9 * MB, 2000 * MB, 2, 70, 70, False, [], "3.7.0")
@@ -59,6 +60,13 @@ def test_alarms_are_said_to_be_unknown_if_every_status_came_from_metrics() -> No
     [sentence] = judge(Observed(NOW, three(cluster_id=0))).unchecked
     assert "alarms are unknown" in sentence
     assert not judge(Observed(NOW, (*three()[:2], member(3, cluster_id=0)))).unchecked
+
+
+def test_a_member_that_does_not_vote_counts_against_the_quorum() -> None:
+    finding = only(*three()[:2], member(3, errors=[DOES_NOT_VOTE]))
+    assert (finding.check, finding.severity) == ("quorum", "critical")
+    assert finding.evidence[0].startswith("m3 does not vote")
+    assert finding.cure[-1] == "etcdctl member replace m3"
 
 
 def test_a_dead_learner_is_a_warning_and_a_ready_one_a_note() -> None:

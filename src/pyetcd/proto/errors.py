@@ -76,6 +76,9 @@ def _known(name: str, code: int, message: str) -> type[KnownError]:
     return type(name, (KnownError,), {"code": code, "message": message, "__module__": __name__})
 
 
+# Among the errors in a member's status. etcd lacks it.
+DOES_NOT_VOTE = "pyetcd: the member does not vote, because its log has lost entries"
+
 # Requests.
 EMPTY_KEY = _known("EMPTY_KEY", INVALID_ARGUMENT, "etcdserver: key is not provided")
 KEY_NOT_FOUND = _known("KEY_NOT_FOUND", INVALID_ARGUMENT, "etcdserver: key not found")

@@ -83,6 +83,8 @@ class Maintenance:
         )
         if not member.leader:
             response.errors.append(errors.NO_LEADER.message)
+        if member.peers.is_accused:
+            response.errors.append(errors.DOES_NOT_VOTE)
         response.errors.extend(map(alarm_text, member.alarms.active()))
         return [member.header(member.store.revision), response.SerializeToString()]
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pyetcd.doctor.checks.wording import counted, etcdctl, names, period, removal, replacement
 from pyetcd.doctor.facts import Observed, Seen
 from pyetcd.doctor.findings import Finding, Severity
+from pyetcd.proto.errors import DOES_NOT_VOTE
 
 _GROW = ("etcdctl member add NAME --learner --peer-urls URL",)
 _LOST = (
@@ -49,10 +50,16 @@ def quorum(observed: Observed) -> Iterator[Finding]:
 
 
 def _takes_part(observed: Observed, seen: Seen) -> bool:
-    return seen.knows_leader if seen.status else observed.is_running(seen)
+    return seen.knows_leader and not _abstains(seen) if seen.status else observed.is_running(seen)
+
+
+def _abstains(seen: Seen) -> bool:
+    return seen.status is not None and DOES_NOT_VOTE in seen.status.errors
 
 
 def _absence(seen: Seen) -> str:
+    if _abstains(seen):
+        return f"{seen.name} does not vote, because its log has lost entries; stop it, and replace it"
     return (
         f"{seen.name} knows no leader" if seen.status else f"{seen.name} does not respond: {seen.last.error}"
     )

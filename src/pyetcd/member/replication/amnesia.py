@@ -15,6 +15,8 @@ acknowledged nothing. Rules that hold here:
   votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,
   or another member leads in a later term. If another leader of the same or an earlier term appears, the claim
   did not come from a real leader and is dismissed.
+* A snapshot may fill the log before the loss is certain. The member then serves, but still does not vote, and
+  keeps saying so: no snapshot brings back a vote, or what the member has promised in a later term.
 * A certain loss is recorded in the data directory before the member exits, and later starts are refused.
 * `--force-new-cluster` ends both the wait and the refusal (see `forcing`).
 """
@@ -29,6 +31,7 @@ from pyetcd.raft import Message, MessageType
 from pyetcd.storage.files import Files
 
 CERTAIN_SECONDS: Final = 1.0
+REMIND_SECONDS: Final = 60.0
 
 _VOTES: Final = frozenset((MessageType.MsgVote, MessageType.MsgPreVote, MessageType.MsgTimeoutNow))
 _OF_LEADERS: Final = frozenset((MessageType.MsgHeartbeat, MessageType.MsgApp))
@@ -50,6 +53,7 @@ class Amnesia:
         self._accuser = 0
         self._term = 0  # in which the accuser leads
         self._since = 0.0
+        self._remind_at = 0.0
         self._why = ""
 
     def holds_back(self, message: Message) -> bool:
@@ -70,6 +74,7 @@ class Amnesia:
         leader, term = heartbeat.from_, heartbeat.term
         if (leader, term) != (self._accuser, self._term):
             self._accuser, self._term, self._since = leader, term, now
+            self._remind_at = now + CERTAIN_SECONDS
             self.is_in_doubt = True
             self._why = (
                 f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
@@ -82,9 +87,17 @@ class Amnesia:
             return None
         return self._certain(self._why) if now - self._since >= CERTAIN_SECONDS else None
 
-    def heard(self, message: Message) -> Forgotten | None:
+    def heard(self, message: Message, now: float) -> Forgotten | None:
         """Handle a message that raft accepted from its current leader during the doubt."""
-        if message.type not in _OF_LEADERS or not self._accuser or message.from_ == self._accuser:
+        if message.type not in _OF_LEADERS or not self._accuser:
+            return None
+        if message.from_ == self._accuser:
+            if message.type is MessageType.MsgHeartbeat and now >= self._remind_at:
+                self._remind_at = now + REMIND_SECONDS
+                _log.warn(
+                    "this member serves but does not vote, and will stop when another member leads",
+                    {"error": self._why, "remedy": "Stop it, and run etcdctl member replace."},
+                )
             return None
         if message.term > self._term:
             return self._certain(self._why)

@@ -209,7 +209,7 @@ class Peers:
             self._end_if(self._amnesia.accused(message, beyond.last_index, self._clock()))
         else:
             if self._amnesia.is_in_doubt and self._node.lead == message.from_:
-                self._end_if(self._amnesia.heard(message))
+                self._end_if(self._amnesia.heard(message, self._clock()))
 
     def is_removed(self, id: int) -> bool:
         return id in self._cluster.removed
