@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from pathlib import Path
 
 from cluster import Cluster
 from conftest import Start
@@ -64,3 +65,29 @@ def test_a_member_is_replaced_through_refusals_and_interruptions(start: Start) -
     three.kill()
     assert "nothing was changed" in refusal(cluster, f"m2 --data-dir {victim.data}", seconds=2)
     assert (victim.data / "member").exists()
+
+
+def test_a_learner_stays_one_and_its_log_is_moved_aside_too(start: Start, tmp_path: Path) -> None:
+    cluster = start([GO], 1, unsafe_no_fsync=True)
+    voter, learner, log = cluster.members[0], cluster.announce(GO, learner=True), tmp_path / "log"
+    learner.flags["wal-dir"] = str(log)
+    cluster.join(learner)
+    old_id = cluster.id_of(learner)
+    learner.kill()
+    [segment] = log.glob("*.wal")
+    old_log = segment.read_bytes()
+    found(cluster, "learners")
+    assert "needs --data-dir" in shell(cluster, f"etcdctl member replace m2 --wal-dir {log}").stderr
+    wrong = voter.data / "member/wal"
+    assert f"a running member uses {wrong}" in refusal(
+        cluster, f"m2 --data-dir {learner.data} --wal-dir {wrong}"
+    )
+
+    interrupted(cluster, "2/5", "--data-dir", str(learner.data), "--wal-dir", str(log))
+    interrupted(cluster, "--initial-cluster ")
+    learner.kind = OURS
+    cluster.join(learner)
+    assert shell(cluster, "etcdctl member replace m2").stdout.splitlines()[-1] == "5/5 m2 stays a learner."
+    [new] = [each for each in voter.client.members().members if each.name == "m2"]
+    assert (new.isLearner, old_id == new.ID) == (True, False)
+    assert [kept.read_bytes() == old_log for kept in log.glob("*.wal.aside-*")] == [True]

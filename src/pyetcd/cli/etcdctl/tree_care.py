@@ -30,12 +30,14 @@ def replace_command() -> Command:
         later("extensions.replace", "replace"),
         long="""Replace a stopped member whose data is lost or damaged.
 
-This removes the member, adds it as a learner, waits until you have started it, and promotes it. After an
-interruption, run it again.
+This removes the member, adds it as a learner, waits until you have started it, and promotes it if it was a
+voter. After an interruption, run it again.
 """,
         whole_name=True,
         flags=[
             text("data-dir", "", "on the member's machine: move the old data in this directory aside"),
+            text("wal-dir", "", "with --data-dir: move the old log in this directory aside too"),
+            switch("learner", "leave the new member a learner, even if the old one was a voter"),
             text("peer-urls", "", "the new member's peer URLs, separated by commas (default: the old ones)"),
         ],
     )

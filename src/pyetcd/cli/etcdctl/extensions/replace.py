@@ -1,8 +1,8 @@
-"""`member replace`: gives a member that has lost its data a new ID, and brings it back as a voter.
+"""`member replace`: gives a member that has lost its data a new ID, and brings it back in its role.
 
 Every step looks at the member list first, so a run can follow an interrupted one, and a change whose outcome
 is unknown is never made twice. Between the removal and its first start, the cluster knows no member of that
-name. A note in the user's state directory keeps its peer URLs for that time.
+name. A note in the user's state directory keeps its peer URLs and its role.
 """
 
 from __future__ import annotations
@@ -23,14 +23,17 @@ from pyetcd.cli.exits import BAD_ARGS, BAD_FEATURE, Exit
 from pyetcd.client.admin_results import Member
 from pyetcd.client.blocking.client import Client
 from pyetcd.client.errors import EtcdError, OutcomeUnknown, Unavailable
-from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.datadir import DataDir, move_aside
 from pyetcd.doctor import Effort, observe
 from pyetcd.explore import Refused, key_text
 from pyetcd.net.urls import UrlError, parse_urls
 from pyetcd.proto import errors, shadows
+from pyetcd.storage import wal
 from pyetcd.storage.files import OsFiles
+from pyetcd.storage.wal.segments import ASIDE, list_segments
 
 POLL_SECONDS = 0.5
+LEARNER = "learner"  # in a note, behind the URLs
 
 # Refusals that time cures, or that mean that the change has just been made.
 _PASSING = {
@@ -51,40 +54,49 @@ def replace(call: Invocation) -> None:
         raise Exit(BAD_ARGS, "member replace command needs one member name")
     if call.text("write-out") != "simple":
         raise Exit(BAD_FEATURE, f"{call.text('write-out')} not supported as output format")
+    if call.text("wal-dir") and not call.text("data-dir"):
+        raise Exit(BAD_ARGS, "--wal-dir needs --data-dir, because the log and the database belong together")
     try:
         given = [url.text for url in parse_urls(text.split(","))] if (text := call.text("peer-urls")) else []
     except UrlError as error:
         raise Exit(BAD_ARGS, f"--peer-urls: {error}") from None
     with exploring.connected(call) as (client, _):
-        _Replacement(client, call.args[0], call.text("data-dir")).run(given)
+        place = DataDir(call.text("data-dir"), call.text("wal-dir"))
+        _Replacement(client, call.args[0], place).run(given, call.on("learner"))
 
 
 class _Replacement:
-    def __init__(self, client: Client, name: str, data_dir: str) -> None:
+    def __init__(self, client: Client, name: str, place: DataDir) -> None:
         self._client = client
         self._name = name
-        self._data_dir = data_dir
+        self._place = place
         self._urls: list[str] = []
 
-    def run(self, given_urls: list[str]) -> None:
+    def run(self, given_urls: list[str], stays_learner: bool) -> None:
         try:
             members = self._client.cluster.members()
         except Unavailable as error:
             raise Refused(f"nothing was changed, because no member with a quorum responds: {error}") from None
         note = _note_for(self._client.maintenance.status().cluster_id, self._name)
-        self._urls = given_urls or _read(note)
+        noted = _read(note)
+        self._urls = given_urls or [word for word in noted if word != LEARNER]
         old = self._old_member(members)
         if old is not None:
             self._urls = given_urls or old.peer_urls
+        # After an earlier run, a learner of that name is the new member, whatever the old one was.
+        stays_learner |= LEARNER in noted if noted else old is not None and old.is_learner
         self._check_urls(members)
-        _write(note, self._urls)
+        _write(note, self._urls, stays_learner)
         if old is not None or self._new_member(members) is None:
             self._move_data_aside()
         if old is not None:
             self._remove(old)
         self._add()
         self._await_start()
-        self._promote()
+        if stays_learner:
+            _say(f"5/5 {self._name} stays a learner.")
+        else:
+            self._promote()
         with suppress(OSError):
             note.unlink()
 
@@ -102,7 +114,7 @@ class _Replacement:
             )
         [old] = named
         if shadows.is_shadow(old.name, old.is_learner):
-            raise Refused(f"{self._name} is a shadow, and a replacement would vote; use `member remove`")
+            raise Refused(f"{self._name} is a shadow, whose trial would begin anew; use `member remove`")
         observed = observe(self._client, Effort.LIGHT, seconds=0)
         if not observed.is_listed:
             raise Refused(f"nothing was changed, because it is unknown whether {self._name} is running")
@@ -125,15 +137,22 @@ class _Replacement:
     # The five steps
 
     def _move_data_aside(self) -> None:
-        if not self._data_dir:
+        files, place = OsFiles(), self._place
+        if not place.path:
             _say(f"1/5 {self._name} is stopped. Move its data directory aside, if you have not yet.")
             return
         try:
-            aside = _move_aside(DataDir(self._data_dir))
+            _check_unused(files, place)
+            has_own_log = bool(place.wal_dir) and wal.exists(files, place.wal)
+            aside = move_aside(files, place, int(time.time()))
         except OSError as error:
-            raise Refused(f"cannot move the data in {self._data_dir} aside: {error}") from None
-        where = f"Its old data is now in {aside}" if aside else f"{self._data_dir} holds no data"
+            raise Refused(f"cannot move the data in {place.path} aside: {error}") from None
+        where = f"Its old data is now in {aside}" if aside else f"{place.path} holds no data"
         _say(f"1/5 {self._name} is stopped. {where}.")
+        if has_own_log:
+            _say(
+                f"    Its old log is now {place.wal}/*{ASIDE}*. Go etcd would delete that at its first start."
+            )
 
     def _remove(self, old: Member) -> None:
         self._until(
@@ -202,22 +221,20 @@ def _say(line: str) -> None:
     flush()
 
 
-def _move_aside(place: DataDir) -> str:
-    """Rename the data within its directory, which may be a mount point. Return the new path, if any."""
-    files = OsFiles()
-    if not files.is_dir(place.member):
-        return ""
+def _check_unused(files: OsFiles, place: DataDir) -> None:
+    """Raise Refused if a member holds the lock of the database or of the log. Either may be another's."""
+    locks: list[tuple[str, str, Callable[[int], bool]]] = []
     if files.exists(place.database):
-        fd = files.open(place.database)
+        locks.append((place.path, place.database, files.flock))
+    if wal.exists(files, place.wal):
+        locks.append((place.wal, list_segments(files, place.wal)[-1].path, files.lock))
+    for directory, path, lock in locks:
+        fd = files.open(path, write=True)
         try:
-            if not files.flock(fd):
-                raise Refused(f"nothing was changed, because a running member uses {place.path}")
+            if not lock(fd):
+                raise Refused(f"nothing was changed, because a running member uses {directory}")
         finally:
             files.close(fd)
-    aside = f"{place.member}.replaced-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
-    files.rename(place.member, aside)
-    files.fsync_dir(place.path)
-    return aside
 
 
 def _note_for(cluster_id: int, name: str) -> Path:
@@ -232,11 +249,10 @@ def _read(note: Path) -> list[str]:
         return []
 
 
-def _write(note: Path, urls: list[str]) -> None:
+def _write(note: Path, urls: list[str], stays_learner: bool) -> None:
     try:
         note.parent.mkdir(parents=True, exist_ok=True)
-        note.write_text("\n".join(urls))
+        note.write_text("\n".join([*urls, *[LEARNER] * stays_learner]))
     except OSError as error:
-        print(
-            f"To continue after an interruption, add --peer-urls {','.join(urls)} ({error})", file=sys.stderr
-        )
+        flags = f"--peer-urls {','.join(urls)}{' --learner' * stays_learner}"
+        print(f"To continue after an interruption, add {flags} ({error})", file=sys.stderr)
