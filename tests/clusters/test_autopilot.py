@@ -24,6 +24,8 @@ import grpc
 import pytest
 from authority import Authority
 from cluster import Cluster, until
+from conftest import Start
+from examining import shell
 from members import Member
 from programs import GO, OURS
 from test_peer_tls import Secured
@@ -205,6 +207,44 @@ def test_the_leadership_leaves_a_disk_whose_syncs_take_300_ms(cluster: Cluster) 
         until(lambda: bool(done(leader, "move-leader")), "a move", SECONDS)
         assert cluster.leader() is not leader
     switch.unlink()
+
+
+def test_a_cluster_whose_alarm_nospace_is_raised_gets_out_of_it(start: Start) -> None:
+    cluster = start([OURS], 3, quota_backend_bytes=QUOTA_BYTES // 4, unsafe_no_fsync=True)
+    raiser = cluster.members[0]
+    raiser.client.put(b"precious", b"the precious value")
+    until(lambda: refusal(raiser, b"hot") == NO_SPACE, "a full database", SECONDS)
+    until(lambda: refusal(cluster.members[1], b"small", b"") == NO_SPACE, "the alarm")
+    for member in cluster.members:
+        member.kill()
+        member.flags["autopilot"] = "true"
+    for member in cluster.members:
+        cluster.begin_restart(member)
+    for member in cluster.members:
+        member.wait_ready()
+    until(lambda: not any(refusal(member, b"hot") for member in cluster.members), "room", SECONDS)
+    for action in ("compact", "defragment", "disarm"):
+        assert any(done(member, action) for member in cluster.members), action
+    assert raiser.client.get(b"precious") == b"the precious value"
+
+
+def test_among_go_members_it_names_the_command_and_then_goes_on_by_itself(start: Start) -> None:
+    cluster = start([GO, GO, OURS], 3, unsafe_no_fsync=True)
+    go, _, member = cluster.members
+    old_id = cluster.id_of(member)
+    go.client.put(b"precious", b"the precious value")
+    member.stop()
+    shutil.rmtree(member.data)
+    member.flags["autopilot"] = "true"
+    cluster.begin_restart(member)
+    command = "etcdctl member replace m3"
+    until(lambda: f"runs the autopilot; run {command}" in member.log.read_text(), "its advice", SECONDS)
+    assert (
+        shell(cluster, f"ETCDCTL_ENDPOINTS={go.client_url} ETCDCTL_COMMAND_TIMEOUT=5s {command}").returncode
+        == 0
+    )
+    is_healed(cluster, member, old_id, go)
+    assert member.client.get(b"precious") == b"the precious value"
 
 
 def test_healing_needs_no_user_and_works_over_tls_beside_a_go_leader(tmp_path: Path) -> None:

@@ -3,16 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
 
 from pyetcd.cluster.datadir import DataDir, note
-from pyetcd.proto.rpc_pb2 import MemberAddRequest, MemberAddResponse
+from pyetcd.member.member import Member
+from pyetcd.proto.errors import DOES_NOT_VOTE
+from pyetcd.proto.rpc_pb2 import (
+    NOSPACE,
+    AlarmRequest,
+    AlarmResponse,
+    MemberAddRequest,
+    MemberAddResponse,
+    PutRequest,
+    StatusRequest,
+    StatusResponse,
+)
 from pyetcd.storage import schema
 from pyetcd.storage.files import OsFiles
 from simulator.machine import Machine
 from simulator.stage import MEMBERS, Schedule, Stage
 
 PILOTED = {"autopilot": True}
+COMPARING = {**PILOTED, "corrupt_check_time_seconds": 3.0}
+SHORT_LOG = {"snapshot_count": 5, "snapshot_catchup_entries": 1}
 
 
 def votes_anew(stage: Stage, machine: Machine, old_id: int) -> bool:
@@ -23,10 +37,8 @@ def votes_anew(stage: Stage, machine: Machine, old_id: int) -> bool:
 
 async def spoiled(stage: Stage, /) -> tuple[Machine, Machine, Machine, int]:
     """Write a key, and stop a follower with unusable data. Return it, the leader, the third and its ID."""
-    leader = await stage.leader()
+    leader = await settled(stage)
     victim, third = stage.others(leader)
-    await stage.put(leader, b"key", b"value")
-    await asyncio.sleep(6.0)
     stage.cluster.look()
     victim.kill()
     place = DataDir(victim.data_dir)
@@ -73,19 +85,95 @@ async def healing_outlasts_power_cuts(stage: Stage) -> None:
     await healed(stage, victim, old_id)
 
 
-async def a_leader_that_differs_heals(stage: Stage) -> None:
-    """The leader blames a follower for the difference. The leader is replaced, and the alarm is cleared."""
+async def settled(stage: Stage, /) -> Machine:
+    """Write a key, and return the leader once the connections count as healthy."""
     leader = await stage.leader()
     await stage.put(leader, b"key", b"value")
     await asyncio.sleep(6.0)
-    member, around = leader.member, leader.around
-    assert member is not None
-    assert around is not None
+    return leader
+
+
+def behind_its_back(machine: Machine, change: Callable[[Member], object]) -> int:
+    """Change a member's data without a log entry. Return its ID."""
+    assert machine.member is not None
+    assert machine.around is not None
+    machine.around.loop.call_soon(change, machine.member)
+    return machine.member.id
+
+
+def garble(member: Member) -> None:
     [(revision, record)] = member.backend.scan(schema.KEY, b"", None, 1)
-    around.loop.call_soon(member.backend.put, schema.KEY, revision, record.replace(b"value", b"wrong"))
-    await healed(stage, leader, member.id)
+    member.backend.put(schema.KEY, revision, record.replace(b"value", b"wrong"))
+
+
+def is_alarmed(stage: Stage) -> bool:
+    return any(machine.member.alarms.active() for machine in stage.machines if machine.member)
+
+
+async def healed_alone(stage: Stage, victim: Machine, old_id: int) -> None:
+    await healed(stage, victim, old_id)
+    await stage.until(lambda: not is_alarmed(stage), "the alarm stays")
+    await stage.put(victim, b"other")
+    assert stage.cluster.removed == {old_id}
+
+
+async def a_leader_that_differs_heals(stage: Stage) -> None:
+    """The leader blames a follower, and is replaced. Its successor dies before it has cleared the alarm."""
+    leader = await settled(stage)
+    old_id, others = behind_its_back(leader, garble), stage.others(leader)
+
+    def removers() -> list[Machine]:
+        return [each for each in others if each.member and old_id in each.member.cluster.removed]
+
+    await stage.until(lambda: bool(removers()), "it is not removed", 60.0, 0.001)
+    [remover] = [each for each in removers() if each is stage.cluster.leader()]
+    assert is_alarmed(stage)
+    remover.kill()
+    stage.start_again(remover)
+    await healed_alone(stage, leader, old_id)
+
+
+async def a_member_with_a_revision_too_many_heals(stage: Stage) -> None:
+    """No other member can hash its revision, and the alarm keeps them from ever reaching it."""
+    victim, _ = stage.others(await settled(stage))
+    old_id = behind_its_back(victim, lambda member: member.store.put(PutRequest(key=b"unasked")))
+    await healed_alone(stage, victim, old_id)
+
+
+async def a_member_whose_compacted_history_differed_heals(stage: Stage) -> None:
+    """The compaction that shows the difference also deletes it."""
+    leader = await settled(stage)
+    victim, _ = stage.others(leader)
+    old_id = behind_its_back(victim, garble)
+    await stage.put(leader, b"key", b"value")
+    await stage.compact(leader, await stage.put(leader, b"other"))
+    await healed_alone(stage, victim, old_id)
+
+
+async def the_alarm_corrupt_stays_while_no_majority_agrees(stage: Stage) -> None:
+    """Each of the three has other data, so only a person can choose."""
+    one, other = stage.others(await settled(stage))
+    behind_its_back(one, garble)
+    behind_its_back(other, lambda member: member.store.put(PutRequest(key=b"unasked")))
+    await stage.until(lambda: is_alarmed(stage), "no alarm is raised")
+    await asyncio.sleep(1.0)
+    for _ in range(250):
+        await asyncio.sleep(0.1)
+        assert all(machine.member and machine.member.alarms.corrupt for machine in stage.machines)
+    stage.cluster.look()
+    assert not stage.cluster.removed
+
+
+async def the_alarm_nospace_of_a_dead_member_is_cleared(stage: Stage) -> None:
+    """While it runs, the member would clear it by itself."""
+    leader = await settled(stage)
+    victim, _ = stage.others(leader)
+    stage.cluster.look()
+    victim.kill()
+    request = AlarmRequest(action=AlarmRequest.ACTIVATE, memberID=victim.member_id, alarm=NOSPACE)
+    await stage.ask(leader, "/etcdserverpb.Maintenance/Alarm", request, AlarmResponse)
+    await stage.until(lambda: not is_alarmed(stage), "the alarm stays", 2.0)
     await stage.put(leader, b"other")
-    assert stage.cluster.removed == {member.id}
 
 
 async def a_member_whose_flags_name_one_peer_heals(stage: Stage) -> None:
@@ -112,12 +200,10 @@ async def a_member_that_has_begun_to_join_founds_nothing(stage: Stage) -> None:
     await healed(stage, victim, old_id)
 
 
-async def a_rollback_that_a_snapshot_covers_heals(stage: Stage) -> None:
-    """The snapshot comes before the loss is certain. The member then serves, but would never vote again."""
-    leader = await stage.leader()
+async def covered_rollback(stage: Stage, /) -> Machine:
+    """Roll a follower back, and let a snapshot come before the loss is certain. It serves without a vote."""
+    leader = await settled(stage)
     victim, _ = stage.others(leader)
-    await stage.put(leader, b"key", b"value")
-    await asyncio.sleep(6.0)
     image = victim.disk.image()
     await stage.put(victim, b"other")
     await asyncio.sleep(1.0)
@@ -129,7 +215,21 @@ async def a_rollback_that_a_snapshot_covers_heals(stage: Stage) -> None:
     await stage.serves(victim)
     assert victim.member is not None
     assert victim.member.peers.is_accused
+    return victim
+
+
+async def a_rollback_that_a_snapshot_covers_heals(stage: Stage) -> None:
+    victim = await covered_rollback(stage)
     await healed(stage, victim, victim.member_id)
+
+
+async def without_the_autopilot_such_a_member_says_that_it_does_not_vote(stage: Stage) -> None:
+    victim = await covered_rollback(stage)
+    await asyncio.sleep(70.0)
+    assert sum(b"serves but does not vote" in line for *_, line in stage.cluster.journal.lines) == 2
+    for machine in stage.machines:
+        status = await stage.ask(machine, "/etcdserverpb.Maintenance/Status", StatusRequest(), StatusResponse)
+        assert status.errors == [DOES_NOT_VOTE] * (machine is victim)
 
 
 async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
@@ -152,14 +252,19 @@ async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
 
 
 SCHEDULES = (
-    Schedule(
-        a_rollback_that_a_snapshot_covers_heals,
-        settings={**PILOTED, "snapshot_count": 5, "snapshot_catchup_entries": 1},
-    ),
+    Schedule(a_rollback_that_a_snapshot_covers_heals, settings=PILOTED | SHORT_LOG),
+    Schedule(without_the_autopilot_such_a_member_says_that_it_does_not_vote, settings=SHORT_LOG),
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),
     Schedule(a_member_whose_flags_name_one_peer_heals, settings=PILOTED),
-    Schedule(a_leader_that_differs_heals, settings={**PILOTED, "corrupt_check_time_seconds": 3.0}),
+    Schedule(a_leader_that_differs_heals, settings=COMPARING),
+    Schedule(a_member_with_a_revision_too_many_heals, settings=COMPARING),
+    Schedule(the_alarm_corrupt_stays_while_no_majority_agrees, settings=COMPARING),
+    Schedule(
+        a_member_whose_compacted_history_differed_heals,
+        settings={**PILOTED, "compact_hash_check_time_seconds": 3.0},
+    ),
+    Schedule(the_alarm_nospace_of_a_dead_member_is_cleared, settings=PILOTED),
     Schedule(healing_waits_for_a_quorum, settings=PILOTED),
     Schedule(healing_outlasts_power_cuts, settings=PILOTED),
 )

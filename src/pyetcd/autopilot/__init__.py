@@ -5,7 +5,7 @@
 * `pilot` assembles them, and outlasts the starts of its member. `logbook` records every action.
 * `space` compacts, defragments and disarms. `gate` refuses the writes that would fill the database.
 * `rejoining` is the side of a member that needs healing, and `replacing` the leader's. They speak by `pleas`.
-* `leadership` moves the leader away from a slow disk.
+* `alarms` clears those that have lost their reason. `leadership` moves the leader away from a slow disk.
 
 The autopilot proposes only entries that an operator could, so Go members apply them too.
 """

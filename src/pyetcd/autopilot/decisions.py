@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Hashable, Mapping, Sequence, Set
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -150,7 +150,7 @@ def empty_start(claimant: Claimant, lists: Sequence[ClusterInfo], founding: Clus
     return Start.AS_FLAGGED if own is not None and own.id in {each.id for each in founders} else Start.JOIN
 
 
-def differs_alone(own_id: int, hashes: Mapping[int, int], members: Sequence[Member]) -> bool:
+def differs_alone(own_id: int, hashes: Mapping[int, Hashable], members: Sequence[Member]) -> bool:
     """Whether a quorum of the other voters has one hash, and this member has another."""
     counts = Counter(hashes[each.id] for each in members if each.id in hashes and not each.is_learner)
     return any(hash != hashes[own_id] and count >= _quorum(members) for hash, count in counts.items())

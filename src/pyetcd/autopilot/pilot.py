@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from pyetcd.autopilot import pleas
+from pyetcd.autopilot.alarms import clear_alarms
 from pyetcd.autopilot.gate import Gate
 from pyetcd.autopilot.leadership import leave_slow_disks
 from pyetcd.autopilot.logbook import Action, Logbook
@@ -59,7 +60,8 @@ class Autopilot:
             chores += Space(member, logbook, clock).chores()
             chores += self._replacing.chores()
             chores += self.rejoining.chores(member, wire, end)
-            chores += leave_slow_disks(member, logbook), self._renew_for_ever(renew)
+            chores += clear_alarms(member, logbook), leave_slow_disks(member, logbook)
+            chores.append(self._renew_for_ever(renew))
         for chore in chores:
             member.background.spawn(chore)
 
@@ -75,7 +77,7 @@ class Autopilot:
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
         """Answer a peer's request below `peer.calls.AUTOPILOT`."""
         if self.rejoining is None or self._replacing is None:
-            return pleas.text(412 if self.rejoining is None else 503, "the autopilot does not run")
+            return pleas.text(pleas.OFF if self.rejoining is None else 503, "the autopilot does not run")
         if request.target == pleas.CONFIRM:
             return await self.rejoining.confirm(request, meta)
         if request.method == "GET":

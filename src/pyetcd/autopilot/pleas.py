@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 import json
+import shlex
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, NamedTuple
 
@@ -32,9 +33,8 @@ ANSWER_BYTES_MAX: Final = 1000
 
 OK: Final = 200
 NOT_LEADER: Final = 409
-NOBODY_ANSWERS: Final = (
-    "no other member answers or runs the autopilot; start them, or use etcdctl member replace"
-)
+OFF: Final = 412
+WITHOUT_AUTOPILOT: Final = (OFF, 404)  # the second is Go's answer
 
 
 class Plea(NamedTuple):
@@ -61,7 +61,12 @@ class Plea(NamedTuple):
         """Send it to all these peers, and return the most telling answer."""
         answers = await asyncio.gather(*(ask(requests, url, "POST", PLEA, self.encoded()) for url in urls))
         by_status = dict(answers)
-        return by_status.get(OK) or by_status.get(NOT_LEADER) or NOBODY_ANSWERS
+        if told := by_status.get(OK) or by_status.get(NOT_LEADER):
+            return told
+        if any(status in by_status for status in WITHOUT_AUTOPILOT):
+            command = shlex.join(("etcdctl", "member", "replace", self.claimant.name))
+            return f"no member that answers runs the autopilot; run {command}"
+        return "no other member answers; start them, or check --initial-cluster and the peers' certificates"
 
     async def confirmation(self, body: bytes, commit: Callable[[], Awaitable[object]]) -> Response:
         """Answer the leader's question whether this plea stands. `commit` runs before a yes."""

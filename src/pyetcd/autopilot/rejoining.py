@@ -28,7 +28,7 @@ from pyetcd.autopilot.pleas import Plea
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, BadCluster, Beginning, new_cluster, read_metadata
 from pyetcd.cluster.datadir import DataDir, Forgotten, Incomplete, kept_aside, move_aside, note, why_forgotten
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.corruption import UNREADABLE, Inconsistent
+from pyetcd.member.admin.corruption import UNREADABLE, Holding, Inconsistent
 from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial, has_begun, join_listed
 from pyetcd.member.member import Member
@@ -296,15 +296,22 @@ class Rejoining:
             self._goes_on = True
 
     async def _compare_during_alarms(self, member: Member) -> None:
+        """The alarm stops all writes. So members that stay at different revisions differ too."""
+        corruption = member.corruption
+        earlier: dict[int, Holding] = {}
         while self._trouble is None:
             await asyncio.sleep(ASK_SECONDS)
             if not member.alarms.corrupt:
+                earlier = {}
                 continue
-            members = member.cluster.list()
             with suppress(EtcdError, *UNREADABLE):  # tried again
-                hashes = await member.corruption.hashes_of(member.cluster.members)
-                if decisions.differs_alone(member.id, hashes, members):
+                members, now = member.cluster.list(), await corruption.holdings_of(member.cluster.members)
+                is_level = len({(each.revision, each.compact_revision) for each in now.values()}) == 1
+                is_settled, earlier = is_level or now == earlier, now
+                if is_settled and decisions.differs_alone(member.id, now, members):
                     self.damaged(Inconsistent("its data differs from that of the majority"))
+                elif decisions.differs_alone(member.id, await corruption.compaction_hashes(), members):
+                    self.damaged(Inconsistent("its compacted history differed from that of the majority"))
             await asyncio.sleep(COMPARE_SECONDS)
 
     async def _end_lasting_doubt(self, member: Member) -> None:

@@ -1,4 +1,4 @@
-"""The leader's side of healing: it gives a new ID to a member that asks, promotes it, and clears its alarms.
+"""The leader's side of healing: it gives a new ID to a member that asks, and promotes it.
 
 A replacement has these steps, and `decisions.objection` is asked before each that changes anything:
 
@@ -13,7 +13,6 @@ Nothing is remembered between the steps but the member list. If the leader dies,
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterator, Set
 
@@ -24,15 +23,12 @@ from pyetcd.autopilot.pleas import Plea
 from pyetcd.member.admin.auto_promote import promote_learners
 from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.member.admin.reconfigure import HEALTH_SECONDS
-from pyetcd.member.applying.alarms import name_of
 from pyetcd.member.member import Member
 from pyetcd.peer.calls import AUTOPILOT, CallFailed, Requests
 from pyetcd.peer.port import Response
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.rpc_pb2 import CORRUPT, AlarmRequest
 
-LOOK_SECONDS = 0.5
 REST_SECONDS = 1.0  # after a failed attempt, and three times its duration, because hashing is work
 LEADING_SECONDS = 30.0  # between two attempts to take the leadership
 ADDITIONS_MAX = 3  # for one claimant within ADDITIONS_SECONDS
@@ -66,13 +62,10 @@ class Replacing:
         self._resting_until = self._may_lead_at = clock()
         self._trouble = WORKING  # of the last attempt
         self._additions: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=100)
-        self._has_removed = False  # a member, during the present alarm CORRUPT
         self._committed = 0  # at the last look for learners
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
-        config = self._member.config
-        yield self._clear_alarms_for_ever()
-        if config.auto_promote_learners or "auto-promote-learners" not in config.explicit:
+        if self._member.config.autopilot_may("auto-promote-learners"):
             yield promote_learners(self._ready_learners, self._promote)
 
     async def answer(self, plea: Plea) -> Response:
@@ -94,7 +87,11 @@ class Replacing:
         if leader is None or not leader.peer_urls or member.is_learner or self._clock() < self._may_lead_at:
             return
         status, _ = await pleas.ask(self._requests, leader.peer_urls[0], "GET", AUTOPILOT)
-        if status in (404, 412) and node.lead == leader.id and self._clock() >= self._may_lead_at:
+        if (
+            status in pleas.WITHOUT_AUTOPILOT
+            and node.lead == leader.id
+            and self._clock() >= self._may_lead_at
+        ):
             self._may_lead_at = self._clock() + LEADING_SECONDS
             node.transfer_leader(member.id)
             member.turn.soon()
@@ -117,7 +114,7 @@ class Replacing:
         """The connected members that have acknowledged this entry. There are none unless this one leads."""
         return {id for id, each in self._node.progress().items() if each.match >= index} & self._connected()
 
-    async def _agreeing(self, without: int = 0) -> set[int]:
+    async def _agreeing(self, without: int) -> set[int]:
         """The voters that are connected and current, and have this member's hash."""
         await self._member.current()
         index = self._member.applied_index
@@ -163,7 +160,6 @@ class Replacing:
         if old is not None:
             check(old)
             await changes.remove(old.id)
-            self._has_removed = self._member.alarms.corrupt
             sentence = f"removed member {old.hex_id} ({claimant.name}), because it has no usable data"
             self._logbook.note(Action.REMOVE, sentence)
         check(None)
@@ -192,33 +188,3 @@ class Replacing:
             raise errors.LEARNER_NOT_READY from None
         await member.reconfiguration.promote_here(id)
         self._logbook.note(Action.PROMOTE, f"promoted the learner {id:x}, because it has caught up")
-
-    # Alarms that nobody else would clear
-
-    async def _clear_alarms_for_ever(self) -> None:
-        while True:
-            await asyncio.sleep(LOOK_SECONDS)
-            self._has_removed = self._has_removed and self._member.alarms.corrupt
-            began = self._clock()
-            try:
-                if self._node.is_leader:
-                    await self._clear_alarms()
-            except (EtcdError, *UNREADABLE) as error:
-                self._logbook.note_lasting(Action.WAIT, f"could not clear an alarm yet: {error}")
-            await asyncio.sleep(3 * (self._clock() - began))
-
-    async def _clear_alarms(self) -> None:
-        """Clear the alarms of removed members. CORRUPT may also name a member that differed from one."""
-        for alarm in self._member.alarms.active():
-            is_corrupt = alarm.alarm == CORRUPT
-            if alarm.memberID not in self._cluster.removed and not (is_corrupt and self._has_removed):
-                continue
-            why = "that member has been removed"
-            if is_corrupt:
-                if await self._agreeing() != {member.id for member in self._cluster.voters()}:
-                    continue
-                why = "a member has been removed, and all other voters agree"
-            request = AlarmRequest(memberID=alarm.memberID, action=AlarmRequest.DEACTIVATE, alarm=alarm.alarm)
-            await self._member.writes.send_alarm(request)
-            sentence = f"cleared the alarm {name_of(alarm)} of {alarm.memberID:x}, because {why}"
-            self._logbook.note(Action.DISARM, sentence)

@@ -33,14 +33,14 @@ class Space:
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
         member, quota = self._member, self._quota_bytes
         config, store = member.config, member.store
-        may_defragment = config.auto_defrag or "auto-defrag" not in config.explicit
+        may_defragment = config.autopilot_may("auto-defrag")
         if may_defragment:
             why = f"{config.auto_defrag_free_percent}% of it or more were free"
             node = member.consensus.node
             yield defragmenting(
                 config, member.state, node, member.upkeep, member.calls, lambda: self._shrunk(why)
             )
-        if quota and (config.auto_disarm or "auto-disarm" not in config.explicit):
+        if quota and config.autopilot_may("auto-disarm"):
             yield Disarming(
                 member.id, quota, member.alarms, self._backend, self._defragment, self._disarm, self._clock
             ).for_ever(LOOK_SECONDS, is_early=may_defragment)

@@ -290,6 +290,10 @@ class ServerConfig:
         is_set = self.auto_compaction_mode == "size" or self.auto_compaction_retention not in ("", "0")
         return is_set or "auto-compaction-retention" in self.explicit
 
+    def autopilot_may(self, flag: str) -> bool:
+        """Whether the autopilot does the work of a switch such as `auto-defrag`. Only `=false` stops it."""
+        return flag not in self.explicit or bool(getattr(self, flag.replace("-", "_")))
+
     @property
     def max_receive_bytes(self) -> int:
         """Largest gRPC message taken from a client."""

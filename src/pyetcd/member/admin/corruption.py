@@ -62,6 +62,14 @@ class PeerAnswer(NamedTuple):
     error: Exception | None = None
 
 
+class Holding(NamedTuple):
+    """All that a member has. Members that have applied the same entries hold the same."""
+
+    revision: int
+    compact_revision: int
+    hash: int
+
+
 class Corruption:
     """One member's corruption checks. Use it only on the loop."""
 
@@ -374,12 +382,27 @@ class Corruption:
             }
             _log.error("Detected compaction hash mismatch", {**leader, **fields})
 
-    async def hashes_of(self, ids: Collection[int]) -> dict[int, int]:
-        """Return this member's hash at its present revision, and the comparable ones of these members.
+    # For the autopilot. Each result has this member's value too. They raise EtcdError, or one of UNREADABLE.
 
-        Raises EtcdError, or one of UNREADABLE.
-        """
-        revision, others = self._revision(), [member for member in self._others() if member.id in ids]
+    async def hashes_of(self, ids: Collection[int]) -> dict[int, int]:
+        """Return the comparable hashes of these members at this one's present revision."""
+        found = await self._hash_together(ids, self._revision())
+        compacted = found[self._cluster.local_id].compact_revision
+        return {id: each.hash for id, each in found.items() if each.compact_revision == compacted}
+
+    async def holdings_of(self, ids: Collection[int]) -> dict[int, Holding]:
+        """Return what these members have now. That is comparable only while an alarm stops all writes."""
+        return await self._hash_together(ids, 0)
+
+    async def compaction_hashes(self) -> dict[int, int]:
+        """Return the hashes of this member's latest compaction, from the members that remember it."""
+        own = max(self._hashes(), key=lambda kept: kept.revision, default=None)
+        if own is None or not own.certain:
+            return {}
+        return {id: hash for hash, ids in (await self._holders(own)).items() for id in ids}
+
+    async def _hash_together(self, ids: Collection[int], revision: int) -> dict[int, Holding]:
+        others = [member for member in self._others() if member.id in ids]
         await asyncio.sleep(APPLYING_SECONDS)
         asks = [asyncio.create_task(self._ask(member, revision, HASHING_SECONDS)) for member in others]
         try:
@@ -388,11 +411,12 @@ class Corruption:
         finally:
             for ask in asks:
                 ask.cancel()
-        hashes = {self._cluster.local_id: own.hash}
+        found = {self._cluster.local_id: Holding(own.revision, own.compact_revision, own.hash)}
         for member, theirs, _ in answers:
-            if theirs is not None and theirs.compact_revision == own.compact_revision:
-                hashes[member.id] = theirs.hash if own.certain else own.hash
-        return hashes
+            if theirs is not None:
+                hash = theirs.hash if own.certain else own.hash
+                found[member.id] = Holding(revision or theirs.revision, theirs.compact_revision, hash)
+        return found
 
     # Requests to peers
 
