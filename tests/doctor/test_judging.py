@@ -56,6 +56,12 @@ def test_the_alarm_corrupt_names_the_member_to_replace(error: str, whom: str, cu
     assert (finding.evidence, finding.cure[1:]) == ((f"CORRUPT for {whom}",), cure)
 
 
+def test_the_hashes_overrule_an_alarm_that_names_a_sound_member() -> None:
+    hashes = {1: KvHash(8, 50, 0), 2: KvHash(7, 50, 0), 3: KvHash(7, 50, 0)}
+    found = problems(*three(errors=["memberID:2 alarm:CORRUPT "]), hashes=hashes)
+    assert found["alarms"].cure[1:] == ("etcdctl alarm disarm", "etcdctl member replace m1")
+
+
 def test_alarms_are_said_to_be_unknown_if_every_status_came_from_metrics() -> None:
     [sentence] = judge(Observed(NOW, three(cluster_id=0))).unchecked
     assert "alarms are unknown" in sentence

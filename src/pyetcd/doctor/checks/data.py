@@ -39,7 +39,10 @@ def alarms(observed: Observed) -> Iterator[Finding]:
         yield Finding("alarms", "critical", summary, evidence("NOSPACE"), (*_making_room(observed), _DISARM))
     if evidence("CORRUPT"):
         blamed = [seen for seen in observed.members if (seen.member.id, "CORRUPT") in raised]
-        replacing = [replacement(seen) for seen in blamed] or ["etcdctl member replace NAME"]
+        # A leader that differs blames a sound follower, so the hashes have the last word.
+        cures = {line for finding in hashes(observed) for line in finding.cure}
+        odd = [seen for seen in observed.members if replacement(seen) in cures]
+        replacing = [replacement(seen) for seen in odd or blamed] or ["etcdctl member replace NAME"]
         cure = ("# Stop the member that differs from the majority. Then:", _DISARM, *replacing)
         yield Finding("alarms", "critical", "The alarm CORRUPT stops all service.", evidence("CORRUPT"), cure)
 
