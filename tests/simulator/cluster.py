@@ -50,6 +50,8 @@ class Cluster:
         self.machines = self.pool[:size]
         self.roster: Sequence[Member] = ()  # the newest member list that anybody has applied
         self.removed: frozenset[int] = frozenset()
+        self.served: set[int] = set()  # the IDs that have been listed with client URLs
+        self.expendable: set[int] = set()  # those that have lost data, or that the operator wants removed
         self.lost: Machine | None = None  # it has lost data, and has to be removed and added again
         self.lost_image: dict[str, bytes | None] = {}  # what its disk was left with
         self.is_changing = False  # the operator is in the middle of a change
@@ -137,6 +139,7 @@ class Cluster:
         self.machines[:] = machines
         self.roster, self.removed, self._roster_index, self.lost = (), frozenset(), 0, None
         self._leaders.clear()
+        self.served, self.expendable = set(), set()
         self.journal.is_damaged = False
         self.first_settings = {}
         for machine in self.pool:
@@ -165,10 +168,15 @@ class Cluster:
             if each is not machine
         )
 
+    def note_loss(self, machine: Machine, image: dict[str, bytes | None]) -> None:
+        """Note that a member is left with this `Disk.image`, which it must not go on using."""
+        self.lost, self.lost_image = machine, image
+        self.expendable.add(machine.member_id)
+        self._losses[machine.name] += 1
+
     def roll_back(self, machine: Machine, image: dict[str, bytes | None]) -> None:
         """Kill a member, and put an earlier `Disk.image` in the place of its disk."""
-        self.lost, self.lost_image = machine, image
-        self._losses[machine.name] += 1
+        self.note_loss(machine, image)
         machine.kill()
         machine.empty()
         machine.disk.put_back(image)
@@ -193,6 +201,7 @@ class Cluster:
             if member.applied_index > self._roster_index:
                 self._roster_index = member.applied_index
                 self.roster, self.removed = member.cluster.list(), frozenset(member.cluster.removed)
+                self.served.update(each.id for each in self.roster if each.client_urls)
             machine.check_snapshot()
             machine.check_configuration()
 
@@ -214,6 +223,15 @@ class Cluster:
         """Whether no fault is at work, and all members serve."""
         is_whole = self.network.is_sound and len(self.machines) == len(self.roster)
         return is_whole and all(machine.is_sound and not machine.stutters for machine in self.machines)
+
+    def is_complete(self) -> bool:
+        """Whether it is calm, and all members are voters with their data."""
+        return self.is_calm() and self.lost is None and all(map(self.is_voter, self.machines))
+
+    def let_compact(self, revision: Callable[[], int]) -> None:
+        """Hold back the autopilot's compactions beyond this revision."""
+        for machine in self.pool:
+            machine.compactable = revision
 
     def changing(self) -> None:
         """Note that a change of the membership is being asked for."""

@@ -1,4 +1,7 @@
-"""Damages one member's data in a way that no checksum shows, and checks that the comparisons notice it."""
+"""Damages one member's data in a way that no checksum shows, and checks that the comparisons notice it.
+
+The autopilot must then heal that member, and clear the alarm.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +21,7 @@ from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
 NOTICE_SECONDS = 40.0
+HEALING_SECONDS = 60.0
 
 
 def _only(gate: str, periodic_seconds: float = 0.0) -> dict[str, object]:
@@ -44,6 +48,7 @@ class Damage:
         self._around = around
         self._cluster = cluster
         self._unasked_revision = 0
+        self._compacted = 0  # when the damage was done
 
     async def until_noticed(self) -> None:
         """Raise Violation if the damage goes unnoticed. Without a sound cluster of voters, do nothing."""
@@ -60,6 +65,8 @@ class Damage:
         assert victim.around is not None, "all serve"
         config = victim.member.config
         cluster.journal.is_damaged = True
+        if cluster.is_piloted:
+            cluster.note_loss(victim, victim.disk.image())
         victim.around.loop.call_soon(self._spoil, victim, bool(config.corrupt_check_time_seconds))
         await asyncio.sleep(1.0)
         if config.feature("InitialCorruptCheck"):
@@ -68,7 +75,7 @@ class Damage:
         end = cluster.world.now + NOTICE_SECONDS
         while not self._is_noticed(victim):
             if cluster.world.now > end:
-                if self._looks_ahead_only(victim):
+                if self._looks_ahead_only(victim) or self._has_nothing_to_compact(victim):
                     return
                 raise Violation(f"the damage of {victim.name} is not noticed by {end:.3f}")
             if config.feature("CompactHashCheck"):
@@ -76,11 +83,27 @@ class Damage:
             for _ in range(40):
                 if not self._is_noticed(victim):
                     await asyncio.sleep(0.1)
+        peers = [each for each in cluster.machines if each is not victim]
+        if (
+            cluster.is_piloted
+            and len(peers) > 1
+            and any(each.peer_url in config.initial_cluster for each in peers)
+        ):
+            await self._until_healed(victim)
+
+    async def _until_healed(self, victim: Machine) -> None:
+        cluster = self._cluster
+        end = cluster.world.now + HEALING_SECONDS * cluster.slowness
+        while not cluster.is_complete() or self._is_alarmed():
+            if cluster.world.now > end:
+                raise Violation(f"the damage of {victim.name} is not healed by {end:.3f}")
+            await asyncio.sleep(0.1)
 
     def _spoil(self, victim: Machine, may_add: bool) -> None:
         """Change a stored value, or make a revision that no entry asked for."""
         member = victim.member
         assert member is not None, "it serves"
+        self._compacted = member.store.compact_revision
         rows = member.backend.scan(schema.KEY, b"", None, 1)
         if may_add and self._around.chance.random() < 0.5:
             member.store.put(PutRequest(key=b"unasked"))
@@ -98,9 +121,22 @@ class Damage:
         is_leader = victim is self._cluster.leader()
         return member is not None and is_leader and member.store.revision == self._unasked_revision
 
+    def _has_nothing_to_compact(self, victim: Machine) -> bool:
+        """Whether only a compaction would show it, but the autopilot has made the last one before NOSPACE."""
+        member = victim.member
+        if member is None or not (self._cluster.is_piloted and member.config.feature("CompactHashCheck")):
+            return False
+        return member.alarms.no_space and self._compacted == member.store.revision
+
     def _is_noticed(self, victim: Machine) -> bool:
-        members = [machine.member for machine in self._cluster.machines if machine.member is not None]
-        return isinstance(victim.failure, Inconsistent) or any(member.alarms.corrupt for member in members)
+        lines = self._cluster.journal.lines if self._cluster.is_piloted else ()  # it does not exit
+        has_refused = any(
+            name == victim.name and b"found data inconsistency" in line for _, name, _, line in lines
+        )
+        return has_refused or isinstance(victim.failure, Inconsistent) or self._is_alarmed()
+
+    def _is_alarmed(self) -> bool:
+        return any(machine.member.alarms.corrupt for machine in self._cluster.machines if machine.member)
 
     async def _compact(self) -> None:
         machine = self._around.chance.choice(self._cluster.machines)

@@ -460,6 +460,11 @@ IMAGINED = (
         schedule="a_member_that_has_begun_to_join_founds_nothing",
     ),
     _defect(
+        "the autopilot clears the alarm CORRUPT while members differ",
+        ("autopilot/alarms.py", "if why := await _disagreement(member):", 'if why := "":'),
+        schedule="the_alarm_corrupt_stays_while_no_majority_agrees",
+    ),
+    _defect(
         "the autopilot promotes a shadow",
         ("member/admin/reconfigure.py", " and not member.is_shadow", ""),
         schedule="a_learner_is_promoted_unless_it_is_a_shadow",

@@ -32,6 +32,7 @@ from simulator.client import CallFailed, Stream, unary
 from simulator.cluster import START_SECONDS, Cluster
 from simulator.damage import DETECTORS, Damage
 from simulator.machine import Machine
+from simulator.stranding import Stranding
 from simulator.surroundings import Surroundings
 
 KV = "/etcdserverpb.KV/"
@@ -79,11 +80,18 @@ class Disaster:
 
     async def force(self) -> None:
         cluster = self._cluster
+        if cluster.is_piloted and self._random.random() < 0.7:
+            await self._until(cluster.is_complete, "the autopilot does not complete the cluster")
         survivor = await self._survivor()
         revision = survivor.member.store.revision if survivor.member is not None else 0
-        if self._random.random() < 0.4 and await self._has_forgotten(survivor):
-            revision = 0
-        self._lose_all_but(survivor)
+        stranding = None
+        if cluster.is_piloted and cluster.is_complete():
+            self.is_stopped, stranding = True, Stranding(cluster, survivor, self._random)
+            await stranding.begin()
+        else:
+            if not cluster.is_piloted and self._random.random() < 0.4 and await self._has_forgotten(survivor):
+                revision = 0
+            self._lose_all_but(survivor)
         await asyncio.sleep(self._random.random() * 3)
         await self._stop(survivor)
         cluster.begin_anew([survivor])
@@ -101,6 +109,10 @@ class Disaster:
         survivor.kill()
         await self._start([survivor], "after --force-new-cluster")
         await self._check(survivor, revision)
+        if stranding is not None:
+            await stranding.end()
+            for machine in cluster.machines:
+                await self._check(machine, revision)
 
     async def _survivor(self) -> Machine:
         """Return a member that serves, and that no log removes."""
@@ -140,6 +152,8 @@ class Disaster:
     async def damage(self) -> None:
         """Save a snapshot, damage a member until that is noticed, and restore the snapshot."""
         saved = await self._insist(self._snapshot, "saving a snapshot")
+        if self._cluster.is_piloted:
+            await self._until(self._cluster.is_complete, "the autopilot does not complete the cluster")
         await Damage(self._around, self._cluster).until_noticed()
         await self._restore(*saved)
 
@@ -156,6 +170,8 @@ class Disaster:
         initial = ",".join(f"{machine.name}={machine.peer_url}" for machine in machines)
         bump = self._random.choice((0, 1000))
         for machine in machines:
+            if cluster.is_piloted:  # it heals only a member that knows its peers
+                machine.settings = {"initial_cluster": initial, "initial_cluster_token": "restored"}
             file = machine.disk.root / "snapshot.db"
             file.write_bytes(snapshot)
             wal_dir = machine.wal_dir or f"{machine.data_dir}/member/wal"

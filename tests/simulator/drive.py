@@ -24,6 +24,7 @@ from history import Violation
 
 from simulator import shrinking
 from simulator.patches import install, prepare
+from simulator.plan import PILOTED_EVERY
 from simulator.run import Report, Run
 
 MEMORY = Path("/dev/shm")  # keeps the files in memory
@@ -63,6 +64,8 @@ def main(arguments: list[str]) -> int:
         if options.seed is not None:
             return _one(options.seed, options.run_seconds, not options.as_it_is)
         seeds = _named(options.seeds) if options.seeds else _fresh(options.seconds)
+        if options.autopilot:
+            seeds = (seed for seed in seeds if seed % PILOTED_EVERY == 0)
         return _many(seeds, options.run_seconds, options.workers, not options.as_it_is, options.keep_going)
 
 
@@ -71,6 +74,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("seconds", nargs="?", type=float, default=60.0, help="how long to go on")
     parser.add_argument("--seed", type=int, help="run this one, and tell its story where it fails")
     parser.add_argument("--seeds", help="run these: 1-40")
+    parser.add_argument("--autopilot", action="store_true", help="only the seeds that run with it")
     parser.add_argument("--keep-going", action="store_true", help="name every seed that fails")
     parser.add_argument("--run-seconds", type=float, default=RUN_SECONDS, help="virtual time of each run")
     parser.add_argument("--as-it-is", action="store_true", help="look for no shorter schedule")

@@ -161,10 +161,7 @@ class Faults:
     def damage_disk(self, fault: Fault) -> None:
         """The same with its present files, but garbage at the start of the database or of the log."""
         machine = self._victim(fault)
-        image, ending = machine.disk.image(), "/snap/db" if fault.amount < 0.5 else ".wal"
-        for path, data in image.items():
-            if data and path.endswith(ending):
-                image[path] = GARBAGE + data[len(GARBAGE) :]
+        image = garbled(machine, "/snap/db" if fault.amount < 0.5 else ".wal")
         if machine.stored_members() == self._cluster.roster:
             self._lose(fault, machine, image, self._cluster.roster)
 
@@ -368,6 +365,14 @@ class Faults:
             self._start(machine)
 
         self._undo(fault, undo)
+
+
+def garbled(machine: Machine, ending: str) -> dict[str, bytes | None]:
+    """An image of its disk, with garbage at the start of the files whose names end so."""
+    return {
+        path: GARBAGE + data[len(GARBAGE) :] if data and path.endswith(ending) else data
+        for path, data in machine.disk.image().items()
+    }
 
 
 KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {

@@ -66,6 +66,7 @@ class Machine:
         self.failure: BaseException | None = None
         self.on_exit: Callable[[Machine], object] = lambda machine: None  # requests a restart
         self.on_line: Callable[[Machine, int, bytes], object] = lambda machine, level, line: None
+        self.compactable: Callable[[], float] = lambda: math.inf  # the checks need the history behind it
         self._step_seconds = 0.0
         self._stalled: Callable[[], None] | None = None  # ends the stall of applying
         self._lost: list[tuple[object, object]] = []

@@ -3,6 +3,9 @@
 `Staffing` keeps the machines in step with the member list: it starts a member that was added, and clears the
 machine of one that was removed. `Reconfiguring` asks for the changes. It repeats a request whose outcome is
 unknown until the member list shows it, so that no forgotten request strikes later.
+
+With the autopilot, the operator never touches the machine of a member that has lost its data. The other
+changes go on while it is healed, and some race with the autopilot's.
 """
 
 from __future__ import annotations
@@ -61,7 +64,9 @@ class Staffing:
 
     def _tend(self, machine: Machine, listed: Member | None) -> None:
         cluster = self._cluster
-        if listed is None:
+        if cluster.is_piloted and not machine.is_out and (listed is not None or machine is cluster.lost):
+            self._leave_to_the_autopilot(machine, listed)
+        elif listed is None:
             now = cluster.world.now
             if not machine.is_out and now > self._ends.setdefault(machine.member_id, now + self._lingering()):
                 cluster.retire(machine)
@@ -75,6 +80,17 @@ class Staffing:
         elif "initial_cluster_state" in machine.settings:
             machine.settings["initial_cluster"] = cluster.initial_cluster()  # in case it has not begun yet
 
+    def _leave_to_the_autopilot(self, machine: Machine, listed: Member | None) -> None:
+        """A member finds its new ID by itself. It has exited if it was removed before it was added again."""
+        cluster = self._cluster
+        if listed is not None and machine is not cluster.lost:
+            machine.member_id = listed.id
+        if listed is not None and machine.is_removed and not machine.is_up:
+            machine.is_removed = False
+            cluster.start(machine)
+        if listed is not None and "initial_cluster_state" in machine.settings:
+            machine.settings["initial_cluster"] = cluster.initial_cluster()
+
 
 class Reconfiguring:
     """Changes the membership until `is_stopped` is set. Unless `is_busy`, it only replaces lost members."""
@@ -85,7 +101,7 @@ class Reconfiguring:
         self._random = around.chance
         self._is_busy = is_busy
         self._pause_seconds = self._random.choice((0.3, 0.3, 2.0, 8.0))
-        self._wanted = self._random.randint(1, MACHINES)  # members
+        self._wanted = self._draw_size()
         self.is_stopped = False
         self.has_ended = False
         self.trouble = ""  # the latest error
@@ -98,6 +114,9 @@ class Reconfiguring:
             cluster.is_changing = True
             if cluster.lost is not None and cluster.is_piloted:
                 self.trouble = f"the autopilot does not heal {cluster.lost.name}"
+                if self._is_busy and not self.is_stopped:
+                    is_impatient = self._random.random() < 0.1
+                    await (self._replace_too(cluster.lost) if is_impatient else self._next_deed()())
             elif cluster.lost is not None:
                 await self._replace_lost(cluster.lost)
             elif self._is_busy and not self.is_stopped:
@@ -117,13 +136,17 @@ class Reconfiguring:
     def _next_deed(self) -> Callable[[], Awaitable[None]]:
         size, learners = len(self._cluster.roster), self._learners()
         if size == self._wanted:
-            self._wanted = self._random.randint(1, MACHINES)
+            self._wanted = self._draw_size()
         deeds = [self._update, self._blunder, self._list]
         deeds += (
             [self._grow] * 8 if size < self._wanted else [self._shrink] * 8 if size > self._wanted else []
         )
         deeds += [lambda: self._promote(self._random.choice(learners))] * (6 if learners else 0)
         return self._random.choice(deeds)
+
+    def _draw_size(self) -> int:
+        """The autopilot has most to do with three members or more."""
+        return max(self._random.randint(1, MACHINES) for _ in range(1 + 2 * self._cluster.is_piloted))
 
     def _learners(self) -> Sequence[Member]:
         self._cluster.look()
@@ -152,16 +175,18 @@ class Reconfiguring:
     async def _shrink(self) -> None:
         cluster = self._cluster
         member = self._random.choice(cluster.roster)
-        voters = sum(not each.is_learner for each in cluster.roster)
-        if member.is_learner or voters > 2:
+        lost = cluster.lost and cluster.listed(cluster.lost)
+        voters = sum(not each.is_learner and each != lost for each in cluster.roster)
+        if member != lost and (member.is_learner or voters > 2):
             await self._remove(member.id)
-        elif voters == 2:
+        elif voters == 2 and cluster.lost is None:
             await self._remove_in_a_calm(member.id)
 
     async def _remove(self, id: int) -> None:
         def is_done() -> bool:
             return all(member.id != id for member in self._cluster.roster)
 
+        self._cluster.expendable.add(id)
         await self._change("Remove", MemberRemoveRequest(ID=id), is_done)
 
     async def _remove_in_a_calm(self, id: int) -> None:
@@ -182,6 +207,13 @@ class Reconfiguring:
         await self._remove(machine.member_id)
         if cluster.listed(machine) is None:
             cluster.retire(machine)
+            await self._add(machine)
+
+    async def _replace_too(self, machine: Machine) -> None:
+        """Remove and add a member that the autopilot is healing."""
+        cluster = self._cluster
+        await self._remove(machine.member_id)
+        while machine is cluster.lost and cluster.listed(machine) is None:
             await self._add(machine)
 
     async def _update(self) -> None:

@@ -26,8 +26,11 @@ import bcrypt
 from pyetcd import logs
 from pyetcd.api import dispatch, server
 from pyetcd.api.plain_http import metrics_port
+from pyetcd.autopilot import space
 from pyetcd.logs import lines
 from pyetcd.member.bootstrap.opening import Opened, open_member
+from pyetcd.member.chores import compact_at
+from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry import loop_lag
 from pyetcd.net.listen import Sockets
@@ -87,6 +90,7 @@ def install(level: str = "warn") -> None:
     run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)  # type: ignore[attr-defined, assignment]
     run._run_once = _run_once
     run.open_member = _open_member  # type: ignore[attr-defined]
+    space.compact_at = _compact_once_seen  # type: ignore[attr-defined]
     loop_lag.INTERVAL_SECONDS = LAG_SECONDS  # type: ignore[misc]
     run.Member = _member  # type: ignore[attr-defined, assignment, misc]
     chance = SimpleNamespace(Random=_random, SystemRandom=_random)
@@ -131,6 +135,14 @@ async def _run_once(*arguments: Any, real: Any = run._run_once) -> int:
     machine = current().machine
     machine.member, machine.is_ready = None, False
     return await real(*arguments)
+
+
+async def _compact_once_seen(writes: Writes, revision: int) -> None:
+    """Delay the autopilot's compaction until the checks have seen the history, as a slow link might."""
+    machine = current().machine
+    while machine.compactable() < revision:
+        await asyncio.sleep(space.LOOK_SECONDS)
+    await compact_at(writes, revision)
 
 
 def _member(*arguments: Any) -> Member:

@@ -114,23 +114,22 @@ def draw(seed: int, seconds: float) -> Plan:
 
 
 def _piloted(plan: Plan, choice: random.Random, seconds: float) -> Plan:
-    """The same world, in which members lose their data more often, and no operator replaces them.
-
-    No quota is reached, because the autopilot would compact history that the checks need.
-    """
+    """The same world, in which members lose their data more often, and quotas are reached more often."""
     kinds = choice.choices(("disk emptied", "disk rolled back", "disk damaged"), k=8)
     places = (tuple(choice.sample(range(MACHINES), MACHINES)) for _ in kinds)
     losses = [
         faults.Fault(choice.random() * seconds, kind, machines, 2.0, choice.random())
         for kind, machines in zip(kinds, places, strict=True)
     ]
+    has_quotas = plan.value_bytes_max <= 500 and choice.random() < 0.6
     return replace(
         plan,
         size=max(plan.size, 3),
         settings={**plan.settings, "autopilot": True},
-        own_settings=[{**own, "quota_backend_bytes": 0} for own in plan.own_settings],
-        loads=plan.loads - {"membership"},
-        disaster="",
+        own_settings=[
+            {**own, "quota_backend_bytes": choice.randrange(*QUOTAS_BYTES) if has_quotas else 0}
+            for own in plan.own_settings
+        ],
         schedule=[*plan.schedule, *losses],
     )
 

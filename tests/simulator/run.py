@@ -119,8 +119,9 @@ class Run:
         if not cluster.until(lambda: all(machine.is_ready for machine in cluster.machines), START_SECONDS):
             raise Violation("the cluster does not start")
         cluster.look()
-        staff = Healing(cluster) if cluster.is_piloted else Staffing(self._prober, cluster)
-        self._keep(staff.run, self._prober)
+        self._keep(Staffing(self._prober, cluster).run, self._prober)
+        if cluster.is_piloted:
+            self._keep(Healing(cluster).run, self._prober)
         begin = self._seconds * BEFORE_A_DISASTER if self.plan.disaster else 0.0
         if self.plan.disaster:
             self._recover(begin)
@@ -146,6 +147,7 @@ class Run:
         """Run the loads of the plan, with the faults from `begin` on."""
         around, cluster, machines, loads = self.around, self.cluster, self.cluster.machines, self.plan.loads
         availability = Availability(self._prober, cluster)
+        cluster.let_compact(self._seen)
         busy: list[Any] = [self.reconfiguring]
         if "users" in loads:
             users = Users(around, self._prober, machines)
@@ -193,7 +195,7 @@ class Run:
         faults.stop()
 
     def _watched(self) -> int:
-        return min(watcher.last for watcher in self.watchers)
+        return min((watcher.last for watcher in self.watchers), default=self.first)
 
     def _seen(self) -> int:
         """The revision up to which a compaction takes nothing that a check still needs."""

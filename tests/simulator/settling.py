@@ -91,6 +91,9 @@ class Settling:
             raise Violation(f"{SERVING_SECONDS} s after all is sound these do not serve: {down}")
         if run.modelled is not None:
             self._ask(run.modelled.finish, "a last look at the model's keys")
+        if cluster.is_piloted:
+            self._ask(run.operator.expect_room, "a write after the autopilot's care", ROOM_SECONDS)
+            cluster.let_compact(lambda: 0)
         self._ask(run.operator.make_room, "making room", ROOM_SECONDS)
         self._check_leases_end()
         last = max(self._revision(machine) for machine in cluster.machines)

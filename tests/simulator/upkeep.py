@@ -211,6 +211,14 @@ class Operator:
         if max(running, key=lambda each: each.applied_index).cluster.downgrade.enabled:
             raise CallFailed(UNKNOWN, "the downgrade is still enabled")
 
+    async def expect_room(self) -> None:
+        """Only delete. The autopilot must do the rest, until every member takes a key. Raises CallFailed."""
+        await self._delete(self._random.choice(self._members))
+        await asyncio.sleep(1.0)
+        for each in self._members:
+            request = PutRequest(key=BULK + each.name.encode(), value=bytes(2000))
+            await unary(self._around, each.client_address, PUT, request, PutResponse, 3.0)
+
     async def make_room(self) -> None:
         """Delete, compact, defragment all members and disarm the alarms. Raises CallFailed."""
         member = self._random.choice(self._members)

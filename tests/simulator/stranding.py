@@ -1,0 +1,73 @@
+"""All members but one lose their data at once, and run on with the autopilot.
+
+It must wait, because the quorum is lost. Once the operator has forced a new cluster on the last copy, it must
+bring all of them back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+from history import Violation
+
+from simulator.cluster import Cluster
+from simulator.faults import garbled
+from simulator.healing import Image, check_kept, moved_aside
+from simulator.machine import Machine
+
+RETURN_SECONDS = 30.0  # for each member
+
+
+class Stranding:
+    """The cluster must be complete. Both steps raise Violation."""
+
+    def __init__(self, cluster: Cluster, survivor: Machine, choice: random.Random) -> None:
+        self._cluster = cluster
+        self._survivor = survivor
+        self._choice = choice
+        self._left: dict[Machine, tuple[Image, dict[str, object]]] = {}  # with their disks and flags
+
+    async def begin(self) -> None:
+        """Strand the others, let them try for a while, and kill them."""
+        cluster, survivor = self._cluster, self._survivor
+        cluster.is_abandoned = True
+        images = {survivor: survivor.disk.image()}
+        for machine in cluster.machines:
+            if machine is not survivor:
+                ending = self._choice.choice(("", "/snap/db", ".wal"))
+                images[machine] = garbled(machine, ending) if ending else {}
+                cluster.roll_back(machine, images[machine])
+                self._left[machine] = images[machine], machine.settings
+        for machine in self._left:
+            cluster.start(machine)
+        await asyncio.sleep(self._choice.uniform(2.0, 15.0))
+        if survivor.member is None or survivor.member.cluster.list() != cluster.roster:
+            raise Violation(f"the autopilot has changed a cluster without a quorum: {survivor}")
+        for machine, image in images.items():
+            if moved_aside(machine, image) or (machine.member is not None and machine is not survivor):
+                raise Violation(f"{machine.name} has given up its data, or runs without, beside no quorum")
+        for machine in self._left:
+            machine.is_out = True
+            machine.kill()
+
+    async def end(self) -> None:
+        """Start the others as they were, beside the survivor's new cluster."""
+        cluster, member = self._cluster, self._survivor.member
+        assert member is not None, "it serves"
+        cluster.is_abandoned = True
+        for machine, (_, settings) in self._left.items():
+            machine.is_out, machine.settings = False, settings
+            cluster.machines.append(machine)
+            cluster.start(machine)
+        end = cluster.world.now + RETURN_SECONDS * cluster.slowness * len(self._left)
+        while len(member.cluster.voters()) < len(cluster.machines):
+            if cluster.world.now > end:
+                raise Violation(f"the autopilot does not bring all members back by {end:.3f}")
+            await asyncio.sleep(0.1)
+        for machine, (image, _) in self._left.items():
+            check_kept(machine, image)
+            machine.has_lost_data = False
+        await asyncio.sleep(0.5)  # `Healing` skips the lines of this time
+        cluster.is_abandoned = False
+        cluster.look()
