@@ -222,7 +222,8 @@ def test_a_cluster_whose_alarm_nospace_is_raised_gets_out_of_it(start: Start) ->
         cluster.begin_restart(member)
     for member in cluster.members:
         member.wait_ready()
-    until(lambda: not any(refusal(member, b"hot") for member in cluster.members), "room", SECONDS)
+    seconds = min(GAP_SECONDS, SECONDS)
+    until(lambda: not any(refusal(member, b"hot") for member in cluster.members), "room", seconds)
     for action in ("compact", "defragment", "disarm"):
         assert any(done(member, action) for member in cluster.members), action
     assert raiser.client.get(b"precious") == b"the precious value"

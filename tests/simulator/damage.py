@@ -48,7 +48,6 @@ class Damage:
         self._around = around
         self._cluster = cluster
         self._unasked_revision = 0
-        self._compacted = 0  # when the damage was done
 
     async def until_noticed(self) -> None:
         """Raise Violation if the damage goes unnoticed. Without a sound cluster of voters, do nothing."""
@@ -75,7 +74,7 @@ class Damage:
         end = cluster.world.now + NOTICE_SECONDS
         while not self._is_noticed(victim):
             if cluster.world.now > end:
-                if self._looks_ahead_only(victim) or self._has_nothing_to_compact(victim):
+                if self._looks_ahead_only(victim) or self._is_full_and_compacted(victim):
                     return
                 raise Violation(f"the damage of {victim.name} is not noticed by {end:.3f}")
             if config.feature("CompactHashCheck"):
@@ -103,7 +102,6 @@ class Damage:
         """Change a stored value, or make a revision that no entry asked for."""
         member = victim.member
         assert member is not None, "it serves"
-        self._compacted = member.store.compact_revision
         rows = member.backend.scan(schema.KEY, b"", None, 1)
         if may_add and self._around.chance.random() < 0.5:
             member.store.put(PutRequest(key=b"unasked"))
@@ -121,12 +119,11 @@ class Damage:
         is_leader = victim is self._cluster.leader()
         return member is not None and is_leader and member.store.revision == self._unasked_revision
 
-    def _has_nothing_to_compact(self, victim: Machine) -> bool:
-        """Whether only a compaction would show it, but the autopilot has made the last one before NOSPACE."""
-        member = victim.member
-        if member is None or not (self._cluster.is_piloted and member.config.feature("CompactHashCheck")):
-            return False
-        return member.alarms.no_space and self._compacted == member.store.revision
+    def _is_full_and_compacted(self, victim: Machine) -> bool:
+        """Whether the autopilot has compacted the latest revision, and no write has fitted since. As in etcd,
+        members answer for that revision with the hash that they remember from the compaction."""
+        store = victim.member and victim.member.store
+        return self._cluster.is_piloted and store is not None and store.compact_revision == store.revision
 
     def _is_noticed(self, victim: Machine) -> bool:
         lines = self._cluster.journal.lines if self._cluster.is_piloted else ()  # it does not exit

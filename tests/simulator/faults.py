@@ -169,11 +169,12 @@ class Faults:
         self, fault: Fault, machine: Machine, image: dict[str, bytes | None], roster: object, tries: int = 20
     ) -> None:
         cluster = self._cluster
+        pause_seconds = 0.25 if cluster.is_piloted else 0.05  # its runs need the losses more
         if cluster.may_lose(machine) and cluster.roster == roster:
             cluster.roll_back(machine, image)
             self._after(fault.amount, lambda: self._start(machine))
         elif tries:
-            self._after(0.05, partial(self._lose, fault, machine, image, roster, tries - 1))
+            self._after(pause_seconds, partial(self._lose, fault, machine, image, roster, tries - 1))
 
     def set_clock(self, fault: Fault) -> None:
         """The time of day jumps, by up to a month in either direction."""

@@ -69,6 +69,17 @@ async def healing_waits_for_a_quorum(stage: Stage) -> None:
     await healed(stage, victim, old_id)
 
 
+async def healing_needs_no_write_behind_a_compaction(stage: Stage) -> None:
+    """For the compacted revision, the leader remembers a hash that a restarted member cannot compute."""
+    victim, leader, third, old_id = await spoiled(stage)
+    await stage.compact(leader, await stage.revision(leader))
+    await asyncio.sleep(1.0)
+    third.kill()
+    stage.start_again(third)
+    stage.start_again(victim)
+    await healed(stage, victim, old_id)
+
+
 async def healing_outlasts_power_cuts(stage: Stage) -> None:
     """The leader loses power at the removal, and the member in its first writes, again and again."""
     victim, leader, _, old_id = await spoiled(stage)
@@ -266,5 +277,6 @@ SCHEDULES = (
     ),
     Schedule(the_alarm_nospace_of_a_dead_member_is_cleared, settings=PILOTED),
     Schedule(healing_waits_for_a_quorum, settings=PILOTED),
+    Schedule(healing_needs_no_write_behind_a_compaction, settings=PILOTED),
     Schedule(healing_outlasts_power_cuts, settings=PILOTED),
 )

@@ -306,7 +306,7 @@ class Rejoining:
                 continue
             with suppress(EtcdError, *UNREADABLE):  # tried again
                 members, now = member.cluster.list(), await corruption.holdings_of(member.cluster.members)
-                is_level = len({(each.revision, each.compact_revision) for each in now.values()}) == 1
+                is_level = len({each.position for each in now.values()}) == 1
                 is_settled, earlier = is_level or now == earlier, now
                 if is_settled and decisions.differs_alone(member.id, now, members):
                     self.damaged(Inconsistent("its data differs from that of the majority"))

@@ -69,6 +69,11 @@ class Holding(NamedTuple):
     compact_revision: int
     hash: int
 
+    @property
+    def position(self) -> tuple[int, int]:
+        """Hashes are comparable only at the same one."""
+        return self.revision, self.compact_revision
+
 
 class Corruption:
     """One member's corruption checks. Use it only on the loop."""
@@ -386,9 +391,12 @@ class Corruption:
 
     async def hashes_of(self, ids: Collection[int]) -> dict[int, int]:
         """Return the comparable hashes of these members at this one's present revision."""
-        found = await self._hash_together(ids, self._revision())
-        compacted = found[self._cluster.local_id].compact_revision
-        return {id: each.hash for id, each in found.items() if each.compact_revision == compacted}
+        local, revision = self._cluster.local_id, self._revision()
+        found = await self._hash_together(ids, revision)
+        # For the revision of a compaction, some members remember an older hash. The latest is always fresh.
+        if found[local].compact_revision == revision or any(h.revision == revision for h in self._hashes()):
+            found = await self._hash_together(ids, 0)
+        return {id: each.hash for id, each in found.items() if each.position == found[local].position}
 
     async def holdings_of(self, ids: Collection[int]) -> dict[int, Holding]:
         """Return what these members have now. That is comparable only while an alarm stops all writes."""
