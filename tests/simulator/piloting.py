@@ -158,6 +158,7 @@ async def a_member_whose_compacted_history_differed_heals(stage: Stage) -> None:
     old_id = behind_its_back(victim, garble)
     await stage.put(leader, b"key", b"value")
     await stage.compact(leader, await stage.put(leader, b"other"))
+    await stage.put(leader, b"other")
     await healed_alone(stage, victim, old_id)
 
 
