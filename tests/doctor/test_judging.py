@@ -11,6 +11,7 @@ from pyetcd.doctor import Finding, Observed, judge
 from pyetcd.doctor.facts import Certificate, Sample, Seen
 from pyetcd.doctor.scrapes import Scrape
 from pyetcd.explore import KeyHistory, Progress, Space, Stretch, Usage
+from pyetcd.proto.errors import DOES_NOT_VOTE
 
 NOW, DAY, MB = 2_000_000_000, 86400, 1_000_000
 HEALTHY = Status(0, 0xC1, 50, "3.7.5", 1, 10 * MB, 9 * MB, 2000 * MB, 2, 70, 70, False, [], "3.7.0")
@@ -55,10 +56,23 @@ def test_the_alarm_corrupt_names_the_member_to_replace(error: str, whom: str, cu
     assert (finding.evidence, finding.cure[1:]) == ((f"CORRUPT for {whom}",), cure)
 
 
+def test_the_hashes_overrule_an_alarm_that_names_a_sound_member() -> None:
+    hashes = {1: KvHash(8, 50, 0), 2: KvHash(7, 50, 0), 3: KvHash(7, 50, 0)}
+    found = problems(*three(errors=["memberID:2 alarm:CORRUPT "]), hashes=hashes)
+    assert found["alarms"].cure[1:] == ("etcdctl alarm disarm", "etcdctl member replace m1")
+
+
 def test_alarms_are_said_to_be_unknown_if_every_status_came_from_metrics() -> None:
     [sentence] = judge(Observed(NOW, three(cluster_id=0))).unchecked
     assert "alarms are unknown" in sentence
     assert not judge(Observed(NOW, (*three()[:2], member(3, cluster_id=0)))).unchecked
+
+
+def test_a_member_that_does_not_vote_counts_against_the_quorum() -> None:
+    finding = only(*three()[:2], member(3, errors=[DOES_NOT_VOTE]))
+    assert (finding.check, finding.severity) == ("quorum", "critical")
+    assert finding.evidence[0].startswith("m3 does not vote")
+    assert finding.cure[-1] == "etcdctl member replace m3"
 
 
 def test_a_dead_learner_is_a_warning_and_a_ready_one_a_note() -> None:

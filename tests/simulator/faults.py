@@ -161,10 +161,7 @@ class Faults:
     def damage_disk(self, fault: Fault) -> None:
         """The same with its present files, but garbage at the start of the database or of the log."""
         machine = self._victim(fault)
-        image, ending = machine.disk.image(), "/snap/db" if fault.amount < 0.5 else ".wal"
-        for path, data in image.items():
-            if data and path.endswith(ending):
-                image[path] = GARBAGE + data[len(GARBAGE) :]
+        image = garbled(machine, "/snap/db" if fault.amount < 0.5 else ".wal")
         if machine.stored_members() == self._cluster.roster:
             self._lose(fault, machine, image, self._cluster.roster)
 
@@ -172,11 +169,12 @@ class Faults:
         self, fault: Fault, machine: Machine, image: dict[str, bytes | None], roster: object, tries: int = 20
     ) -> None:
         cluster = self._cluster
+        pause_seconds = 0.25 if cluster.is_piloted else 0.05  # its runs need the losses more
         if cluster.may_lose(machine) and cluster.roster == roster:
             cluster.roll_back(machine, image)
             self._after(fault.amount, lambda: self._start(machine))
         elif tries:
-            self._after(0.05, partial(self._lose, fault, machine, image, roster, tries - 1))
+            self._after(pause_seconds, partial(self._lose, fault, machine, image, roster, tries - 1))
 
     def set_clock(self, fault: Fault) -> None:
         """The time of day jumps, by up to a month in either direction."""
@@ -368,6 +366,14 @@ class Faults:
             self._start(machine)
 
         self._undo(fault, undo)
+
+
+def garbled(machine: Machine, ending: str) -> dict[str, bytes | None]:
+    """An image of its disk, with garbage at the start of the files whose names end so."""
+    return {
+        path: GARBAGE + data[len(GARBAGE) :] if data and path.endswith(ending) else data
+        for path, data in machine.disk.image().items()
+    }
 
 
 KINDS: dict[str, tuple[int, Callable[[Faults, Fault], None]]] = {
