@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from subprocess import PIPE, Popen
 from typing import Protocol
 
 from bench.process import Threads, busiest, cpu_seconds
@@ -64,13 +64,15 @@ def run(
     workload: str,
     on_held: Callable[[], object] = lambda: None,
     /,
+    nice: float | str = 0,
     **options: float | str,
 ) -> Sample:
     """Run `workload` to its end. Options are the load's own (`value_bytes` is -value-bytes).
 
-    `on_held` is called when a workload says that it holds what it has created.
+    `on_held` is called when a workload says that it holds what it has created. Then its standard input is
+    closed, which ends a workload that has no duration of its own. `nice` lowers the load's priority.
     """
-    command = [str(programs.load), "-endpoint", server.endpoint, "-workload", workload]
+    command = ["nice", f"-n{nice}", str(programs.load), "-endpoint", server.endpoint, "-workload", workload]
     for name, value in options.items():
         command += [f"-{name.replace('_', '-')}", f"{value:g}" if isinstance(value, float) else str(value)]
     marks: dict[str, float] = {}
@@ -78,7 +80,8 @@ def run(
     load: dict[str, float] = {}
     threads: dict[str, Threads] = {}
     result = ""
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+    with Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as process:
+        assert process.stdin is not None
         assert process.stdout is not None
         assert process.stderr is not None
         for line in process.stdout:
@@ -88,6 +91,7 @@ def run(
                 kernel[word], load[word] = server.kernel_seconds(), cpu_seconds(process.pid)
             elif word == "held":
                 on_held()
+                process.stdin.close()
             else:
                 result = word
         complaint = process.stderr.read().strip()

@@ -10,11 +10,12 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+SAMPLE_SECONDS = 0.05
 WIRE_THREAD = "pyetcd-wire"
 MAIN_THREAD = "main"
 
@@ -76,6 +77,25 @@ def throttled(pid: int, cores: float) -> Iterator[None]:
 def anonymous_bytes(pid: int) -> int:
     """Resident memory that is not backed by a file."""
     return parse_anonymous_bytes(Path(f"/proc/{pid}/status").read_text())
+
+
+@contextmanager
+def peak_memory(pids: Sequence[int]) -> Iterator[Callable[[], int]]:
+    """Sample `anonymous_bytes`. The value returns the most that one of the processes has had so far."""
+    seen, done = [0], threading.Event()
+
+    def sample() -> None:
+        with suppress(OSError, ValueError):  # a process has ended
+            while not done.wait(SAMPLE_SECONDS):
+                seen.extend(map(anonymous_bytes, pids))
+
+    thread = threading.Thread(target=sample)
+    thread.start()
+    try:
+        yield lambda: max(seen)
+    finally:
+        done.set()
+        thread.join()
 
 
 def parse_cpu_ticks(stat: str) -> int:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection
-from urllib.request import ProxyHandler, build_opener
 
 from bench.cluster import Cluster, Member
 from bench.load import run
@@ -24,7 +23,7 @@ from bench.workloads import (
 
 MISSED_PUTS = SNAPSHOT_COUNT + 6000  # a leader keeps 5,000 entries before its last snapshot
 KEPT_SECONDS = 31  # etcd does not trim its log for 30 s after it has sent a snapshot
-RECEIVED = b"\netcd_network_snapshot_receive_success{"
+RECEIVED = "etcd_network_snapshot_receive_success"
 
 
 def catch_up(settings: Settings) -> Comparison:
@@ -58,9 +57,8 @@ def _catch_up(settings: Settings, cluster: Cluster) -> float:
             raise ServerFailed(f"a follower of {cluster.kind} did not catch up")
         time.sleep(POLL_SECONDS)
     seconds = time.monotonic() - began
-    with build_opener(ProxyHandler({})).open(f"http://{follower.endpoint}/metrics") as metrics:
-        if RECEIVED not in metrics.read():
-            raise ServerFailed(f"a follower of {cluster.kind} caught up without a snapshot")
+    if not follower.metric(RECEIVED):
+        raise ServerFailed(f"a follower of {cluster.kind} caught up without a snapshot")
     return seconds
 
 

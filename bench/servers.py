@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import re
 import shutil
 import signal
 import socket
@@ -16,6 +17,7 @@ import tempfile
 import time
 from contextlib import nullcontext
 from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
 
 from bench.process import Threads, cpu_seconds, kernel_seconds, thread_seconds, throttled
 from bench.programs import Programs
@@ -52,8 +54,22 @@ class Server:
         return self._process.pid
 
     @property
+    def is_running(self) -> bool:
+        return self._process is not None and self._process.poll() is None
+
+    @property
     def endpoint(self) -> str:
         return f"127.0.0.1:{self.port}"
+
+    @property
+    def database(self) -> Path:
+        return self._directory / "data" / "member" / "snap" / "db"
+
+    def metric(self, name: str, label: str = "") -> float:
+        """Return the sum of a metric's series whose labels contain `label`, or 0 if there is none."""
+        with build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{self.port}/metrics", timeout=60) as page:
+            series = re.findall(rf"^{name}({{.*}})? (\S+)$", page.read().decode(), re.MULTILINE)
+        return sum(float(value) for labels, value in series if label in labels)
 
     def cpu_seconds(self) -> float:
         return cpu_seconds(self.pid)
@@ -66,7 +82,7 @@ class Server:
 
     def warm(self) -> None:
         """Read the database, which a host may have evicted from its page cache since the last round."""
-        with (self._directory / "data" / "member" / "snap" / "db").open("rb") as database:
+        with self.database.open("rb") as database:
             while database.read(1 << 20):
                 pass
         time.sleep(NOTICE_SECONDS)

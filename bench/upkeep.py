@@ -1,151 +1,185 @@
-"""`python -m bench.upkeep`: puts on a large database, alone, while it is streamed as a snapshot, and while it
-is defragmented; pyetcd beside real etcd. Writes a table to bench/results.
+"""`python -m bench.upkeep`: the start of a member with a large database, and its upkeep under Kubernetes'
+load with mutual TLS; pyetcd beside real etcd. It needs disk space for twice the database.
 
-The p99 of puts is told of windows of a second, the median one and the worst one; and the slowest put of all.
+python -m bench.upkeep                                                       1 GiB
+python -m bench.upkeep --megabytes 8192 --memory-megabytes 2048 --servers pyetcd
+python -m bench.upkeep --megabytes 30720 --steps compact,hash,snapshot       these need no second copy
 """
 
 from __future__ import annotations
 
 import argparse
-import os
-import statistics
-import threading
 import time
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 
-import grpc
-
-from bench.load import Sample, run
-from bench.process import anonymous_bytes
-from bench.programs import REPOSITORY, Programs, build
+from bench.kubernetes import MIB, UPDATES
+from bench.load import LoadFailed
+from bench.memory_limit import evict, limited
+from bench.pages import add_choices, line, parser_of, programs_of, table, write_page
+from bench.process import peak_memory
+from bench.programs import Programs
+from bench.recovery import RECEIVED
 from bench.rounds import progress
-from bench.servers import GO, PYETCD, Server
-from pyetcd.proto.rpc_pb2 import DefragmentRequest, SnapshotRequest
+from bench.servers import ServerFailed, free_ports
+from bench.tls_cluster import TlsCluster, TlsMember, certificates
+from pyetcd.mvcc.revision import bucket_key, revision_of
+from pyetcd.proto.kv_pb2 import KeyValue
+from pyetcd.storage.backend import COMMIT_BYTES, Backend
+from pyetcd.storage.files import OsFiles
 
-CLIENTS = 8
-VALUE_BYTES = 10 << 10
-ALONE_WINDOWS = 8
-CALL_SECONDS = 1200
-MIB = 1 << 20
-ALONE, SNAPSHOT, DEFRAGMENT = "alone", "snapshot", "defragment"
+POD_BYTES = 10_000
+STORED_BYTES = 10_300  # of a pod in the database
+HISTORY_EVERY = 9  # every ninth pod has an older version, so a compaction frees a tenth of the database
+KEPT_ENTRIES = 5000  # of the log; a new member needs a snapshot once there were more
+QUIET_SECONDS = 10.0
+CATCH_UP_SECONDS = 1200.0
+REVISION = "etcd_debugging_mvcc_current_revision"
+QUIET, CATCH_UP = "quiet", "catch-up"
+STEPS = (QUIET, "compact", "hash", "snapshot", CATCH_UP, "defragment")
 
 
-@dataclass
-class Seen:
-    """One server's measurements during one kind of upkeep."""
+def write_pods(path: Path, pods: int) -> None:
+    """Add pods to an empty store, with the keys of the load generator. That is much cheaper than puts."""
+    backend = Backend.open(OsFiles(), str(path), None, sync=False)
+    value = b"x" * POD_BYTES
+    for revision, number in enumerate([*range(pods), *range(0, pods, HISTORY_EVERY)], 2):
+        record = KeyValue(
+            key=b"/registry/pods/namespace-%02d/pod-%08d" % (number % 50, number),
+            create_revision=number + 2,
+            mod_revision=revision,
+            version=1 if revision == number + 2 else 2,
+            value=value,
+        )
+        backend.append(bucket_key(revision_of(revision)), record.SerializeToString())
+        if revision % (COMMIT_BYTES // POD_BYTES) == 0:
+            backend.commit_now()
+    backend.commit_now()
+    backend.discard()
 
-    windows: list[Sample] = field(default_factory=list)
-    seconds: float = 0.0
-    grown_bytes: int = 0
 
-    def p99_ms(self, choose: Callable[[Iterable[float]], float]) -> float:
-        return choose(window.p99_us for window in self.windows) / 1000
+class Upkeep:
+    """The steps on one kind of server. Each returns a row of the table."""
 
-    @property
-    def slowest_ms(self) -> float:
-        return max(window.max_us for window in self.windows) / 1000
+    def __init__(self, kind: str, programs: Programs, tls: Path, options: argparse.Namespace) -> None:
+        self._kind, self._programs, self._tls, self._options = kind, programs, tls, options
+        self._pods = options.megabytes * MIB // STORED_BYTES * HISTORY_EVERY // (HISTORY_EVERY + 1)
 
-    @property
-    def throughput(self) -> float:
-        return statistics.median(window.throughput for window in self.windows)
+    def rows(self) -> Iterator[list[str]]:
+        with self._member() as member:
+            yield self._start(member)
+            cluster = TlsCluster(self._programs, self._tls, [member])
+            for step in self._options.steps:
+                yield self._under_load(cluster, step)
+
+    @contextmanager
+    def _member(self) -> Iterator[TlsMember]:
+        member = TlsMember(self._kind, self._programs, self._tls, free_ports(3))
+        member.flags.append(f"--quota-backend-bytes={(2 * self._options.megabytes + 2048) * MIB}")
+        with ExitStack() as stack:
+            if self._options.memory_megabytes:
+                member.launcher = stack.enter_context(limited(self._options.memory_megabytes * MIB))
+            stack.callback(member.discard, at_once=True)
+            yield member
+
+    def _start(self, member: TlsMember) -> list[str]:
+        member.begin()
+        member.wait_healthy()
+        member.stop()
+        write_pods(member.database, self._pods)
+        progress(f"{self._pods:,} pods in {member.database.stat().st_size / MIB:,.0f} MiB")
+        evict(member.database)
+        member.begin()
+        with peak_memory([member.pid]) as peak:
+            seconds = member.wait_healthy()
+        cost = [f"{seconds:.1f}", f"{member.cpu_seconds():.1f}", f"{peak() / MIB:,.0f}"]
+        return [self._kind, "start", *cost, "", "", "", ""]
+
+    def _under_load(self, cluster: TlsCluster, step: str) -> list[str]:
+        learner_cpu, learner_peak = 0.0, 0
+
+        def work() -> None:
+            nonlocal learner_cpu, learner_peak
+            if step == QUIET:
+                time.sleep(QUIET_SECONDS)
+            elif step == CATCH_UP:
+                learner_cpu, learner_peak = self._catch_up(cluster, stack.enter_context(self._member()))
+            else:
+                cluster.burden("defragment-alone" if step == "defragment" else step)
+
+        if step == CATCH_UP:
+            cluster.burden("put-each", keys=KEPT_ENTRIES + 1000, value_bytes=POD_BYTES)
+        with ExitStack() as stack, peak_memory([cluster.members[0].pid]) as peak:
+            load = cluster.kubernetes(work, keys=self._pods, value_bytes=POD_BYTES, scale=self._options.scale)
+        updates = [load.parts[name] for name in UPDATES]
+        return [
+            self._kind,
+            step,
+            f"{load.seconds:.1f}",
+            f"{load.cpu_seconds + learner_cpu:.1f}",
+            f"{max(peak(), learner_peak) / MIB:,.0f}",
+            f"{max(part.p99_us for part in updates) / 1000:,.0f}",
+            f"{max(part.max_us for part in updates) / 1000:,.0f}",
+            f"{load.max_us / 1000:,.0f}",
+            f"{load.errors:,}",
+        ]
+
+    def _catch_up(self, cluster: TlsCluster, learner: TlsMember) -> tuple[float, int]:
+        """Add the learner and wait until it is current. Return its CPU time and its peak of memory."""
+        (leader,) = cluster.members
+        cluster.burden("add-learner", peer_url=learner.peer_url)
+        learner.initial_cluster += f",{leader.initial_cluster}"
+        learner.flags.append("--initial-cluster-state=existing")
+        learner.begin()
+        deadline = time.monotonic() + CATCH_UP_SECONDS
+        with peak_memory([learner.pid]) as peak:
+            while not _is_current(learner, leader.metric(REVISION)):
+                if time.monotonic() > deadline or not learner.is_running:
+                    raise ServerFailed(f"a learner of {self._kind} did not catch up")
+        if not learner.metric(RECEIVED):
+            raise ServerFailed(f"a learner of {self._kind} caught up without a snapshot")
+        return learner.cpu_seconds(), peak()
+
+
+def _is_current(learner: TlsMember, revision: float) -> bool:
+    """Whether the learner has the revision half a second later."""
+    time.sleep(0.5)
+    with suppress(OSError):  # it does not listen yet
+        return learner.metric(REVISION) >= revision
+    return False
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="bench.upkeep", description=__doc__)
+    parser = parser_of("upkeep", __doc__)
+    add_choices(parser, "--steps", STEPS)
     parser.add_argument("--megabytes", type=int, default=1024, help="of the database (default 1024)")
+    parser.add_argument("--memory-megabytes", type=int, help="limits each member, with its page cache")
+    parser.add_argument("--scale", type=float, default=0.5, help="of the rates of 5,000 nodes (default 0.5)")
     options = parser.parse_args()
-    programs = build()
-    seen: dict[str, dict[str, Seen]] = {}
-    for kind in (GO, PYETCD):
-        server = Server(kind, programs)
-        try:
-            server.start()
-            seen[kind] = measure(programs, server, options.megabytes)
-        finally:
-            server.discard()
-    text = table(seen, options.megabytes)
-    (REPOSITORY / "bench" / "results" / "upkeep.md").write_text(text)
-    print(text)
-    return 0
-
-
-def measure(programs: Programs, server: Server, megabytes: int) -> dict[str, Seen]:
-    keys = megabytes * MIB // VALUE_BYTES
-    filled = run(programs, server, "fill", clients=CLIENTS, keys=keys, value_bytes=VALUE_BYTES)
-    progress(f"fill {server.kind}: {megabytes} MiB in {filled.seconds:.0f} s")
-    os.sync()  # flush the writes left over from filling
-    alone = Seen()
-    for _ in range(ALONE_WINDOWS):
-        alone.windows.append(window(programs, server))
-    with grpc.insecure_channel(server.endpoint, options=[("grpc.max_receive_message_length", -1)]) as channel:
-        return {
-            ALONE: alone,
-            SNAPSHOT: during(programs, server, lambda: read_snapshot(channel)),
-            DEFRAGMENT: during(programs, server, lambda: defragment(channel)),
-        }
-
-
-def window(programs: Programs, server: Server) -> Sample:
-    began = time.monotonic()
-    sample = run(programs, server, "put", clients=CLIENTS, seconds=1.0)
-    if sample.ops:
-        return sample
-    took = (time.monotonic() - began) * 1e6  # no put was answered in this time
-    return replace(sample, p50_us=took, p99_us=took, max_us=took)
-
-
-def during(programs: Programs, server: Server, upkeep: Callable[[], None]) -> Seen:
-    os.sync()
-    seen = Seen()
-    before = anonymous_bytes(server.pid)
-    thread = threading.Thread(target=upkeep)
-    began = time.monotonic()
-    thread.start()
-    while thread.is_alive():
-        seen.windows.append(window(programs, server))
-        seen.grown_bytes = max(seen.grown_bytes, anonymous_bytes(server.pid) - before)
-    thread.join()
-    seen.seconds = time.monotonic() - began
-    p99, worst = seen.p99_ms(statistics.median), seen.p99_ms(max)
-    progress(f"{server.kind}: {seen.seconds:.0f} s, p99 {p99:.1f} ms, {worst:.1f} ms at worst")
-    return seen
-
-
-def read_snapshot(channel: grpc.Channel) -> None:
-    stream = channel.unary_stream(
-        "/etcdserverpb.Maintenance/Snapshot", request_serializer=SnapshotRequest.SerializeToString
+    programs = programs_of(options)
+    rows: list[list[str]] = []
+    failures: list[str] = []
+    with certificates() as tls:
+        for kind in options.servers:
+            try:
+                for row in Upkeep(kind, programs, tls, options).rows():
+                    progress(line(row))
+                    rows.append(row)
+            except (ServerFailed, LoadFailed, OSError) as error:  # a member may have been killed
+                progress(str(error))
+                failures.append(f"The steps of {kind} could not be completed.")
+    limit = f", in {options.memory_megabytes:,} MiB of memory" if options.memory_megabytes else ""
+    method = (
+        f"One member starts on pods of {POD_BYTES:,} bytes, none of which are in the page cache. The other "
+        f"steps run under {options.scale:g} times the rates of 5,000 nodes, whose CPU is included. In the "
+        "catch-up a new learner receives a snapshot; the CPU is that of both members, and the peak the higher."
     )
-    for _ in stream(SnapshotRequest(), timeout=CALL_SECONDS):
-        pass
-
-
-def defragment(channel: grpc.Channel) -> None:
-    call = channel.unary_unary(
-        "/etcdserverpb.Maintenance/Defragment", request_serializer=DefragmentRequest.SerializeToString
-    )
-    call(DefragmentRequest(), timeout=CALL_SECONDS)
-
-
-def table(seen: dict[str, dict[str, Seen]], megabytes: int) -> str:
-    lines = [
-        f"# Upkeep of a database of {megabytes} MiB\n",
-        f"{CLIENTS} clients put all the while. Snapshots are read by a client in Python on the same machine. "
-        "p99 is of the median second, and of the worst one. "
-        "Memory is anonymous memory beyond what there was before.\n",
-        "| | | duration, s | puts, per s | p99, ms | beside alone | worst p99 | slowest, ms | memory, MiB |",
-        "| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |",
-    ]
-    for kind, kinds in seen.items():
-        alone = kinds[ALONE].p99_ms(statistics.median)
-        for name, one in kinds.items():
-            p99 = one.p99_ms(statistics.median)
-            lines.append(
-                f"| {kind} | {name} | {one.seconds:.0f} | {one.throughput:,.0f} "
-                f"| {p99:.1f} | {p99 / alone:.1f}x | {one.p99_ms(max):.1f} | {one.slowest_ms:.0f} "
-                f"| {one.grown_bytes / MIB:.0f} |"
-            )
-    return "\n".join(lines) + "\n"
+    heads = ["duration, s", "CPU, s", "peak MiB", "update p99, ms", "slowest update, ms"]
+    figures = table(["server", "step"], [*heads, "generator late at most, ms", "failed calls"], rows)
+    title = f"Upkeep of a database of {options.megabytes:,} MiB{limit}"
+    print(write_page(options.out, programs, title, method, figures, *failures))
+    return 1 if failures else 0
 
 
 if __name__ == "__main__":

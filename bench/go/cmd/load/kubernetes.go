@@ -1,78 +1,144 @@
 package main
 
-// Kubernetes' load at fixed rates, and the greedy clients that run beside it.
+// Kubernetes' load at fixed rates. docs/performance.md has its table.
 
 import (
 	"context"
 	"fmt"
+	"io"
+	"os"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 )
 
 const (
 	callTimeout = 5 * time.Second // a call that takes longer has failed
+	apiServers  = 3
 	pods        = "/registry/pods/"
 	nodeLeases  = "/registry/leases/"
 	events      = "/registry/events/"
 )
 
-// paced starts op at a fixed rate, whether or not earlier calls have ended. A latency counts from the moment the
-// call was due, so a server that stalls cannot hide the calls that it kept from being made.
-func paced(ctx context.Context, rate float64, op func(context.Context, int64) error) Result {
-	laps := make([]time.Duration, int(rate**seconds))
-	var failed atomic.Int64
+// part is one kind of call, with its number per second.
+type part struct {
+	name string
+	rate float64
+	op   func(ctx context.Context, n int64) error
+}
+
+// paced starts the calls at their rate until ctx ends, whether or not earlier ones have ended. A latency counts from
+// the moment the call was due, so a server that stalls cannot hide the calls that it kept from being made. The second
+// result says how late this program itself began them.
+func (p part) paced(ctx context.Context) (Result, []time.Duration) {
+	var laps, late []time.Duration
+	var failed int64
+	var lock sync.Mutex
 	var group sync.WaitGroup
 	begin := time.Now()
-	for n := range laps {
-		due := begin.Add(time.Duration(float64(n) / rate * float64(time.Second)))
-		time.Sleep(time.Until(due))
+	for n := int64(0); ; n++ {
+		due := begin.Add(time.Duration(float64(n) / p.rate * float64(time.Second)))
+		if !sleep(ctx, time.Until(due)) {
+			break
+		}
 		group.Go(func() {
-			call, cancel := context.WithDeadline(ctx, due.Add(callTimeout))
+			delay := time.Since(due)
+			call, cancel := context.WithDeadline(context.Background(), due.Add(callTimeout))
 			defer cancel()
-			if op(call, int64(n)) != nil {
-				failed.Add(1)
+			err := p.op(call, n)
+			lap := time.Since(due)
+			lock.Lock()
+			defer lock.Unlock()
+			laps, late = append(laps, lap), append(late, delay)
+			if err != nil {
+				failed++
 			}
-			laps[n] = time.Since(due)
 		})
 	}
 	group.Wait()
-	return summary([][]time.Duration{laps}, time.Since(begin), failed.Load())
+	result := summary([][]time.Duration{laps}, time.Since(begin), failed)
+	result.Workload = p.name
+	return result, late
 }
 
-// resource is one type of object. As in the API server, it has its own connection and a watch with prev_kv.
+// sleep reports whether the time has passed before ctx ended.
+func sleep(ctx context.Context, duration time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(duration):
+	}
+	return ctx.Err() == nil
+}
+
+// cache is what one API server has for one type of object: a connection, and a watch with prev_kv.
+type cache struct {
+	*clientv3.Client
+	prefix   string
+	revision atomic.Int64 // that the watch has reached
+}
+
+func (c *cache) watch() {
+	for { // a watch that falls behind a compaction is cancelled
+		for answer := range c.Watch(c.Ctx(), c.prefix, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify()) {
+			if answer.Created || answer.IsProgressNotify() {
+				c.revision.Store(answer.Header.Revision)
+			} else if count := len(answer.Events); count > 0 {
+				c.revision.Store(answer.Events[count-1].Kv.ModRevision)
+			}
+		}
+	}
+}
+
+// readConsistently asks for the current revision, and for the watch's progress every 100 ms until it is there.
+func (c *cache) readConsistently(ctx context.Context) error {
+	current, err := c.Get(ctx, c.prefix)
+	for looks := 0; err == nil && c.revision.Load() < current.Header.Revision; looks++ {
+		if looks%10 == 0 {
+			err = c.RequestProgress(ctx)
+		}
+		if !sleep(ctx, 10*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
+	return err
+}
+
+// resource is one type of object.
 type resource struct {
-	client    *clientv3.Client
+	caches    [apiServers]*cache
 	revisions sync.Map // of the keys, as last seen
 }
 
-func watched(ctx context.Context, c *clientv3.Client, prefix string) *resource {
-	r := &resource{client: c}
-	listed, err := c.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+func watched(ctx context.Context, clients []*clientv3.Client, prefix string) *resource {
+	r := &resource{}
+	for i := range r.caches {
+		r.caches[i] = &cache{Client: clients[i], prefix: prefix}
+		go r.caches[i].watch()
+		check(r.caches[i].readConsistently(ctx))
+	}
+	listed, err := clients[0].Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
 	check(err)
 	for _, kv := range listed.Kvs {
 		r.revisions.Store(string(kv.Key), kv.ModRevision)
 	}
-	watch := c.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithPrevKV())
-	go func() {
-		for range watch {
-		}
-	}()
 	return r
 }
 
+// through gives the n-th call to one of the API servers.
+func (r *resource) through(n int64) *cache { return r.caches[n%apiServers] }
+
 // write does op if the key is as it was last seen, and otherwise reads it and tries again.
-func (r *resource) write(ctx context.Context, op clientv3.Op) error {
+func (r *resource) write(ctx context.Context, n int64, op clientv3.Op) error {
 	key := string(op.KeyBytes())
 	seen, _ := r.revisions.Load(key)
 	revision, _ := seen.(int64)
 	for {
 		unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", revision)
-		answer, err := r.client.Txn(ctx).If(unchanged).Then(op).Else(clientv3.OpGet(key)).Commit()
+		answer, err := r.through(n).Txn(ctx).If(unchanged).Then(op).Else(clientv3.OpGet(key)).Commit()
 		if err != nil {
 			return err
 		}
@@ -87,126 +153,129 @@ func (r *resource) write(ctx context.Context, op clientv3.Op) error {
 	}
 }
 
-// kubernetes is the load of 5,000 nodes times -scale, on the pods that `fill` has written. It needs three connections.
-func kubernetes(ctx context.Context, pool []*clientv3.Client) Result {
-	podStore, nodeStore, eventStore := watched(ctx, pool[0], pods), watched(ctx, pool[1], nodeLeases), watched(ctx, pool[2], events)
-	lease, err := eventStore.client.Grant(ctx, longTTL)
-	check(err)
-	pod, small, nodes := value(), string(make([]byte, 500)), max(1, int64(5000**scale))
-	parts := []struct {
-		name string
-		rate float64
-		op   func(context.Context, int64) error
-	}{
-		{"node lease", 500 * *scale, func(ctx context.Context, n int64) error {
-			return nodeStore.write(ctx, clientv3.OpPut(fmt.Sprint(nodeLeases, n%nodes), small))
-		}},
-		{"pod update", 125 * *scale, func(ctx context.Context, n int64) error {
-			return podStore.write(ctx, clientv3.OpPut(key(n*7919), pod))
-		}},
-		{"pod churn", 50 * *scale, func(ctx context.Context, n int64) error {
-			if n%2 == 0 {
-				return podStore.write(ctx, clientv3.OpPut(fmt.Sprint(pods, "churn/", n), pod))
-			}
-			return podStore.write(ctx, clientv3.OpDelete(fmt.Sprint(pods, "churn/", n-1)))
-		}},
-		{"event", 125 * *scale, func(ctx context.Context, n int64) error {
-			return eventStore.write(ctx, clientv3.OpPut(fmt.Sprint(events, n), small, clientv3.WithLease(lease.ID)))
-		}},
-		{"get", 200 * *scale, func(ctx context.Context, n int64) error {
-			_, err := podStore.client.Get(ctx, key(n*104729))
-			return err
-		}},
-		{"renewal", 20 * *scale, func(ctx context.Context, _ int64) error {
-			_, err := eventStore.client.KeepAliveOnce(ctx, lease.ID)
-			return err
-		}},
-	}
-	results := make([]Result, len(parts))
-	total := once(func() int {
-		var group sync.WaitGroup
-		for i, part := range parts {
-			group.Go(func() {
-				results[i] = paced(ctx, part.rate, part.op)
-				results[i].Workload = part.name
-			})
-		}
-		group.Wait()
-		return 0
-	})
-	for _, part := range results {
-		total.Ops += part.Ops
-		total.Errors += part.Errors
-	}
-	total.Parts = results
-	return total
+// eventLease is the lease that one API server's events share for a minute or 1,000 keys.
+type eventLease struct {
+	sync.Mutex
+	id      clientv3.LeaseID
+	granted time.Time
+	keys    int
 }
 
-// greedy repeats op from -clients loops for -seconds. Its operations are the bytes that op says it has moved.
-func greedy(ctx context.Context, op func(ctx context.Context, client int, moved *atomic.Int64) error) Result {
-	value()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var moved, failed atomic.Int64
-	result := once(func() int {
-		for client := range *clients {
-			go func() {
-				for ctx.Err() == nil {
-					if op(ctx, client, &moved) != nil && ctx.Err() == nil {
-						failed.Add(1)
-						time.Sleep(10 * time.Millisecond)
-					}
-				}
-			}()
+func (l *eventLease) next(ctx context.Context, c *cache) (clientv3.LeaseID, error) {
+	l.Lock()
+	defer l.Unlock()
+	if time.Since(l.granted) > time.Minute || l.keys == 1000 {
+		lease, err := c.Grant(ctx, 3600)
+		if err != nil {
+			return 0, err
 		}
-		pause()
-		return int(moved.Load())
-	})
-	result.Errors = failed.Load()
+		l.id, l.granted, l.keys = lease.ID, time.Now(), 0
+	}
+	l.keys++
+	return l.id, nil
+}
+
+// compactions compacts once in every -compact-seconds, and keeps a third of that time's history.
+func compactions(ctx context.Context, c *cache) (result Result) {
+	result.Workload = "compaction"
+	third := time.Duration(*compactSeconds / 3 * float64(time.Second))
+	for third > 0 && sleep(ctx, third) {
+		revision := c.revision.Load()
+		if !sleep(ctx, third) {
+			break
+		}
+		call, cancel := context.WithTimeout(context.Background(), callTimeout)
+		if _, err := c.Compact(call, revision); err != nil {
+			result.Errors++
+		}
+		cancel()
+		result.Ops++
+		sleep(ctx, third)
+	}
 	return result
 }
 
-func greedyLists(ctx context.Context, c *clientv3.Client) Result {
-	return greedy(ctx, func(ctx context.Context, _ int, moved *atomic.Int64) error {
-		listed, err := c.Get(ctx, pods, clientv3.WithPrefix())
-		if err == nil {
-			moved.Add(int64(len(listed.Kvs) * *size))
-		}
-		return err
-	})
-}
-
-func greedyPuts(ctx context.Context, c *clientv3.Client) Result {
-	return greedy(ctx, func(ctx context.Context, client int, moved *atomic.Int64) error {
-		_, err := c.Put(ctx, fmt.Sprint("/registry/configmaps/", client), value())
-		if err == nil {
-			moved.Add(int64(*size))
-		}
-		return err
-	})
-}
-
-// greedyWatches reads the history of the pods from its start, and begins again after -keys events.
-func greedyWatches(ctx context.Context, c *clientv3.Client) Result {
-	create := &pb.WatchCreateRequest{Key: []byte(pods), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(pods)), StartRevision: 1}
-	return greedy(ctx, func(ctx context.Context, _ int, moved *atomic.Int64) error {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		stream, err := pb.NewWatchClient(c.ActiveConnection()).Watch(ctx, grpc.MaxCallRecvMsgSize(1<<30))
-		if err != nil {
-			return err
-		}
-		if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
-			return err
-		}
-		for seen := 0; seen < *keys; {
-			answer, err := stream.Recv()
+// kubernetesParts connects the API servers, with one of -conns for each of them and each type.
+func kubernetesParts(ctx context.Context, pool []*clientv3.Client) (parts []part, compactor *cache) {
+	prefixes := []string{pods, nodeLeases, events}
+	for len(prefixes) < len(pool)/apiServers {
+		prefixes = append(prefixes, fmt.Sprintf("/registry/type-%d/", len(prefixes)))
+	}
+	types := make([]*resource, len(prefixes))
+	var group sync.WaitGroup
+	for i, prefix := range prefixes {
+		group.Go(func() { types[i] = watched(ctx, pool[i*apiServers:], prefix) })
+	}
+	group.Wait()
+	podStore, nodeStore, eventStore := types[0], types[1], types[2]
+	renewed, err := eventStore.through(0).Grant(ctx, longTTL)
+	check(err)
+	var leases [apiServers]eventLease
+	pod, small, nodes := value(), string(make([]byte, 500)), max(1, int64(5000**scale))
+	return []part{
+		{"node lease", 500 * *scale, func(ctx context.Context, n int64) error {
+			return nodeStore.write(ctx, n, clientv3.OpPut(fmt.Sprint(nodeLeases, n%nodes), small))
+		}},
+		{"pod update", *podUpdates * *scale, func(ctx context.Context, n int64) error {
+			return podStore.write(ctx, n, clientv3.OpPut(key(n*7919), pod))
+		}},
+		{"pod churn", 50 * *scale, func(ctx context.Context, n int64) error {
+			if n%2 == 0 {
+				return podStore.write(ctx, n, clientv3.OpPut(fmt.Sprint(pods, "churn/", n), pod))
+			}
+			return podStore.write(ctx, n, clientv3.OpDelete(fmt.Sprint(pods, "churn/", n-1)))
+		}},
+		{"event", 125 * *scale, func(ctx context.Context, n int64) error {
+			lease, err := leases[n%apiServers].next(ctx, eventStore.through(n))
 			if err != nil {
 				return err
 			}
-			seen += len(answer.Events)
-			moved.Add(int64(len(answer.Events) * *size))
+			return eventStore.write(ctx, n, clientv3.OpPut(fmt.Sprint(events, n), small, clientv3.WithLease(lease)))
+		}},
+		{"get", 200 * *scale, func(ctx context.Context, n int64) error {
+			_, err := podStore.through(n).Get(ctx, key(n*104729))
+			return err
+		}},
+		{"consistent read", 20 * *scale, func(ctx context.Context, n int64) error {
+			return types[n/apiServers%int64(len(types))].through(n).readConsistently(ctx)
+		}},
+		{"keys-only list", float64(len(types)*apiServers) / 60, func(ctx context.Context, n int64) error {
+			c, request := types[n%int64(len(types))].through(n/int64(len(types))), &pb.RangeRequest{KeysOnly: true}
+			request.Key, request.RangeEnd = span(c.prefix)
+			_, err := rangeBytes(ctx, c.Client, request)
+			return err
+		}},
+		{"renewal", 20 * *scale, func(ctx context.Context, n int64) error {
+			_, err := eventStore.through(n).KeepAliveOnce(ctx, renewed.ID)
+			return err
+		}},
+	}, nodeStore.through(0)
+}
+
+// kubernetes is the load of 5,000 nodes times -scale, on the pods that `fill` has written. It says "held", and goes on
+// until its standard input ends. Its own latencies are those by which it began the calls late.
+func kubernetes(ctx context.Context, pool []*clientv3.Client) Result {
+	debug.SetGCPercent(400) // a collection delays the calls that are due
+	parts, compactor := kubernetesParts(ctx, pool)
+	results, late := make([]Result, len(parts)+1), make([][]time.Duration, len(parts))
+	ctx, stop := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	took := once(func() int {
+		for i, part := range parts {
+			group.Go(func() { results[i], late[i] = part.paced(ctx) })
 		}
-		return nil
+		group.Go(func() { results[len(parts)] = compactions(ctx, compactor) })
+		say("held")
+		_, err := io.Copy(io.Discard, os.Stdin)
+		check(err)
+		return 0
 	})
+	stop()
+	group.Wait()
+	total := summary(late, 0, 0)
+	total.Seconds, total.Parts = took.Seconds, results
+	for _, part := range results {
+		total.Errors += part.Errors
+	}
+	return total
 }

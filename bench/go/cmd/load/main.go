@@ -36,9 +36,20 @@ var (
 	size     = flag.Int("value-bytes", 256, "size of a value")
 	watchers = flag.Int("watchers", 100, "watchers on one key")
 	user     = flag.String("user", "", "who logs in, as name:password; empty: nobody")
-	scale    = flag.Float64("scale", 1, "of the rates of Kubernetes at 5,000 nodes")
 	certs    = flag.String("tls", "", "folder with ca.pem, bench.pem and bench.key; empty: no TLS")
+	peerURL  = flag.String("peer-url", "", "of the learner to add")
+
+	scale          = flag.Float64("scale", 1, "of the rates of Kubernetes at 5,000 nodes")
+	podUpdates     = flag.Float64("pod-updates", 125, "a second, at a scale of 1")
+	compactSeconds = flag.Float64("compact-seconds", 0, "between Kubernetes' compactions; 0: none")
 )
+
+// transfers are the workloads of a single call. With "greedy-" before its name, one is repeated without restraint.
+var transfers = map[string]transfer{
+	"lists": listPods, "streams": streamPods, "watches": watchPods, "puts": putLarge,
+	"compact": compact, "hash": hashKeys, "snapshot": readSnapshot, "defragment-alone": defragmentAlone,
+	"add-learner": addLearner,
+}
 
 // Result is what a run prints: operations, seconds, and latencies in microseconds.
 type Result struct {
@@ -142,14 +153,15 @@ func main() {
 		result = stream(ctx, pool)
 	case "kubernetes":
 		result = kubernetes(ctx, pool)
-	case "greedy-lists":
-		result = greedyLists(ctx, pool[0])
-	case "greedy-puts":
-		result = greedyPuts(ctx, pool[0])
-	case "greedy-watches":
-		result = greedyWatches(ctx, pool[0])
 	default:
-		fail(fmt.Errorf("unknown workload %q", *workload))
+		name, isGreedy := strings.CutPrefix(*workload, "greedy-")
+		if op := transfers[name]; op == nil {
+			fail(fmt.Errorf("unknown workload %q", *workload))
+		} else if isGreedy {
+			result = greedy(ctx, pool[0], op)
+		} else {
+			result = single(ctx, pool[0], op)
+		}
 	}
 	result.Workload, result.Clients = *workload, *clients
 	line, err := json.Marshal(result)
