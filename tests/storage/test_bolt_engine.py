@@ -231,6 +231,28 @@ def test_runs_of_free_pages_are_found_and_reader_keep_theirs() -> None:
     assert (free.count, free.pending_count, free.readers) == (3, 0, 0)
 
 
+def test_the_search_for_a_run_goes_on_where_it_ended_and_then_from_the_start() -> None:
+    free = FreePages(bytes([1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 1]))
+    assert free.allocate(2, 1) == 2
+    assert free.allocate(2, 1) == 5
+    free.take_back(2, 2)
+    assert free.allocate(2, 1) == 7
+    free.take_back(7, 2)
+    assert free.allocate(4, 1) == 7, "it lies on both sides of where the last search ended"
+    assert free.allocate(2, 1) == 2
+
+
+def test_the_pages_that_a_state_does_not_use_are_the_free_the_held_back_and_the_just_allocated() -> None:
+    free = FreePages(bytes([1, 1, 1, 1, 0, 0, 0]))
+    free.add_reader(0)
+    free.free(2, 1)
+    assert free.allocate(1, 1) == 4
+    free.committed(1)
+    free.free(3, 1)
+    assert free.allocate(1, 2) == 5
+    assert list(free.unreached()) == [0, 0, 1, 0, 0, 1, 1]
+
+
 def test_a_commit_that_has_made_the_file_longer_is_installed_without_a_change_to_the_file(
     tmp_path: Path,
 ) -> None:

@@ -39,7 +39,6 @@ from pyetcd.storage.bolt.tree import EMPTY_BUCKET, Bucket, Leaf, Pages
 from pyetcd.storage.bolt.walk import Walk, sums_of
 from pyetcd.storage.checksums import SumFile, SumWrites
 from pyetcd.storage.files import Files, named
-from pyetcd.storage.threads import rest
 
 PAGE_SIZE = 4096
 GROW_BYTES = 16 << 20  # the file grows by this much more than needed (bbolt's AllocSize)
@@ -424,7 +423,7 @@ class Pin:
         first = replace(self.state.meta, seal=None)
         second = replace(first, txid=max(first.txid - 1, 0))
         self._metas = metas.encode(first, 0) + metas.encode(second, 1)
-        self._used: bytearray | None = None  # one byte per page, computed on demand
+        self._unreached = database.free.unreached()
 
     @property
     def txid(self) -> int:
@@ -451,23 +450,14 @@ class Pin:
         return head + data
 
     def _prove(self, begin: int, data: bytes) -> None:
-        """Verify the checksums of the pages in `data`.
-
-        Unused pages may hold anything. At the first mismatch, a walk finds and verifies the pages in use.
-        """
+        """Verify the checksums of the pages in `data`. Unused pages may hold anything."""
         pages = self.pages
         size = pages.page_size
         sums = pages.sums
         assert sums is not None
         for at in range(0, len(data) - size + 1, size):
             page_id = (begin + at) // size
-            if sums[page_id] == crc32c(data[at : at + size]):
-                continue
-            if self._used is None:
-                walk = Walk(pages.path, pages.map, self.state.meta, sums, rest)
-                walk.run(self.state.meta)
-                self._used = walk.used
-            if self._used[page_id]:
+            if not self._unreached[page_id] and sums[page_id] != crc32c(data[at : at + size]):
                 raise pages.corrupt(page_id, CHANGED)
 
     def buckets(self) -> list[bytes]:

@@ -27,9 +27,11 @@ class FreePages:
         self.marks = bytearray(used.translate(bytes([_FREE]) + bytes(255)))
         self.count = self.marks.count(_FREE)
         self._hint = 0  # no free page lies below
+        self._after_run = 0  # the end of the last run of several pages that was allocated
         self._no_run = 0  # if not 0, no free run has this length
         self._pending: list[tuple[int, list[tuple[int, int]]]] = []  # freed by txid: runs; waits for readers
         self._freed: list[tuple[int, int]] = []  # runs freed by the transaction that is being built
+        self._taken: list[tuple[int, int]] = []  # free runs that it has allocated
         self._born: dict[int, int] = {}  # page: txid, for pages allocated while a reader is open
         self._readers: Counter[int] = Counter()  # txid: open pins
 
@@ -45,12 +47,25 @@ class FreePages:
     def readers(self) -> int:
         return self._readers.total()
 
+    def unreached(self) -> bytearray:
+        """Return one byte for each page, which is 1 if the latest durable state does not use the page."""
+        marks = self.marks.copy()
+        for runs in [self._taken, *(runs for _, runs in self._pending)]:
+            for start, pages in runs:
+                marks[start : start + pages] = b"\x01" * pages
+        return marks
+
     def allocate(self, pages: int, txid: int) -> int:
         """Allocate a run of `pages` free pages. Return its first page, or 0 if the file must grow."""
         if self.count < pages or (self._no_run and pages >= self._no_run):
             return 0
         needle = _RUNS[pages] if pages < len(_RUNS) else b"\x01" * pages
-        start = self.marks.find(needle, self._hint)
+        # A search for several pages goes on where the last one ended. From the start, each would pass all
+        # smaller gaps again, which takes 0.4 ms in a database of 8 GiB.
+        first = self._hint if pages == 1 else max(self._hint, self._after_run)
+        start = self.marks.find(needle, first)
+        if start < 0:
+            start = self.marks.find(needle, self._hint, first + pages)
         if start < 0:
             self._no_run = pages
             return 0
@@ -58,6 +73,9 @@ class FreePages:
         self.count -= pages
         if pages == 1:
             self._hint = start + 1
+        else:
+            self._after_run = start + pages
+        self._taken.append((start, pages))
         if self._readers:
             self._born[start] = txid
         return start
@@ -81,7 +99,7 @@ class FreePages:
 
     def committed(self, txid: int) -> None:
         """Release the pages freed by a transaction that is now durable, as far as readers allow."""
-        freed, self._freed = self._freed, []
+        freed, self._freed, self._taken = self._freed, [], []
         if not self._readers:
             self._born.clear()
             self._release(freed)
