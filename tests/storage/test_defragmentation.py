@@ -156,6 +156,27 @@ def test_the_copy_has_hardly_a_free_page(tmp_path: Path) -> None:
     run(work)
 
 
+@pytest.mark.parametrize("value_bytes", [10_000, 100_000, 1_000_000])
+def test_a_database_of_large_values_does_not_grow(
+    value_bytes: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.undo()  # the real limits
+    rows = [(rev(main), bytes(value_bytes)) for main in range(12_000_000 // value_bytes)]
+
+    async def work() -> None:
+        backend = opened(tmp_path / "db")
+        for key, value in rows:
+            backend.append(key, value)
+        await backend.commit()
+        before = backend.size_bytes
+        await Defragmentation(OsFiles(), backend, None, sync=False).run()
+        assert backend.size_bytes <= before * 1.01
+        assert backend.scan(KEY, b"") == rows
+        await backend.close()
+
+    asyncio.run(work())
+
+
 def test_a_pinned_state_is_read_on_across_the_exchange(tmp_path: Path) -> None:
     async def work() -> None:
         backend = opened(tmp_path / "db")
