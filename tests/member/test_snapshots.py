@@ -105,6 +105,27 @@ def test_a_snapshot_is_due_after_more_entries_than_the_count_since_the_last_one(
     asyncio.run(work())
 
 
+def test_a_start_reads_a_bounded_log_however_large_the_entries_are(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, limit in (
+        ("CACHE_BYTES_MAX", 50_000),
+        ("CACHE_BYTES_KEPT", 30_000),
+        ("LOG_BYTES_MAX", 200_000),
+    ):
+        monkeypatch.setattr(retention, name, limit)
+
+    async def work() -> None:
+        async with serving(config(tmp_path, snapshot_count=1000), UnsyncedFiles()) as member:
+            for _ in range(100):
+                await put(member, b"key", bytes(10_000))
+                await member.retention.entries_since()  # waits for a snapshot that is being saved
+
+    asyncio.run(work())
+    assert sum(entry.size for entry in log_of(tmp_path).entries) < 300_000
+    assert len(files_of(tmp_path)) <= 5
+
+
 def test_the_log_behind_a_snapshot_is_told_once_the_snapshot_is_on_disk(tmp_path: Path) -> None:
     async def work() -> None:
         async with serving(config(tmp_path, snapshot_count=1000), UnsyncedFiles()) as member:

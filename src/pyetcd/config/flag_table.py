@@ -85,7 +85,7 @@ _MEMBER_FLAGS: Final = (
         _U,
         "snapshot_count",
         "10000",
-        "Applied entries after which a snapshot is written to disk.",
+        "Applied entries after which a snapshot is written to disk. 256 MiB of entries cause one sooner.",
     ),
     (
         "heartbeat-interval",

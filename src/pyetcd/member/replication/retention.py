@@ -5,9 +5,9 @@ entries, or sooner if the cache exceeds `CACHE_BYTES_MAX`. A member that lags fu
 snapshot. It will need the entries after that, so the cache may grow meanwhile: by the snapshot's size, beyond
 which another snapshot is cheaper, and by twice the memory budget at most.
 
-On disk, a snapshot is taken after every `--snapshot-count` applied entries. It records that the
-database has everything up to some index, so a start needs only the log after it, and older segments may be
-removed.
+On disk, a snapshot is taken after every `--snapshot-count` applied entries, or once `LOG_BYTES_MAX` of them
+have left the cache. It records that the database has everything up to some index, so a start reads only the
+log after it into memory, and older segments may be removed.
 
 Safety depends on the order below: each step is durable before the next begins. `index` is an applied index,
 and the membership, configuration and term are captured at that index.
@@ -61,6 +61,7 @@ from pyetcd.storage.snap import Saved, Snapshot, Snapshots
 COMPACT_EVERY_ENTRIES = 100
 CACHE_BYTES_MAX = 64 << 20
 CACHE_BYTES_KEPT = 48 << 20  # lower, so that a full cache is not compacted for every entry
+LOG_BYTES_MAX = 256 << 20
 PURGE_SECONDS = 30.0
 ARCHIVE_POLL_SECONDS = 0.25
 
@@ -122,6 +123,7 @@ class Retention:
         self._count = config.effective_snapshot_count
         self._catchup = config.effective_snapshot_catchup_entries
         self.snapshot_index = storage.snapshot().index
+        self._dropped_bytes = 0  # from the cache, since the last snapshot began
         self._forced = False
         self._saving = False
         self._is_urgent = False  # the snapshot that is being saved must not wait for the archive
@@ -137,7 +139,7 @@ class Retention:
 
     def installed(self, index: int) -> None:
         """Record that a leader's snapshot at `index` is installed and marked in the log."""
-        self.snapshot_index = index
+        self.snapshot_index, self._dropped_bytes = index, 0
         self._forced = False
         self._tell_settled()
         self._wal.release(index)
@@ -148,7 +150,8 @@ class Retention:
         index, storage = self._consensus.applied_index, self._storage
         if index < self._consensus.begun_anew_at:
             return  # a leader's snapshot is about to be installed, and the log already starts after it
-        due = index - self.snapshot_index > self._count or (self._forced and index != self.snapshot_index)
+        is_early = self._forced or self._dropped_bytes > LOG_BYTES_MAX
+        due = index - self.snapshot_index > self._count or (is_early and index != self.snapshot_index)
         if due and not self._saving:
             self._begin(index)
             self._compact(index)
@@ -215,7 +218,9 @@ class Retention:
         if keep_from > storage.first_index() and self._in_flight() and not self._is_overfull():
             _log.info("skip compaction since there is an inflight snapshot")
         elif keep_from > storage.first_index():
+            before = storage.size_bytes
             storage.compact(keep_from - 1)
+            self._dropped_bytes += before - storage.size_bytes
             _log.debug("compacted Raft logs", {"compact-index": keep_from - 1})
 
     # On disk
@@ -232,7 +237,7 @@ class Retention:
             },
         )
         self._is_urgent, self._forced = self._forced, False
-        self._saving = True
+        self._saving, self._dropped_bytes = True, 0
         self._tell_settled()
         cluster, noted = self._cluster, self._note(index)
         data = membership_json(cluster.list(), cluster.removed, cluster.version)
