@@ -106,9 +106,11 @@ wheel: setup  ## build the wheels in dist/, and try each in a clean environment
 man: current  ## write the man pages into dist/man
 	@$(PY) scripts/man_pages.py dist/man
 
-bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go)
+bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go and h2load)
 	$(PY) -m bench $(ARGS)
 	$(if $(ARGS),,$(PY) -m bench.kubernetes)
+	$(if $(ARGS),,$(PY) -m bench.per_core)
+	$(if $(ARGS),,$(PY) -m bench.large_values)
 	$(if $(ARGS),,$(PY) -m bench.clients)
 	$(if $(ARGS),,$(MAKE) bench-tarball)
 

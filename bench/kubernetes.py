@@ -112,11 +112,8 @@ def headline(outcomes: Sequence[Outcome]) -> Iterator[list[str]]:
         found = [one for one in outcomes if (one.members, one.case) == (members, case)]
         if {one.kind for one in found} == set(KINDS):
             ours, theirs = (_worst([one for one in found if one.kind == kind]) for kind in (PYETCD, GO))
-            yield [
-                str(members),
-                title,
-                *(f"{our} ({their})" for our, their in zip(ours, theirs, strict=True)),
-            ]
+            pairs = zip(ours, theirs, strict=True)
+            yield [str(members), title, *(f"{our} ({their})" for our, their in pairs)]
 
 
 def _worst(runs: Sequence[Outcome]) -> list[str]:
@@ -142,8 +139,8 @@ def write(
         programs,
         "Kubernetes' load",
         f"{options.scale:g} times the rates of 5,000 nodes, on {options.pods:,} of their 150,000 pods, "
-        f"of {options.pod_bytes:,} bytes each, for {options.seconds:g} s with mutual TLS. Latencies count from "
-        "the moment a call was due, and a call fails after 5 s. CPU is that of all members.",
+        f"of {options.pod_bytes:,} bytes each, for {options.seconds:g} s with mutual TLS. Latencies count "
+        "from the moment a call was due, and a call fails after 5 s. CPU is that of all members.",
         "## The worst of the runs",
         "Go etcd's figures are in parentheses.",
         table(["members", "beside Kubernetes' load"], worst, headline(outcomes)),

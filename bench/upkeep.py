@@ -173,7 +173,7 @@ def main() -> int:
     method = (
         f"One member starts on pods of {POD_BYTES:,} bytes, none of which are in the page cache. The other "
         f"steps run under {options.scale:g} times the rates of 5,000 nodes, whose CPU is included. In the "
-        "catch-up a new learner receives a snapshot; the CPU is that of both members, and the peak the higher."
+        "catch-up a new learner receives a snapshot; CPU is that of both members, and the peak the higher."
     )
     heads = ["duration, s", "CPU, s", "peak MiB", "update p99, ms", "slowest update, ms"]
     figures = table(["server", "step"], [*heads, "generator late at most, ms", "failed calls"], rows)
