@@ -144,6 +144,20 @@ def test_while_a_read_waits_for_the_disk_others_are_answered(filled: Path) -> No
     asyncio.run(run())
 
 
+def test_a_large_value_takes_no_more_trips_to_the_disk_than_a_small_one(filled: Path) -> None:
+    async def trips(number: int) -> int:
+        async with cold(filled) as (member, disk, _):
+            reading, count = asyncio.create_task(read(member, RangeRequest(key=key(number)))), 0
+            while not reading.done():
+                count += len(disk.held)
+                disk.run_held()
+                await asyncio.sleep(0)
+            assert value(number) in b"".join(reading.result().body)
+            return count
+
+    assert asyncio.run(trips(200)) == asyncio.run(trips(223)) > 0
+
+
 def test_an_entry_waits_for_what_it_reads_and_those_after_it_wait_too(filled: Path) -> None:
     condition = Compare(key=key(7), target=Compare.VALUE, value=value(7))
     then = RequestOp(request_put=PutRequest(key=b"a", value=b"first"))

@@ -21,11 +21,13 @@ from typing import Final, Protocol
 from pyetcd.former_names import renamed
 from pyetcd.storage.bolt.absence import absent, absent_after
 from pyetcd.storage.bolt.database import Database, Pin
+from pyetcd.storage.bolt.page import HEADER_SIZE, header
 from pyetcd.storage.bolt.tree import Pages
 
 LOOK_PAGES: Final = 8192  # 0.05 ms, or 0.4 ms where none was touched yet
 ROUND_SECONDS: Final = 1.0
 LOOK_SECONDS_MIN: Final = 0.005
+TAIL_PAGES_MAX: Final = 1024  # that one read takes beyond the pages that were asked for
 
 
 class PagedBackend(Protocol):
@@ -95,7 +97,7 @@ class Paging:
             return True
         fresh = [page for page in pages if (view, page) not in self._read]
         if fresh:
-            self._awaited = self._executor.submit(view.map.fetch, fresh, view.page_size)
+            self._awaited = self._executor.submit(_fetch, view, fresh)
             self._read.update(dict.fromkeys([(view, page) for page in fresh], self._awaited))
             return False  # even if the read is already done, pages below these may be missing
         for page in pages:
@@ -122,6 +124,23 @@ class Paging:
             self._read = {page: reading for page, reading in self._read.items() if not reading.done()}
         parts = -(-count // LOOK_PAGES)
         self._timer = self._loop.call_later(max(ROUND_SECONDS / parts, LOOK_SECONDS_MIN), self._look)
+
+
+def _fetch(view: Pages, pages: list[int]) -> None:
+    """Read pages, and the overflow pages of those that begin a node.
+
+    The reader would ask for these next, and each question costs it several turns of the loop.
+    """
+    size = view.page_size
+    view.map.fetch(pages, size)
+    tails: list[int] = []
+    for page in pages:
+        head = view.map[page * size : page * size + HEADER_SIZE]
+        found, _, _, overflow = header.unpack(head.ljust(HEADER_SIZE, b"\0"))
+        if found == page:
+            tails += range(page + 1, page + 1 + min(overflow, TAIL_PAGES_MAX - len(tails)))
+    if tails:
+        view.map.fetch(tails, size)
 
 
 class PagingOf:
