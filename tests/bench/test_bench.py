@@ -8,6 +8,7 @@ import pytest
 
 from bench.__main__ import _names
 from bench.cluster import Cluster, Member
+from bench.kubernetes import RENEWAL, UPDATES, Outcome, headline
 from bench.load import Sample, parse_result
 from bench.machine import Machine, parse_cpu_model
 from bench.plot import advantage, draw, rows
@@ -176,3 +177,18 @@ def test_only_known_workloads_can_be_chosen() -> None:
 
 def test_the_noise_compares_each_round_of_go_with_the_one_before() -> None:
     assert puts().noise == pytest.approx((9 + 0.99) / 2)
+
+
+def test_the_headline_has_the_worst_of_the_runs_that_both_servers_made() -> None:
+    def outcome(case: str, kind: str, renewal_ms: float, failed: int, cpu: float, mib: int) -> Outcome:
+        parts = {name: Sample(1, 10.0, 0.0, 20_000.0, 0.0, 0, 0.0) for name in UPDATES}
+        parts[RENEWAL] = Sample(1, 10.0, 0.0, renewal_ms * 1000, 0.0, 0, 0.0)
+        return Outcome(3, case, kind, Sample(3, 10.0, 0, 0, cpu, failed, 0, parts=parts), None, 0, mib << 20)
+
+    runs = [
+        outcome("quiet", PYETCD, 5, 0, 4.0, 100),
+        outcome("quiet", PYETCD, 7, 1, 3.0, 120),
+        outcome("quiet", GO, 90, 0, 8.0, 250),
+        outcome("lists", PYETCD, 5, 0, 4.0, 100),
+    ]
+    assert list(headline(runs)) == [["3", "nothing", "20 (90)", "1 (0)", "0.40 (0.80)", "120 (250)"]]
