@@ -91,6 +91,10 @@ def measure(cluster: TlsCluster, case: str, options: argparse.Namespace) -> Outc
     return Outcome(len(cluster.members), case, cluster.kind, ordinary, greedy, elections, peak())
 
 
+def failed_calls(load: Sample) -> str:
+    return ", ".join(f"{part.errors:,} {name}" for name, part in load.parts.items() if part.errors) or "0"
+
+
 def row(outcome: Outcome) -> list[object]:
     ordinary, greedy = outcome.ordinary, outcome.greedy
     latencies, moved = [""] * 5, [""] * 2
@@ -98,8 +102,7 @@ def row(outcome: Outcome) -> list[object]:
         updates = (ordinary.parts[name] for name in UPDATES)
         latencies = [f"{part.p50_us / 1000:,.1f} / {part.p99_us / 1000:,.0f}" for part in updates]
         latencies += [f"{part.p99_us / 1000:,.0f}" for part in (ordinary.parts[RENEWAL], ordinary)]
-        failed = [f"{part.errors:,} {name}" for name, part in ordinary.parts.items() if part.errors]
-        latencies.append(", ".join(failed) or "0")
+        latencies.append(failed_calls(ordinary))
     if greedy is not None:
         moved = [f"{greedy.throughput / 1e6:,.1f}", f"{greedy.errors:,}"]
     cost = [outcome.elections, f"{outcome.cores:.3f}", f"{outcome.peak_bytes / MIB:,.0f}"]

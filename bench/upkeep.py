@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from bench.kubernetes import MIB, UPDATES
+from bench.kubernetes import MIB, UPDATES, failed_calls
 from bench.load import LoadFailed
 from bench.memory_limit import evict, limited
 from bench.pages import add_choices, line, parser_of, programs_of, table, write_page
@@ -29,9 +29,10 @@ from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage.backend import COMMIT_BYTES, Backend
 from pyetcd.storage.files import OsFiles
 
+PODS = 150_000  # about so many of the objects, spread over the whole file, are those that the load uses
 POD_BYTES = 10_000
-STORED_BYTES = 10_300  # of a pod in the database
-HISTORY_EVERY = 9  # every ninth pod has an older version, so a compaction frees a tenth of the database
+STORED_BYTES = 10_300  # of an object in the database
+HISTORY_EVERY = 9  # every ninth object has an older version, so a compaction frees a tenth of the database
 KEPT_ENTRIES = 5000  # of the log; a new member needs a snapshot once there were more
 QUIET_SECONDS = 10.0
 CATCH_UP_SECONDS = 1200.0
@@ -40,13 +41,15 @@ QUIET, CATCH_UP = "quiet", "catch-up"
 STEPS = (QUIET, "compact", "hash", "snapshot", CATCH_UP, "defragment")
 
 
-def write_pods(path: Path, pods: int) -> None:
-    """Add pods to an empty store, with the keys of the load generator. That is much cheaper than puts."""
+def write_objects(path: Path, objects: int, pod_every: int) -> None:
+    """Add objects to an empty store, which is much cheaper than puts. Pods have the load generator's keys."""
     backend = Backend.open(OsFiles(), str(path), None, sync=False)
     value = b"x" * POD_BYTES
-    for revision, number in enumerate([*range(pods), *range(0, pods, HISTORY_EVERY)], 2):
+    for revision, number in enumerate([*range(objects), *range(0, objects, HISTORY_EVERY)], 2):
+        pod, other = divmod(number, pod_every)
+        prefix = b"/registry/others-%d/" % other if other else b"/registry/pods/"
         record = KeyValue(
-            key=b"/registry/pods/namespace-%02d/pod-%08d" % (number % 50, number),
+            key=prefix + b"namespace-%02d/pod-%08d" % (pod % 50, pod),
             create_revision=number + 2,
             mod_revision=revision,
             version=1 if revision == number + 2 else 2,
@@ -64,7 +67,8 @@ class Upkeep:
 
     def __init__(self, kind: str, programs: Programs, tls: Path, options: argparse.Namespace) -> None:
         self._kind, self._programs, self._tls, self._options = kind, programs, tls, options
-        self._pods = options.megabytes * MIB // STORED_BYTES * HISTORY_EVERY // (HISTORY_EVERY + 1)
+        self._objects = options.megabytes * MIB // STORED_BYTES * HISTORY_EVERY // (HISTORY_EVERY + 1)
+        self._pod_every = max(1, round(self._objects / PODS))
 
     def rows(self) -> Iterator[list[str]]:
         with self._member() as member:
@@ -87,8 +91,8 @@ class Upkeep:
         member.begin()
         member.wait_healthy()
         member.stop()
-        write_pods(member.database, self._pods)
-        progress(f"{self._pods:,} pods in {member.database.stat().st_size / MIB:,.0f} MiB")
+        write_objects(member.database, self._objects, self._pod_every)
+        progress(f"{self._objects:,} objects in {member.database.stat().st_size / MIB:,.0f} MiB")
         evict(member.database)
         member.begin()
         with peak_memory([member.pid]) as peak:
@@ -108,10 +112,11 @@ class Upkeep:
             else:
                 cluster.burden("defragment-alone" if step == "defragment" else step)
 
+        pods = self._objects // self._pod_every
         if step == CATCH_UP:
             cluster.burden("put-each", keys=KEPT_ENTRIES + 1000, value_bytes=POD_BYTES)
         with ExitStack() as stack, peak_memory([cluster.members[0].pid]) as peak:
-            load = cluster.kubernetes(work, keys=self._pods, value_bytes=POD_BYTES, scale=self._options.scale)
+            load = cluster.kubernetes(work, keys=pods, value_bytes=POD_BYTES, scale=self._options.scale)
         updates = [load.parts[name] for name in UPDATES]
         return [
             self._kind,
@@ -122,7 +127,7 @@ class Upkeep:
             f"{max(part.p99_us for part in updates) / 1000:,.0f}",
             f"{max(part.max_us for part in updates) / 1000:,.0f}",
             f"{load.max_us / 1000:,.0f}",
-            f"{load.errors:,}",
+            failed_calls(load),
         ]
 
     def _catch_up(self, cluster: TlsCluster, learner: TlsMember) -> tuple[float, int]:
@@ -171,7 +176,7 @@ def main() -> int:
                 failures.append(f"The steps of {kind} could not be completed.")
     limit = f", in {options.memory_megabytes:,} MiB of memory" if options.memory_megabytes else ""
     method = (
-        f"One member starts on pods of {POD_BYTES:,} bytes, none of which are in the page cache. The other "
+        f"One member starts on objects of {POD_BYTES:,} bytes, with an empty page cache. The other "
         f"steps run under {options.scale:g} times the rates of 5,000 nodes, whose CPU is included. In the "
         "catch-up a new learner receives a snapshot; CPU is that of both members, and the peak the higher."
     )
