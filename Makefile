@@ -5,15 +5,16 @@ STAMP := .venv/.ready
 WORKERS ?= 3
 SECONDS ?= 600
 ENGINE ?= docker
+ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/runtime/version.py)
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons fuzz simulate simulate-coverage simulate-proof mutate lint tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
+	@grep -E '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
 
 run:  ## serve on port 2379, with data in ./default.etcd; slower until `make setup` has run
 	@scripts/setup --quick
@@ -60,6 +61,9 @@ test-native: $(STAMP)  ## run the unit tests of the Rust crate
 test-pythons: current  ## test the executables and embedding on Python 3.12 to 3.14, or on the Pythons in ARGS
 	scripts/test-pythons $(ARGS)
 
+test-arm64: current  ## cross-compile for arm64, and test storage and a member under qemu-user (see docs/testing.md)
+	scripts/test-arm64 $(ARGS)
+
 fuzz: SECONDS = 60
 fuzz: $(STAMP)  ## fuzz each parser for SECONDS (default 60)
 	$(PY) tests/fuzz $(SECONDS)
@@ -85,14 +89,18 @@ lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and cl
 	.venv/bin/mypy --python-version 3.13  # which the tarball compiles with
 	@scripts/lint-native
 
-tarball:  ## build dist/pyetcd-VERSION-linux-amd64.tar.gz, which needs no Python to run (needs micromamba)
-	@scripts/release/run
+release:  ## build all files of this version in dist/, and try each (needs micromamba)
+	@scripts/release/run --pythons $(PYTHONS) $(ARGS)
+
+tarball:  ## build only the tarball, which needs no Python to run
+	@scripts/release/run tarball
 
 deb:  ## build the tarball and the package for Debian and Ubuntu in dist/
-	@scripts/release/run --deb
+	@scripts/release/run deb
 
+# etcd-operator takes the version of etcd as the tag.
 image: tarball  ## build the container image pyetcd:VERSION (needs Docker, or ENGINE=podman)
-	$(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd .
+	$(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd:v$(ETCD_VERSION) -t pyetcd .
 
 test-packages: deb current  ## test the tarball, the package and the image in chroots (needs root and debootstrap)
 	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
@@ -100,8 +108,8 @@ test-packages: deb current  ## test the tarball, the package and the image in ch
 test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
 	$(PY) -m pytest tests/chart/proof_chart.py --timeout=900 $(ARGS)
 
-wheel: setup  ## build the wheels in dist/, and try each in a clean environment
-	@$(PY) scripts/wheel.py $(ARGS)
+wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead of all
+	@scripts/release/run wheels --pythons $(PYTHONS) $(ARGS)
 
 man: current  ## write the man pages into dist/man
 	@$(PY) scripts/man_pages.py dist/man

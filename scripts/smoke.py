@@ -1,7 +1,8 @@
 """Smoke-test an installed pyetcd: its executables, a server, a put, a get, a check and a restore.
 
-Run it in a writable directory, with the Python that has pyetcd installed. The argument says whether the hot
-rooms should be `compiled` or `interpreted`. It needs only the standard library and pyetcd.
+Run it in a writable directory, with the Python that has pyetcd installed. The arguments are the folder of
+the executables, and whether the hot rooms should be `compiled` or `interpreted`. It needs only the standard
+library and pyetcd.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-BIN = Path(sys.executable).parent
+BIN = Path(sys.argv[1])
 READY = "ready to serve client requests"
 SECONDS = 60
 
@@ -79,4 +80,4 @@ def main(expected: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(sys.argv[2])

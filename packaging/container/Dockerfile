@@ -3,7 +3,7 @@
 #   docker build -f packaging/container/Dockerfile -t pyetcd .
 FROM debian:bookworm-slim AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates
-COPY dist/pyetcd-*-linux-amd64.tar.gz /tmp/
+COPY dist/pyetcd-*-linux-*.tar.gz /tmp/
 RUN cd /tmp && tar xzf pyetcd-*.tar.gz && pyetcd-*/install.sh /opt/pyetcd
 
 FROM debian:bookworm-slim

@@ -1,1 +1,1 @@
-"""Builds the tarball and the Debian package. `scripts/release/run` starts it with the right Python."""
+"""Builds the files of a release. `scripts/release/run` starts it with the right Python."""

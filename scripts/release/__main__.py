@@ -1,29 +1,81 @@
-"""Builds the tarball in dist/, on request the Debian package too, and writes their checksums."""
+"""Builds the files of a release in dist/, tries each, and then writes their checksums."""
 
 import argparse
 import hashlib
 import shutil
 import subprocess
 import sys
+import tempfile
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
 
-from release import deb, tarball
-from release.project import DIST, ROOT
+from release import bill, chart, deb, stages, tarball, trials, wheels
+from release.project import DIST, ROOT, VERSION
+
+PARTS = ("tarball", "deb", "wheels", "chart")
+SUMS = DIST / "SHA256SUMS"
+
+
+def build(parts: set[str], pythons: list[str]) -> None:
+    DIST.mkdir(exist_ok=True)
+    SUMS.unlink(missing_ok=True)
+    if versions := {
+        *(pythons if "wheels" in parts else []),
+        *([stages.BUNDLED] if "tarball" in parts else []),
+    }:
+        stages.compile_all(sorted(versions))
+    print("packing", flush=True)
+    if "tarball" in parts:
+        tarball.build()
+        bill.build()
+    if "deb" in parts:
+        deb.build()
+    if "wheels" in parts:
+        wheels.build(pythons)
+    if "chart" in parts:
+        chart.build()
+
+
+def try_out(parts: set[str], pythons: list[str]) -> None:
+    by_part: dict[str, dict[Path, Callable[[Path], None]]] = {
+        "tarball": {tarball.TARBALL: trials.try_tarball, bill.BILL: trials.try_bill},
+        "deb": {deb.PACKAGE: trials.try_deb},
+        "wheels": {wheels.path_of(each): partial(trials.try_wheel, each) for each in (None, *pythons)},
+        "chart": {chart.CHART: trials.try_chart},
+    }
+    files = {path: trial for part in PARTS if part in parts for path, trial in by_part[part].items()}
+    for path, trial in files.items():
+        if not path.exists():
+            sys.exit(f"{path.relative_to(ROOT)} has not been built.")
+        print(f"{path.relative_to(ROOT)} ({path.stat().st_size / 1e6:.1f} MB)", flush=True)
+        with tempfile.TemporaryDirectory(prefix=f"pyetcd-{VERSION}-") as place:
+            trial(Path(place))
+    SUMS.write_text(
+        "".join(f"{hashlib.sha256(each.read_bytes()).hexdigest()}  {each.name}\n" for each in files)
+    )
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/release/run", description=__doc__)
-    parser.add_argument("--deb", action="store_true", help="also build the Debian package")
-    wants_deb = parser.parse_args().deb
-    if wants_deb and not shutil.which("dpkg-deb"):
-        sys.exit("The Debian package needs dpkg-deb: please install dpkg.")
+    parser.add_argument("parts", nargs="*", choices=PARTS, help="all by default")
+    parser.add_argument(
+        "--pythons", nargs="*", choices=stages.PYTHONS, help="of the compiled wheels; all by default"
+    )
+    parser.add_argument("--only", choices=("build", "try"), help="do one half of the work")
+    options = parser.parse_args()
+    parts, pythons = set(options.parts or PARTS), options.pythons or stages.PYTHONS
+    if "deb" in parts:
+        parts.add("tarball")
+        if not shutil.which("dpkg-deb"):
+            sys.exit("The Debian package needs dpkg-deb: please install dpkg.")
     try:
-        built = [tarball.build(), *([deb.build()] if wants_deb else [])]
+        if options.only != "try":
+            build(parts, pythons)
+        if options.only != "build":
+            try_out(parts, pythons)
     except subprocess.CalledProcessError as error:
-        sys.exit(f"{error.output}failed: {' '.join(map(str, error.cmd))}")
-    with (DIST / "SHA256SUMS").open("w") as sums:
-        for path in built:
-            print(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}", file=sums)
-            print(f"{path.relative_to(ROOT)} ({path.stat().st_size / 1e6:.1f} MB)")
+        sys.exit(f"{error.output or ''}failed: {' '.join(map(str, error.cmd))}")
 
 
 main()

@@ -8,9 +8,22 @@ import os
 import shutil
 from pathlib import Path
 
-from release.project import BUILD, DIST, EPOCH, PACKAGING, PROGRAMS, VERSION, copy, emptied, files_in, run
+from release.project import (
+    ARCHITECTURE,
+    BUILD,
+    DIST,
+    EPOCH,
+    PACKAGING,
+    PROGRAMS,
+    VERSION,
+    copy,
+    emptied,
+    files_in,
+    run,
+)
 from release.tarball import FOLDER
 
+PACKAGE = DIST / f"pyetcd_{VERSION}_{ARCHITECTURE}.deb"
 DEBIAN = PACKAGING / "debian"
 COMPLETIONS = {
     "bash": "bash-completion/completions/{}",
@@ -19,8 +32,8 @@ COMPLETIONS = {
 }
 
 
-def build(folder: Path = FOLDER, directory: Path = DIST, version: str = VERSION) -> Path:
-    """Package an unpacked tarball into `directory`."""
+def build(folder: Path = FOLDER, package: Path = PACKAGE, version: str = VERSION) -> None:
+    """Package an unpacked tarball."""
     root = emptied(BUILD / "deb")
     (runtime,) = folder.glob("lib/pyetcd/[0-9]*")
     shutil.copytree(folder / "lib", root / "usr/lib")
@@ -31,14 +44,12 @@ def build(folder: Path = FOLDER, directory: Path = DIST, version: str = VERSION)
     copy(runtime / "LICENSES.txt", root / "usr/share/doc/pyetcd/copyright")
     copy(folder / "README.md", root / "usr/share/doc/pyetcd/README.md")
     _add_help(root / "usr/share", runtime / "bin")
-    _add_control(root, {"@VERSION@": version, "@RUNTIME@": runtime.name})
+    _add_control(root, {"@VERSION@": version, "@ARCHITECTURE@": ARCHITECTURE, "@RUNTIME@": runtime.name})
     for path in (root, *root.rglob("*")):
         path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
         os.utime(path, (EPOCH, EPOCH))
-    package = directory / f"pyetcd_{version}_amd64.deb"
     flags = ("--root-owner-group", "-Zgzip", "-z6")  # Debian 10 cannot read Ubuntu's default, zstd
     run("dpkg-deb", *flags, "--build", root, package, SOURCE_DATE_EPOCH=str(EPOCH))
-    return package
 
 
 def _add_help(share: Path, programs: Path) -> None:

@@ -19,6 +19,8 @@ TOOLCHAIN = BUILD / "toolchain"
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 VERSION: str = PROJECT["version"]
 PROGRAMS = ("etcd", "etcdctl", "etcdutl")
+MACHINE = os.uname().machine
+ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}.get(MACHINE, MACHINE)  # as Debian and etcd name it
 OLDEST_GLIBC = 28
 EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", 1_767_225_600))
 """The time of every packed file. It is fixed, so that the same sources give the same bytes."""
@@ -26,12 +28,13 @@ EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", 1_767_225_600))
 
 def tool(name: str) -> str:
     """Return the path of the toolchain's `gcc`, `strip` or the like."""
-    return str(TOOLCHAIN / "bin" / f"x86_64-conda-linux-gnu-{name}")
+    return str(TOOLCHAIN / "bin" / f"{MACHINE}-conda-linux-gnu-{name}")
 
 
 def run(*command: str | Path, **variables: str) -> str:
     """Run a command in the project's root with additional environment variables, and return its output."""
-    return subprocess.check_output(command, cwd=ROOT, env=os.environ | variables, text=True)
+    environment = os.environ | {"PYTHONPATH": ""} | variables
+    return subprocess.check_output(command, cwd=ROOT, env=environment, text=True)
 
 
 def files_in(directory: Path) -> list[Path]:

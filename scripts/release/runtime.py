@@ -12,7 +12,8 @@ import shutil
 import sys
 from pathlib import Path
 
-from release.project import OLDEST_GLIBC, TOOLCHAIN, VERSION, copy, files_in, remove, run, tool
+from release import elf
+from release.project import TOOLCHAIN, VERSION, copy, files_in, remove
 
 PYTHON = f"python3.{sys.version_info.minor}"
 MODULES = f"lib/{PYTHON}"
@@ -28,11 +29,10 @@ UNUSED = (
     "*.dist-info/RECORD",  # it has hashes of bin/, whose scripts name this checkout
 )
 BUILD_FILES = ("__pycache__", "*.pyi", "*.pyx", "*.px[di]", "*.[ch]", "*.cc", "*.cpp", "*.orig")
-GLIBC = re.compile(r"(lib(c|dl|m|pthread|rt|util)|ld-linux-x86-64)\.so\.\d")
+GLIBC = re.compile(r"(lib(c|dl|m|pthread|rt|util)|ld-linux-[\w-]+)\.so\.\d")
 
 
-def assemble(runtime: Path, packages: Path, sources: Path, crate: Path) -> list[str]:
-    """Fill the folder `runtime`, and return the file names of the toolchain's libraries in it."""
+def assemble(runtime: Path, packages: Path, sources: Path, crate: Path) -> None:
     modules = runtime / MODULES
     for source in (TOOLCHAIN / MODULES, packages, sources):
         shutil.copytree(source, modules, ignore=shutil.ignore_patterns(*BUILD_FILES), dirs_exist_ok=True)
@@ -47,11 +47,9 @@ def assemble(runtime: Path, packages: Path, sources: Path, crate: Path) -> list[
     metadata.write_text(f"Metadata-Version: 2.1\nName: pyetcd\nVersion: {VERSION}\n")
     (runtime / "bin").mkdir()
     (runtime / "bin" / "python3._pth").write_text(f"../{MODULES}\n../{MODULES}/lib-dynload\n")
-    interpreter = f"lib{PYTHON}.so.1.0"
-    copy(TOOLCHAIN / "lib" / interpreter, runtime / "lib" / "libpython.so")
-    libraries = _add_libraries(runtime / "lib")
+    copy(TOOLCHAIN / "lib" / f"lib{PYTHON}.so.1.0", runtime / "lib" / "libpython.so")
+    _add_libraries(runtime / "lib")
     _trust_system_roots(runtime / "lib" / "libcrypto.so.3")
-    return [interpreter, *libraries]
 
 
 def _to_bytecode(modules: Path) -> None:
@@ -68,26 +66,17 @@ def _to_bytecode(modules: Path) -> None:
         source.unlink()
 
 
-def _add_libraries(lib: Path) -> list[str]:
+def _add_libraries(lib: Path) -> None:
     """Strip each shared object, copy what it links to into `lib`, and make it look there first."""
     pending = [path for path in files_in(lib) if ".so" in path.suffixes]
-    added: list[str] = []
     while pending:
         path = pending.pop()
-        run(tool("strip"), "--strip-unneeded", path)
-        headers = run(tool("objdump"), "--private-headers", path)
-        glibc = max(map(int, re.findall(r"GLIBC_2\.(\d+)", headers)), default=0)
-        if glibc > OLDEST_GLIBC:
-            sys.exit(f"{path} needs glibc 2.{glibc}, but the tarball promises 2.{OLDEST_GLIBC}")
-        needed = [name for name in re.findall(r"NEEDED +(\S+)", headers) if not GLIBC.fullmatch(name)]
-        search = ("--force-rpath", "--set-rpath", f"$ORIGIN/{os.path.relpath(lib, path.parent)}")
-        run(TOOLCHAIN / "bin" / "patchelf", *(search if needed else ["--remove-rpath"]), path)
+        needed = [name for name in elf.libraries_of(path) if not GLIBC.fullmatch(name)]
+        elf.finish(path, f"$ORIGIN/{os.path.relpath(lib, path.parent)}" if needed else None)
         for name in needed:
-            if name not in added:
+            if not (lib / name).exists():
                 copy(TOOLCHAIN / "lib" / name, lib / name)
-                added.append(name)
                 pending.append(lib / name)
-    return added
 
 
 def _trust_system_roots(libcrypto: Path) -> None:

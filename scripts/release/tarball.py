@@ -5,11 +5,11 @@ from __future__ import annotations
 import gzip
 import re
 import tarfile
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from release import launcher, licences, runtime, stages
+from release import components, launcher, licences, runtime, stages
 from release.project import (
+    ARCHITECTURE,
     BUILD,
     DIST,
     EPOCH,
@@ -24,22 +24,20 @@ from release.project import (
     tool,
 )
 
-NAME = f"pyetcd-{VERSION}-linux-amd64"
+NAME = f"pyetcd-{VERSION}-linux-{ARCHITECTURE}"
+TARBALL = DIST / f"{NAME}.tar.gz"
 FOLDER = BUILD / "tarball"
 
 
-def build() -> Path:
-    print("building the crate and the hot modules: the first time, this takes many minutes", flush=True)
-    with ThreadPoolExecutor() as pool:
-        crate = pool.submit(stages.crate)
-        lay_out(stages.packages(), stages.sources(), crate.result())
-    return pack()
+def build() -> None:
+    lay_out(stages.packages(), stages.sources(stages.BUNDLED), stages.crate())
+    pack()
 
 
 def lay_out(packages: Path, sources: Path, crate: Path) -> None:
     unnamed = emptied(FOLDER) / "lib" / "pyetcd" / "unnamed"
-    libraries = runtime.assemble(unnamed, packages, sources, crate)
-    (unnamed / "LICENSES.txt").write_text(licences.notices(libraries, packages), "utf-8")
+    runtime.assemble(unnamed, packages, sources, crate)
+    (unnamed / "LICENSES.txt").write_text(licences.notices(components.of_runtime(unnamed)), "utf-8")
     contents = digest([*files_in(unnamed), PACKAGING / "launcher" / "launcher.c"], ROOT)
     add_programs(FOLDER, unnamed.rename(unnamed.with_name(f"{VERSION}-{contents[:12]}")), tool("gcc"))
     for source in (ROOT / "LICENSE", PACKAGING / "systemd" / "etcd.service"):
@@ -64,14 +62,13 @@ def add_programs(folder: Path, runtime_folder: Path, compiler: str) -> None:
         script.write_text(script.read_text().replace("@RUNTIME@", runtime_folder.name))
 
 
-def pack() -> Path:
-    packed = BUILD / f"{NAME}.tar.gz"
+def pack() -> None:
+    packed = BUILD / TARBALL.name
     with gzip.GzipFile(packed, "wb", 8, mtime=0) as file, tarfile.open(fileobj=file, mode="w") as archive:
         archive.add(FOLDER, NAME, filter=_anonymous)
-    DIST.mkdir(exist_ok=True)
-    for older in DIST.glob("pyetcd-*-linux-amd64.tar.gz"):  # the Dockerfile expects exactly one
+    for older in DIST.glob("pyetcd-*-linux-*.tar.gz"):  # the Dockerfile expects exactly one
         older.unlink()
-    return packed.replace(DIST / packed.name)
+    packed.replace(TARBALL)
 
 
 def _anonymous(entry: tarfile.TarInfo) -> tarfile.TarInfo:

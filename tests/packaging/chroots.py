@@ -10,10 +10,9 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from release_scripts import project, tarball
+from release_scripts import deb, project, tarball
 
-TARBALL = project.DIST / f"{tarball.NAME}.tar.gz"
-PACKAGE = project.DIST / f"pyetcd_{project.VERSION}_amd64.deb"
+TARBALL, PACKAGE = tarball.TARBALL, deb.PACKAGE
 DEBIAN = project.ROOT / "build" / "roots" / "debian"
 SECONDS = 300
 ENVIRONMENT = {

@@ -81,7 +81,8 @@ def test_an_upgrade_keeps_the_old_files_until_the_new_member_serves(machine: Mac
     folder = shutil.copytree(tarball.FOLDER, tmp_path / "next")
     (old,) = folder.glob("lib/pyetcd/[0-9]*")
     tarball.add_programs(folder, old.rename(old.with_name("99-next")), project.tool("gcc"))
-    newer = deb.build(folder, machine.root / "srv", "99")
+    newer = machine.root / "srv" / "pyetcd_99.deb"
+    deb.build(folder, newer, "99")
     machine.sh(f"{OURS}; etcdctl put k v; dpkg --unpack /srv/{newer.name}")
     machine.sh("etcdctl user add someone:secret; etcdctl defrag")  # the old member imports more modules
     machine.sh("echo DAEMON_ARGS=--wrong >/etc/default/etcd")

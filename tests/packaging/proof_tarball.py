@@ -32,7 +32,9 @@ print(sys.modules["pyetcd.mvcc.store"].__file__)
 @pytest.fixture(scope="module")
 def bare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     root = tmp_path_factory.mktemp("bare") / "root"
-    shutil.copytree(project.TOOLCHAIN / "x86_64-conda-linux-gnu/sysroot/lib64", root / "lib64", symlinks=True)
+    sysroot = project.TOOLCHAIN / f"{project.MACHINE}-conda-linux-gnu" / "sysroot"
+    shutil.copytree(sysroot / "lib64", root / "lib64", symlinks=True)
+    (root / "lib").symlink_to("lib64")  # arm64 has its loader there
     assert (root / "lib64/libc-2.28.so").exists()
     for name in ("bin", "data", "dev", "etc"):
         (root / name).mkdir()
