@@ -16,6 +16,7 @@ PACKAGES = {
     "helm": "kubernetes-helm=4.2.0",
     "kube-apiserver": "kubernetes-server=1.34.3",
     "kube-controller-manager": "kubernetes-server=1.34.3",
+    "weed": "seaweedfs=4.18",
 }
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "pyetcd-tests"
 INSTALL_SECONDS = 600
@@ -23,7 +24,9 @@ INSTALL_SECONDS = 600
 
 @cache
 def conda_program(name: str) -> Path:
-    """Return the executable on the PATH, or else conda-forge's. Without either, skip the calling test."""
+    """Return the executable on the PATH, or else conda-forge's. Without either, the calling test is skipped.
+    In CI it fails."""
+    give_up = pytest.fail if os.environ.get("CI") else pytest.skip
     if found := shutil.which(name):
         return Path(found)
     prefix = CACHE / PACKAGES[name]
@@ -33,9 +36,9 @@ def conda_program(name: str) -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another test process may be installing it
         if not installed.exists():
             if shutil.which("micromamba") is None:
-                pytest.skip(f"{name} is missing: put it on the PATH, or micromamba, which then installs it")
+                give_up(f"{name} is missing: put it on the PATH, or micromamba, which then installs it")
             command = ["micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", PACKAGES[name]]
             done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_SECONDS)
             if done.returncode:
-                pytest.skip(f"micromamba could not install {name}: {done.stderr[-400:]}")
+                give_up(f"micromamba could not install {name}: {done.stderr[-400:]}")
     return installed

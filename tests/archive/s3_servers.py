@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import ssl
 import subprocess
 import threading
@@ -21,13 +20,13 @@ from urllib.request import Request, urlopen
 import pytest
 from archive_tools import SECONDS
 from cluster import until
+from conda_programs import conda_program
 from ports import free_port
 
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.stores import open_store
 
 BUCKET = "backups"
-SEAWEEDFS = Path(__file__).parents[2] / "build" / "seaweedfs" / "bin"
 
 
 def use_only(patch: pytest.MonkeyPatch, url: str) -> None:
@@ -61,9 +60,7 @@ def moto(directory: Path) -> Iterator[str]:
 @contextmanager
 def seaweedfs(directory: Path) -> Iterator[str]:
     """It checks signatures and checksums, which moto does not."""
-    weed = shutil.which("weed", path=SEAWEEDFS) or shutil.which("weed")
-    if weed is None:
-        pytest.skip("SeaweedFS is missing: micromamba create -p build/seaweedfs -c conda-forge seaweedfs")
+    weed = conda_program("weed")
     keys = [{"accessKey": "dummy", "secretKey": "dummy"}]
     users = {"identities": [{"name": "tests", "credentials": keys, "actions": ["Admin"]}]}
     (directory / "users.json").write_text(json.dumps(users))
