@@ -23,12 +23,15 @@ from typing import TypeVar
 import grpc
 import pytest
 from google.protobuf.message import Message
-from servers import Etcd, GoEtcd, Server
+from ports import free_port
+from servers import ETCD, Etcd, GoEtcd, Server
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
     CompactionResponse,
     Compare,
+    DefragmentRequest,
+    DefragmentResponse,
     DeleteRangeRequest,
     DeleteRangeResponse,
     HashKVRequest,
@@ -53,6 +56,8 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from pyetcd.storage.bolt import database
+from pyetcd.storage.files import OsFiles
 
 SEGMENT_BYTES = 64 << 10
 LIMITS = {"snapshot_count": 50, "snapshot_catchup_entries": 100}
@@ -218,3 +223,44 @@ def test_a_data_directory_goes_back_and_forth(
         assert markers[0][0] > turn * 200, "each took snapshots"
     assert int(segments[0][:16], 16) > 0, "segments were released and purged"
     assert not list((tmp_path / "data").rglob("*.broken")), "nothing had to be repaired"
+
+
+@pytest.mark.parametrize("page_bytes", [16 << 10, 64 << 10])
+def test_a_database_with_large_pages_goes_back_and_forth(
+    goetcd: Path, gobolt: Path, tmp_path: Path, closing: ExitStack, page_bytes: int
+) -> None:
+    """Go etcd gives a new file the kernel's page size, which is this large on some arm64 machines."""
+    db = tmp_path / "data" / "member" / "snap" / "db"
+    db.parent.mkdir(parents=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(database, "PAGE_SIZE", page_bytes)
+        database.Database.open(OsFiles(), str(db), checksums=False).close()
+
+    def take_turn(server: Server, turn: int, before: Told | None) -> Told:
+        closing.callback(server.close)
+        assert before in (None, told_by(server))
+        write(server, random.Random(turn), turn)
+        told = told_by(server)
+        server.stop()
+        assert int.from_bytes(db.read_bytes()[24:28], "little") == page_bytes
+        assert subprocess.check_output([gobolt, "check", db]) == b""
+        return told
+
+    ports = free_port(), free_port()
+    told = take_turn(GoEtcd(goetcd, tmp_path, ports), 0, None)
+    told = take_turn(Etcd(tmp_path, ports), 1, told)
+    told = take_turn(GoEtcd(goetcd, tmp_path, ports), 2, told)
+
+    etcdutl = ETCD.with_name("etcdutl")
+    subprocess.check_output([etcdutl, "check", f"--data-dir={tmp_path / 'data'}"])
+    other = tmp_path / "restored"
+    subprocess.check_output(
+        [etcdutl, "snapshot", "restore", db, "--skip-hash-check", f"--data-dir={other / 'data'}"]
+    )
+    for directory in (tmp_path, other):
+        server = Etcd(directory)
+        closing.callback(server.close)
+        server.call("Maintenance/Defragment", DefragmentRequest(), DefragmentResponse)
+        assert told_by(server).keys == told.keys
+        server.stop()
+        assert subprocess.check_output([gobolt, "check", directory / db.relative_to(tmp_path)]) == b""

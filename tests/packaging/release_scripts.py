@@ -5,6 +5,6 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parents[2] / "scripts"))
 
-from release import deb, launcher, project, tarball
+from release import deb, elf, launcher, project, tarball
 
-__all__ = ["deb", "launcher", "project", "tarball"]
+__all__ = ["deb", "elf", "launcher", "project", "tarball"]
