@@ -1,11 +1,13 @@
 //! A read-only memory map of the database file.
 //!
-//! The loop must never wait for the disk, so this map offers three things that Python's `mmap` lacks:
+//! The loop must never wait for the disk, so this map offers four things that Python's `mmap` lacks:
 //! * It grows without resizing the file, which would block behind a writer.
 //! * It reports which pages are resident, so another thread can load the rest.
 //! * That thread reads without the GIL, and without the kernel's 128 KiB of read-around for each page fault.
+//! * A large map is released by a thread of its own.
 
 use std::fs::File;
+use std::mem::ManuallyDrop;
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
 use std::os::raw::c_int;
 use std::os::unix::fs::FileExt;
@@ -22,11 +24,13 @@ use crate::system;
 
 /// One system call covers pages that are this close. It costs as much as asking about this many more pages.
 const ASKED_GAP_PAGES: usize = 32;
+/// Releasing this much of a map takes about a millisecond. It is a multiple of every page size.
+const RELEASED_BYTES: usize = 32 << 20;
 
 /// The first `length` bytes of a file. `grow` may move the map, but never while a buffer is exported.
 #[pyclass(subclass, module = "pyetcd._native")]
 pub struct Map {
-    file: File,
+    file: ManuallyDrop<File>,
     /// A forked child does not inherit the mapping.
     address: Local<usize>,
     length: usize,
@@ -46,7 +50,7 @@ impl Map {
         let file = File::from(unsafe { OwnedFd::from_raw_fd(copy) });
         check_length(&file, length)?;
         let address = Local::new(system::map(&file, length).map_err(os_error)?);
-        Ok(Self { file, address, length, exports: 0 })
+        Ok(Self { file: ManuallyDrop::new(file), address, length, exports: 0 })
     }
 
     fn __len__(&self) -> usize {
@@ -202,9 +206,31 @@ impl Map {
 
 impl Drop for Map {
     fn drop(&mut self) {
-        let Some(address) = self.address.get() else { return };
-        // SAFETY: every view holds a reference to the map, so no view is left.
-        unsafe { libc::munmap(*address as *mut _, self.length) };
+        // SAFETY: the field is not used again.
+        let file = unsafe { ManuallyDrop::take(&mut self.file) };
+        let Some(&address) = self.address.get() else { return };
+        let mapping = Unused { address, length: self.length, _file: file };
+        if mapping.length > RELEASED_BYTES {
+            // If no thread can be started, the closure is dropped here.
+            let _ = std::thread::Builder::new().name("pyetcd-unmap".into()).spawn(move || drop(mapping));
+        }
+    }
+}
+
+/// The mapping of a dropped `Map`. Its descriptor may be the last of a deleted file, whose closing takes long too.
+struct Unused {
+    address: usize,
+    length: usize,
+    _file: File,
+}
+
+impl Drop for Unused {
+    /// It is released in parts, because no other thread can allocate memory from the system meanwhile.
+    fn drop(&mut self) {
+        for offset in (0..self.length).step_by(RELEASED_BYTES) {
+            // SAFETY: every view holds a reference to the `Map`, so no view is left.
+            unsafe { libc::munmap((self.address + offset) as *mut _, RELEASED_BYTES.min(self.length - offset)) };
+        }
     }
 }
 

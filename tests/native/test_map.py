@@ -6,6 +6,7 @@ import gc
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -143,3 +144,17 @@ else:
 """
     done = subprocess.run([sys.executable, "-c", program], pass_fds=[file], capture_output=True, check=True)
     assert done.stderr.endswith(b"ValueError: a forked child does not inherit the map\n")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_a_large_map_is_released_whole_with_its_descriptor(file: int, tmp_path: Path) -> None:
+    def uses() -> int:
+        descriptors = [os.path.realpath(each) for each in Path("/proc/self/fd").iterdir()]
+        return (Path("/proc/self/maps").read_text() + " ".join(descriptors)).count(str(tmp_path / "file"))
+
+    os.ftruncate(file, (100 << 20) + PAGE)
+    map = Map(file, (100 << 20) + PAGE)
+    assert uses() == 3
+    del map
+    while uses() > 1:
+        time.sleep(0.01)
