@@ -119,7 +119,7 @@ def rename(name: str) -> None:
     """
     with open("/proc/self/stat", "rb") as stat:
         fields = stat.read().rpartition(b")")[2].split()
-    begin, end = int(fields[45]), int(fields[46])
+    begin, end = map(int, fields[45:47] or (0, 0))  # qemu-user shows fewer fields
     shown = b"\0".join([name.encode(), *map(os.fsencode, sys.argv[1:])]) + b"\0"
     if begin > 0 and len(shown) <= end - begin:
         with open("/proc/self/mem", "r+b", buffering=0) as memory:
