@@ -273,6 +273,10 @@ class Machine:
         """Whether it may lead on, as slowly as it runs."""
         return self.is_starved or self._stalled is not None
 
+    def ended_with(self, error: BaseException) -> None:
+        if isinstance(error, Forgotten):  # it has recorded that as its last act, when blocking is harmless
+            self.waits = [wait for wait in self.waits if "in note\n" not in wait]
+
     def power_back(self) -> None:
         """Restore the power, which resets the connections left from before."""
         lost, self._lost = self._lost, []
@@ -317,7 +321,5 @@ class _Host:
         self._machine.is_ready = True
 
     def failed(self, error: BaseException) -> None:
-        machine = self._machine
-        machine.failure = error
-        if isinstance(error, Forgotten):  # it has recorded that as its last act, when blocking is harmless
-            machine.waits = [wait for wait in machine.waits if "in note\n" not in wait]
+        self._machine.failure = error
+        self._machine.ended_with(error)

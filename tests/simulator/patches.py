@@ -38,6 +38,7 @@ from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import Url
 from pyetcd.peer import wire as peer_wire
 from pyetcd.server import run
+from pyetcd.server.healing_host import HealingHost
 from pyetcd.storage import threads
 from simulator import limits
 from simulator.surroundings import RUNNING, current
@@ -90,6 +91,7 @@ def install(level: str = "warn") -> None:
     run.Sockets = _Sockets  # type: ignore[attr-defined, misc]
     run.ProcessMetrics = lambda *_: SimpleNamespace(close=lambda: None)  # type: ignore[attr-defined, assignment]
     run._run_once = _run_once
+    HealingHost.failed = _failed  # type: ignore[method-assign]
     run.open_member = _open_member  # type: ignore[attr-defined]
     space.compact_at = _compact_once_seen  # type: ignore[attr-defined]
     loop_lag.INTERVAL_SECONDS = LAG_SECONDS  # type: ignore[misc]
@@ -146,6 +148,12 @@ async def _compact_once_seen(writes: Writes, revision: int) -> None:
     await compact_at(writes, revision)
 
 
+def _failed(host: HealingHost, error: BaseException, real: Any = HealingHost.failed) -> None:
+    """The machine's own host learns of no failure that the autopilot will heal."""
+    current().machine.ended_with(error)
+    real(host, error)
+
+
 def _member(*arguments: Any) -> Member:
     """Create a member and expose it to the checks."""
     member = Member(*arguments)
@@ -172,7 +180,7 @@ def _salt(rounds: int = 12, prefix: bytes = b"2b") -> bytes:
 
 def prepare() -> None:
     """Turn automatic garbage collection and the list of tasks off. Call once, after all imports."""
-    lazy = "pyetcd.archive.archiver", "pyetcd.autopilot.pilot", "pyetcd.server.healing_host", "encodings.idna"
+    lazy = "pyetcd.archive.archiver", "pyetcd.autopilot.pilot", "encodings.idna"
     for name in lazy:  # else each worker would import them again
         import_module(name)
     for name in ("_all_tasks", "_scheduled_tasks"):  # by Python's version; no simulated code lists tasks
