@@ -126,19 +126,19 @@ class Users:
 
     async def _hurry(self) -> None:
         """Use new tokens at once at all members, of which some have yet to apply the login."""
-        request = RangeRequest(key=SHARED, serializable=True)
         for _ in range(5):
             user, seconds = await self.log_in("somebody"), self._random.choice((0.01, 3.0))
-            addresses = [  # one that has yet to apply AuthEnable serves anybody, as in etcd
-                each.client_address for each in self._members if each.member and each.member.auth.enabled
-            ]
-            reads = [
-                unary(self._around, each, KV + "Range", request, RangeResponse, seconds, user)
-                for each in addresses
-            ]
-            outcomes = await asyncio.gather(*reads, return_exceptions=True)
-            if not all(isinstance(outcome, CallFailed) for outcome in outcomes):
-                raise Violation(f"at {self._around.world.now:.3f} a new token reads too much: {outcomes}")
+            members = [each for each in self._members if _guards(each)]
+            await asyncio.gather(*(self._read_in_vain(each, user, seconds) for each in members))
+
+    async def _read_in_vain(self, machine: Machine, user: Headers, seconds: float) -> None:
+        around, request = self._around, RangeRequest(key=SHARED, serializable=True)
+        try:
+            await unary(around, machine.client_address, KV + "Range", request, RangeResponse, seconds, user)
+        except CallFailed:
+            return
+        if machine.member is None or _guards(machine):  # else AuthDisable has come in between
+            raise Violation(f"at {around.world.now:.3f} a new token reads too much from {machine.name}")
 
     async def _attach(self) -> None:
         """Bulk-delete root's keys on a lease while the user tries to use it, which is allowed only after."""
@@ -184,3 +184,8 @@ class Users:
         revoke = AuthRoleRevokePermissionRequest(role="some", key=key)
         path = AUTH + "RoleRevokePermission"
         await unary(self._around, address, path, revoke, AuthRoleRevokePermissionResponse, 3.0)
+
+
+def _guards(machine: Machine) -> bool:
+    """One that has yet to apply AuthEnable serves anybody, as in etcd."""
+    return machine.member is not None and machine.member.auth.enabled
