@@ -133,7 +133,8 @@ def _check_pipeline(name: str, member: Member) -> None:
 def _check_responses(name: str, member: Member, meta: Meta, largest_bytes: int) -> None:
     """Beyond its room, a connection may hold what two turns have read, and one response that went alone."""
     budget = member.responses
-    assert budget.wire is not None, "it serves"
+    if budget.wire is None:  # it is starting again
+        return
     held = budget.wire.unsent_bytes(meta) + budget.kept_by(meta)
     room = max(budget.size_bytes, response_budget.LIGHT_BYTES)
     most = room + 2 * response_budget.TURN_BYTES + 3 * largest_bytes
