@@ -156,8 +156,13 @@ class Watching:
         stream, draw = self.open(), self._draw
         for _ in range(self._choice.choice((1, 3, 10))):
             stream.create(WatchCreateRequest(key=MANY, range_end=end_of(MANY), prev_kv=draw.chance(0.7)))
+
+        def hitch(count: int) -> None:
+            if count > HITCH_EVENTS and not self.is_stopped:  # or the last look would wait for this client
+                stream.call.dawdle(HITCH_SECONDS)
+
         if draw.chance(0.5):
-            stream.on_events = lambda count: count > HITCH_EVENTS and stream.call.dawdle(HITCH_SECONDS)
+            stream.on_events = hitch
         await self.keep(stream, lambda: None, 1.0)
 
     async def large(self) -> None:
