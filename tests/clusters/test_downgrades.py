@@ -97,7 +97,7 @@ def test_executables_of_the_version_before_take_over_and_ours_come_back(
         assert downgrade(cluster.members[1], ENABLE, "3.6") == "3.7"
         all_tell(cluster, "3.6.0", True, "3.6.0")
         for member in cluster.members:
-            assert member.output.has("The server is ready to downgrade"), member
+            assert member.output.wait("The server is ready to downgrade", FOLLOWS_SECONDS), member
         load.wait_writes(20)
         for member in list(cluster.members):
             member.stop()
