@@ -8,9 +8,11 @@ from mvcc_fakes import Background, Book, MemoryBackend
 from watch_fakes import FakeWire, NoChance, header
 
 from pyetcd.mvcc.store import Store
+from pyetcd.mvcc.watch import catchup
 from pyetcd.mvcc.watch.catchup import ADMIT_PER_TURN, ROUNDS
 from pyetcd.mvcc.watch.group import Shape
 from pyetcd.mvcc.watch.hub import WatchHub
+from pyetcd.mvcc.watch.places import QUEUED
 
 VALUE, COUNT, BACKLOG_BYTES = bytes(100_000), 300, 1 << 30
 GREEDY, LIGHT = 1, 2
@@ -66,5 +68,24 @@ def test_a_stream_that_must_wait_gets_its_events_later():
         while history.hub.slow_watchers:
             await asyncio.sleep(0)
         assert history.events(stream) == COUNT
+
+    asyncio.run(scenario())
+
+
+def test_of_a_streams_stalled_watchers_the_one_furthest_behind_goes_on_first(monkeypatch):
+    monkeypatch.setattr(catchup, "ADMIT_PER_TURN", 1)
+
+    async def scenario():
+        history = History()
+        history.hub.set_must_wait(lambda call: True)
+        stream = history.watch(GREEDY, b"k", history.store.revision)
+        history.hub.create(stream, 7, Shape(b"k", None), 1)
+        while len(stream.stalled) < 2:
+            await asyncio.sleep(0)
+        assert [watcher.id for watcher in stream.stalled] == [0, 7]
+        history.hub.writable(stream)
+        await asyncio.sleep(0)
+        assert stream.watchers[0].place == QUEUED
+        assert stream.watchers[7].place != QUEUED
 
     asyncio.run(scenario())
