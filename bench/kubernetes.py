@@ -11,6 +11,7 @@ python -m bench.kubernetes --cases puts-alone --servers pyetcd --pyetcd OTHER/bi
 from __future__ import annotations
 
 import argparse
+import os
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from bench.process import peak_memory
 from bench.programs import Programs
 from bench.rounds import progress
 from bench.servers import GO, KINDS, PYETCD, ServerFailed
-from bench.tls_cluster import TlsCluster, started
+from bench.tls_cluster import SLOW_SYNC_MS, TlsCluster, started
 
 PUT_BYTES = 100_000
 MIB = 1 << 20
@@ -53,6 +54,7 @@ class Outcome:
     greedy: Sample | None
     elections: int
     peak_bytes: int
+    slow_syncs: int = 0
 
     @property
     def cores(self) -> float:
@@ -81,14 +83,15 @@ def measure(cluster: TlsCluster, case: str, options: argparse.Namespace) -> Outc
         rates["compact_seconds"] = min(options.seconds, COMPACT_SECONDS)
     cluster.burden("fill", clients=4, **pods)
     time.sleep(0.5)  # for the last commit of the database
-    changes = cluster.leader_changes()
+    os.sync()  # or the disk would still free the files of the case before
+    changes, slow = cluster.leader_changes(), cluster.slow_syncs()
     with peak_memory([member.pid for member in cluster.members]) as peak:
         if case.endswith(ALONE):
             beside()
         else:
             ordinary = cluster.kubernetes(beside, **pods, **rates)
-    elections = cluster.leader_changes() - changes
-    return Outcome(len(cluster.members), case, cluster.kind, ordinary, greedy, elections, peak())
+    elections, slow = cluster.leader_changes() - changes, cluster.slow_syncs() - slow
+    return Outcome(len(cluster.members), case, cluster.kind, ordinary, greedy, elections, peak(), slow)
 
 
 def failed_calls(load: Sample) -> str:
@@ -105,7 +108,7 @@ def row(outcome: Outcome) -> list[object]:
         latencies.append(failed_calls(ordinary))
     if greedy is not None:
         moved = [f"{greedy.throughput / 1e6:,.1f}", f"{greedy.errors:,}"]
-    cost = [outcome.elections, f"{outcome.cores:.3f}", f"{outcome.peak_bytes / MIB:,.0f}"]
+    cost = [outcome.elections, outcome.slow_syncs, f"{outcome.cores:.3f}", f"{outcome.peak_bytes / MIB:,.0f}"]
     return [outcome.members, outcome.case, outcome.kind, *latencies, *cost, *moved]
 
 
@@ -134,8 +137,9 @@ def write(
     programs: Programs, options: argparse.Namespace, outcomes: Sequence[Outcome], failures: Sequence[str]
 ) -> str:
     every = [f"{name} p50 / p99, ms" for name in UPDATES]
-    every += ["renewal p99, ms", "generator late p99, ms", "failed calls", "elections", "CPU, cores"]
-    every += ["peak MiB of a member", "greedy client, MB/s", "its failures"]
+    every += ["renewal p99, ms", "generator late p99, ms", "failed calls", "elections"]
+    every += [f"log syncs above {SLOW_SYNC_MS} ms", "CPU, cores", "peak MiB of a member"]
+    every += ["greedy client, MB/s", "its failures"]
     worst = ["p99 of updates and renewals, ms", "failed calls", "CPU, cores", "peak MiB of a member"]
     return write_page(
         options.out,

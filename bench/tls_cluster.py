@@ -18,6 +18,7 @@ from bench.servers import GO, QUOTA_BYTES, SNAPSHOT_COUNT, Server, free_ports
 from tests.interop.authority import Authority
 
 NICE = 5  # a third of the usual share of a core
+SLOW_SYNC_MS = 128  # a bound of etcd's histogram
 CONNECTIONS = 198  # of three API servers with 66 types of objects
 
 
@@ -74,6 +75,10 @@ class TlsCluster(Cluster):
 
     def leader_changes(self) -> int:
         return int(max(member.metric("etcd_server_leader_changes_seen_total") for member in self.members))
+
+    def slow_syncs(self) -> int:
+        name, bound = "etcd_disk_wal_fsync_duration_seconds_bucket", f'le="{SLOW_SYNC_MS / 1000}"'
+        return int(sum(member.metric(name, "+Inf") - member.metric(name, bound) for member in self.members))
 
     def burden(self, workload: str, **options: float | str) -> Sample:
         """Run a workload on one connection, at the members' priority."""
