@@ -24,6 +24,10 @@ use crate::system;
 
 /// One system call covers pages that are this close. It costs as much as asking about this many more pages.
 const ASKED_GAP_PAGES: usize = 32;
+/// Pages that are this close are read together, because a disk limits requests sooner than bytes.
+const READ_GAP_BYTES: usize = 128 << 10;
+/// Of one request. The kernel reads no further ahead than the disk's limit, which is at least this.
+const READ_BYTES_MAX: usize = 128 << 10;
 /// Releasing this much of a map takes about a millisecond. It is a multiple of every page size.
 const RELEASED_BYTES: usize = 32 << 20;
 
@@ -141,11 +145,12 @@ impl Map {
     fn fetch(slf: &Bound<'_, Self>, pages: Vec<usize>, page_bytes: usize) -> PyResult<()> {
         let file = slf.borrow().file.try_clone()?;
         slf.py().detach(|| {
-            for page in &pages {
+            let reads = reads_of(pages, page_bytes);
+            for &(offset, length) in &reads {
                 // Start all reads before waiting for the first.
-                system::read_ahead(&file, page * page_bytes, page_bytes);
+                system::read_ahead(&file, offset, length);
             }
-            pages.iter().try_for_each(|page| read_at(&file, page * page_bytes, page_bytes).map(drop))
+            reads.iter().try_for_each(|&(offset, length)| read_at(&file, offset, length).map(drop))
         })?;
         Ok(())
     }
@@ -242,6 +247,17 @@ fn check_length(file: &File, length: usize) -> PyResult<()> {
     Ok(())
 }
 
+/// The offsets and lengths of few reads that cover `pages`.
+fn reads_of(mut pages: Vec<usize>, page_bytes: usize) -> Vec<(usize, usize)> {
+    pages.sort_unstable();
+    let mut reads = Vec::new();
+    for run in pages.chunk_by(|one, next| (next - one).saturating_mul(page_bytes) <= READ_GAP_BYTES) {
+        let (start, end) = (run[0] * page_bytes, (run[run.len() - 1] + 1) * page_bytes);
+        reads.extend((start..end).step_by(READ_BYTES_MAX).map(|offset| (offset, READ_BYTES_MAX.min(end - offset))));
+    }
+    reads
+}
+
 fn read_at(file: &File, offset: usize, length: usize) -> std::io::Result<Vec<u8>> {
     let mut data = vec![0; length];
     let mut got = 0;
@@ -264,4 +280,16 @@ fn system_page_bytes() -> usize {
 
 fn os_error(error: std::io::Error) -> PyErr {
     PyOSError::new_err((error.raw_os_error(), error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::reads_of;
+
+    #[test]
+    fn near_pages_are_read_together() {
+        let reads = reads_of(vec![1000, 12, 1, 23, 34], 4096);
+        let in_pages: Vec<_> = reads.iter().map(|(offset, length)| (offset / 4096, length / 4096)).collect();
+        assert_eq!(in_pages, [(1, 32), (33, 2), (1000, 1)]);
+    }
 }

@@ -108,6 +108,9 @@ class Forgetful(Paging):
 
     async def have(self, bucket: bytes, keys: Sequence[bytes]) -> None: ...
 
+    async def rest(self) -> None:
+        await asyncio.sleep(0)
+
     def _is_there(self, asked: object) -> bool:
         is_known = asked in self._known
         self._known.add(asked)

@@ -202,8 +202,8 @@ class Compactor:
         paused = 0.0
         while True:
             limit = min(SLICE_RECORDS, left_in_batch)
-            while not reader.has_after(at, limit):
-                await asyncio.sleep(self._config.sleep_seconds)
+            while (paging := backend.paging) is not None and not paging.has_after(schema.KEY, at, limit):
+                await paging.rest()
             began = loop.time()
             rows, after = one_slice(backend, schema.KEY, at, end, limit)
             hasher.add(rows)

@@ -18,11 +18,16 @@ class Paging(Protocol):
     def has_after(self, bucket: bytes, start: bytes, rows: int) -> bool: ...
 
 
+class AwaitablePaging(Paging, Protocol):
+    async def rest(self) -> None:
+        """Wait for the pages that the last check has missed."""
+
+
 class StoreBackend(Protocol):
     """The part of `storage.backend.Backend` that mvcc uses. Reads see what is buffered."""
 
     @property
-    def paging(self) -> Paging | None: ...
+    def paging(self) -> AwaitablePaging | None: ...
     @property
     def full(self) -> bool: ...
     @property

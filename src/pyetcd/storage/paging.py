@@ -84,7 +84,7 @@ class Paging:
         """Wait for the read that the last failed check is waiting for, if any."""
         reading = self.awaited()
         if reading is not None:
-            await asyncio.wrap_future(reading, loop=self._loop)
+            await asyncio.shield(asyncio.wrap_future(reading, loop=self._loop))  # others may need it too
 
     def awaited(self) -> Future[None] | None:
         """Return and clear the read that the last failed check is waiting for."""
@@ -113,7 +113,8 @@ class Paging:
         database = self._backend.database
         pages, count = database.pages, database.state.meta.high_water
         committed = max(0, min(LOOK_PAGES, count - self._next))  # later pages may not be written yet
-        if not pages.map.has(self._next, committed, pages.page_size, database.free.marks):
+        free = database.free.marks
+        if not self._some_missing and not pages.map.has(self._next, committed, pages.page_size, free):
             self._some_missing = True
             self._backend.paging = self
         self._next += LOOK_PAGES
@@ -139,8 +140,8 @@ def _fetch(view: Pages, pages: list[int]) -> None:
         found, _, _, overflow = header.unpack(head.ljust(HEADER_SIZE, b"\0"))
         if found == page:
             tails += range(page + 1, page + 1 + min(overflow, TAIL_PAGES_MAX - len(tails)))
-    if tails:
-        view.map.fetch(tails, size)
+    if missing := view.map.absent(tails, size):
+        view.map.fetch(missing, size)
 
 
 class PagingOf:
