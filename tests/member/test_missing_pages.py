@@ -176,6 +176,22 @@ def test_an_entry_waits_for_what_it_reads_and_those_after_it_wait_too(filled: Pa
     asyncio.run(run())
 
 
+def test_entries_that_are_committed_together_wait_for_the_disk_together(filled: Path, tmp_path: Path) -> None:
+    async def rounds(name: str, numbers: range) -> int:
+        async with cold(shutil.copytree(filled, tmp_path / name)) as (member, disk, _):
+            member.backend.pause_commits()  # a commit waits for pages too
+            puts, count = asyncio.gather(*(put(member, key(number), b"new") for number in numbers)), 0
+            while not puts.done():
+                count += bool(disk.held)
+                disk.run_held()
+                await asyncio.sleep(0)
+            member.backend.resume_commits()
+            return count
+
+    one, many = asyncio.run(rounds("one", range(101, 102))), asyncio.run(rounds("25", range(101, KEYS, 20)))
+    assert 0 < many <= 2 * one, "a round is a level of the tree, not an entry"
+
+
 def test_plain_requests_wait_only_for_a_record_that_is_not_cached(filled: Path) -> None:
     def would_wait(member: Member, name: bytes) -> set[bool]:
         put = PlainPut(name, b"x", 0)

@@ -232,6 +232,7 @@ class Member:
             pacing=Pacing(loop.time),
             loop=loop,
             is_behind=lambda: self.backend.is_behind,
+            look_ahead=self._applier.look_ahead,
         )
         self._applier.resume = self.consensus.resume
         self.retention = Retention(

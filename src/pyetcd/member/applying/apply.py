@@ -12,7 +12,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from itertools import islice
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -38,9 +40,11 @@ from pyetcd.member.telemetry.slow_requests import SLOW_SECONDS, response_revisio
 from pyetcd.mvcc.answer import Answer, Applied, Job, Unfinished
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
-from pyetcd.raft import Entry
+from pyetcd.raft import Entry, Snapshot
 
 REFUSED: Final = (EtcdError, NoRequest)  # on every member alike
+AHEAD_ENTRIES: Final = 64  # with AHEAD_BYTES, the most whose records are paged in together
+AHEAD_BYTES: Final = 1 << 20
 
 _log = logs.get("member")
 
@@ -106,6 +110,20 @@ class Applier:
         except FAILURES as error:
             return self._end(None, error)
         return self._run(entry, command, None)
+
+    def look_ahead(self, later: Iterable[Entry | Snapshot]) -> None:
+        """Start paging in the records that the next entries need. Otherwise each would wait for the disk in
+        its turn, and a slow disk would limit the rate of writes."""
+        if self._state.backend.paging is None:
+            return
+        size = 0
+        for entry in islice(later, AHEAD_ENTRIES):
+            if isinstance(entry, Snapshot) or size >= AHEAD_BYTES:
+                return
+            size += len(entry.data)
+            if not entry.type:
+                with suppress(*FAILURES):  # applying the entry meets the failure again, and deals with it
+                    self._state.store.waits_for(decode(entry.data).request)
 
     def _apply_without_request(self, entry: Entry) -> bool:
         try:

@@ -25,7 +25,7 @@ fit into the pipeline waits too (`window`). Rules that hold here:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from typing import Final, Protocol
 
 from pyetcd.member.replication.pacing import Pacing
@@ -101,12 +101,15 @@ class Consensus:
         pacing: Pacing,
         loop: Loop,
         is_behind: Callable[[], bool] = lambda: False,
+        look_ahead: Callable[[Iterable[Entry | Snapshot]], None] = lambda later: None,
     ) -> None:
-        """`is_behind` tells whether the database commits more slowly than it is written to."""
+        """`is_behind` tells whether the database commits more slowly than it is written to. `look_ahead` is
+        shown what follows an entry that needs more turns."""
         self.node = node
         self._storage = storage
         self._wal = wal
         self._apply = apply
+        self._look_ahead = look_ahead
         self._on_applied = on_applied
         self._on_leadership = on_leadership
         self._on_read_state = on_read_state
@@ -441,6 +444,8 @@ class Consensus:
             else:
                 self._window.applied(item.data)
                 self._busy = not self._apply(item)
+                if self._busy:
+                    self._look_ahead(committed)
                 if len(committed) % TIMED_ENTRIES == 1:
                     has_time = self._loop.time() < until
         self.node.applied(self.applied_index)
