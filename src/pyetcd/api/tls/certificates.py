@@ -118,8 +118,11 @@ class Certificates:
     async def _look(self, loop: asyncio.AbstractEventLoop, executor: Executor) -> None:
         while True:
             await asyncio.sleep(PERIOD_SECONDS)
-            for watched in self._watched:
-                held = await loop.run_in_executor(executor, _contents, self._files, watched.paths)
+            watching = list(self._watched)
+            paths = list(dict.fromkeys(path for watched in watching for path in watched.paths))
+            contents = await loop.run_in_executor(executor, _contents, self._files, paths)
+            for watched in watching:
+                held = [contents[paths.index(path)] for path in watched.paths]
                 if held != watched.held:
                     watched.held = held
                     _again(watched)
