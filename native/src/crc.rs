@@ -1,5 +1,7 @@
 //! The checksums of the files. The hardware instruction for CRC-32C does 10-20 GB/s; Python does not offer it.
 
+use std::num::NonZeroUsize;
+
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyBufferError;
 use pyo3::prelude::*;
@@ -17,6 +19,12 @@ pub fn crc32c(py: Python<'_>, data: &Bound<'_, PyAny>, crc: u32) -> PyResult<u32
     // SAFETY: `cells` covers the buffer, which stays exported, and the GIL is held, so that no Python code writes to it.
     let bytes = unsafe { std::slice::from_raw_parts(cells.as_ptr().cast::<u8>(), cells.len()) };
     Ok(::crc32c::crc32c_append(crc, bytes))
+}
+
+/// The CRC-32C of each page in `data`.
+#[pyfunction]
+pub fn sums_of(data: &[u8], page_size: NonZeroUsize) -> Vec<u32> {
+    data.chunks(page_size.get()).map(::crc32c::crc32c).collect()
 }
 
 /// FNV-1a with 64 bits, the checksum of a database's meta pages.

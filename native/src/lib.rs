@@ -69,6 +69,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("RpcError", py.get_type::<client::RpcError>())?;
     module.add_function(wrap_pyfunction!(crc::crc32c, module)?)?;
     module.add_function(wrap_pyfunction!(crc::fnv64a, module)?)?;
+    module.add_function(wrap_pyfunction!(crc::sums_of, module)?)?;
     module.add_function(wrap_pyfunction!(decode::flat_messages, module)?)?;
     module.add_function(wrap_pyfunction!(encode::delimited, module)?)?;
     module.add_function(wrap_pyfunction!(encode::delimited_without, module)?)?;

@@ -478,6 +478,9 @@ def fnv64a(data: bytes) -> int:
 def crc32c(data: bytes | bytearray | memoryview, crc: int = ...) -> int:
     """CRC-32C (Castagnoli) of `data`, continued from `crc`."""
 
+def sums_of(data: bytes, page_size: int) -> list[int]:
+    """The CRC-32C of each page in `data`."""
+
 class Map:
     """A read-only memory map of the first `length` bytes of a file.
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd._native import crc32c
+from pyetcd._native import crc32c, sums_of
 
 VECTORS = [
     (b"", 0),
@@ -33,6 +33,11 @@ def test_known_vectors(data, crc):
 @given(st.binary(max_size=300), st.binary(max_size=300))
 def test_any_bytes_continued_anywhere(first, second):
     assert crc32c(second, crc32c(first)) == twin(first + second)
+
+
+@given(st.lists(st.binary(min_size=16, max_size=16), max_size=5))
+def test_each_page_has_its_own_sum(pages):
+    assert sums_of(b"".join(pages), 16) == [twin(page) for page in pages]
 
 
 def test_every_kind_of_buffer():

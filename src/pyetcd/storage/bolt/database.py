@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from pyetcd._native import crc32c
+from pyetcd._native import sums_of
 from pyetcd.storage.bolt import meta as metas
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt, DatabaseError, DatabaseLocked, NotADatabase
@@ -36,7 +36,7 @@ from pyetcd.storage.bolt.rewrite import (
     write_root,
 )
 from pyetcd.storage.bolt.tree import EMPTY_BUCKET, Bucket, Leaf, Pages
-from pyetcd.storage.bolt.walk import Walk, sums_of
+from pyetcd.storage.bolt.walk import Walk
 from pyetcd.storage.checksums import SumFile, SumWrites
 from pyetcd.storage.files import Files, named
 
@@ -455,9 +455,8 @@ class Pin:
         size = pages.page_size
         sums = pages.sums
         assert sums is not None
-        for at in range(0, len(data) - size + 1, size):
-            page_id = (begin + at) // size
-            if not self._unreached[page_id] and sums[page_id] != crc32c(data[at : at + size]):
+        for page_id, found in enumerate(sums_of(data, size)[: len(data) // size], begin // size):
+            if not self._unreached[page_id] and sums[page_id] != found:
                 raise pages.corrupt(page_id, CHANGED)
 
     def buckets(self) -> list[bytes]:

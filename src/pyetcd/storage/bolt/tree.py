@@ -22,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyetcd._native import Map, crc32c, find_many
+from pyetcd._native import Map, crc32c, find_many, sums_of
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 
@@ -98,10 +98,9 @@ class Pages:
             if end > len(self.map):
                 raise self.corrupt(page_id, "its overflow pages reach beyond the end of the file")
             data = self.map[offset:end]
-            sums, parts = self.sums, memoryview(data)
-            if sums is not None:
-                for at in range(overflow + 1):
-                    if sums[page_id + at] != crc32c(parts[at * size : (at + 1) * size]):
+            if (sums := self.sums) is not None:
+                for at, found in enumerate(sums_of(data, size)):
+                    if sums[page_id + at] != found:
                         raise self.corrupt(page_id + at, CHANGED)
         return kind, count, data, overflow
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Sequence
 
-from pyetcd._native import Map, crc32c, is_plain_leaf
+from pyetcd._native import Map, is_plain_leaf, sums_of
 from pyetcd.storage.bolt import page
 from pyetcd.storage.bolt.errors import CHANGED, DatabaseCorrupt
 from pyetcd.storage.bolt.meta import NO_FREELIST, Meta
@@ -169,20 +169,19 @@ class Walk:
             if self._rest is not None:
                 self._fetch(range(page_id + 1, last + 1))
             tail = self._map[offset + size : offset + (overflow + 1) * size]
-            for at in range(overflow):
-                self._prove(page_id + 1 + at, tail[at * size : (at + 1) * size])
+            self._prove(page_id + 1, tail)
             data += tail
         if page.HEADER_SIZE + page.ELEMENT_SIZE * count > len(data):
             raise self.corrupt(page_id, f"{count} elements do not fit on the page")
         return kind, count, overflow, data
 
-    def _prove(self, page_id: int, data: bytes) -> None:
-        """Verify a page's checksum before trusting its content, or record the checksum if none is known."""
-        found = crc32c(data)
-        if self._known is None:
-            self.sums[page_id] = found
-        elif self._known[page_id] != found:
-            raise self.corrupt(page_id, CHANGED)
+    def _prove(self, first: int, data: bytes) -> None:
+        """Verify the pages' checksums before trusting their content, or record them if none are known."""
+        for page_id, found in enumerate(sums_of(data, self._size), first):
+            if self._known is None:
+                self.sums[page_id] = found
+            elif self._known[page_id] != found:
+                raise self.corrupt(page_id, CHANGED)
 
     def _check_branch(
         self, page_id: int, data: bytes, count: int, low: bytes, high: bytes | None
@@ -235,11 +234,3 @@ class Walk:
             raise self.corrupt(page_id, "the freelist lies on pages that are in use")
         self.used[page_id : page_id + pages] = b"\1" * pages
         return pages
-
-
-def sums_of(data: bytes, page_size: int) -> list[int]:
-    """The CRC-32C of each page in `data`, which is a whole number of pages."""
-    if len(data) == page_size:
-        return [crc32c(data)]
-    parts = memoryview(data)
-    return [crc32c(parts[at : at + page_size]) for at in range(0, len(data), page_size)]
