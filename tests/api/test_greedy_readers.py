@@ -15,13 +15,16 @@ from servers import Etcd
 from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
+    RangeStreamResponse,
     RequestOp,
     SnapshotRequest,
     TxnRequest,
+    TxnResponse,
     WatchRequest,
 )
 
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
+SMALL_KEYS = 3000
 ALL = RangeRequest(key=b"k", range_end=b"l")
 GREEDY = {
     "list": ("KV/Range", ALL),
@@ -44,6 +47,9 @@ def member(tmp_path_factory):
     member = Etcd(tmp_path_factory.mktemp("member"), memory_budget_bytes=BUDGET)
     for number in range(KEYS):
         member.put(b"k%03d" % number, VALUE)
+    for first in range(0, SMALL_KEYS, 100):
+        puts = [{"request_put": {"key": b"s%d" % (first + n), "value": VALUE[:500]}} for n in range(100)]
+        member.call("KV/Txn", TxnRequest(success=puts), TxnResponse)
     yield member
     member.close()
 
@@ -99,3 +105,24 @@ def test_a_json_response_counts_until_its_client_has_gone(member):
     assert listed(member).count == KEYS
     connection.close()
     until(lambda: unsent_bytes(member) == 0)
+
+
+@pytest.fixture
+def without_room(member):
+    """The member, while one unread response is larger than the budget."""
+    connection = http.client.HTTPConnection("127.0.0.1", member.port)
+    connection.request("POST", "/v3/kv/range", b'{"key": "aw==", "range_end": "bA=="}')
+    until(lambda: unsent_bytes(member) > BUDGET)
+    yield member
+    connection.close()
+    until(lambda: unsent_bytes(member) == 0)
+
+
+def test_a_list_of_small_values_does_not_wait_for_another_client(without_room):
+    assert len(without_room.range(b"s", b"t").kvs) == SMALL_KEYS
+
+
+def test_a_range_stream_does_not_wait_for_another_client(without_room):
+    messages = without_room.channel.unary_stream("/etcdserverpb.KV/RangeStream")(ALL.SerializeToString())
+    kvs = [kv for message in messages for kv in RangeStreamResponse.FromString(message).range_response.kvs]
+    assert [(kv.key, kv.value) for kv in kvs] == [(b"k%03d" % number, VALUE) for number in range(KEYS)]

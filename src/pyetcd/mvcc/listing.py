@@ -97,8 +97,10 @@ class LeftOut:
         self._pin: Pin | None = None
 
     def may_keep(self, listing: Listing) -> bool:
+        """A list that kept more than it has room for would wait for other clients. In pieces it does not."""
         size = listing.size_bytes
-        return size <= KEPT_BYTES or (size < TINY_RECORD_BYTES * listing.found and self._has_room(size))
+        is_worth_it = size <= KEPT_BYTES or size < TINY_RECORD_BYTES * listing.found
+        return not size or (is_worth_it and self._has_room(size))
 
     def take(self, listing: Listing) -> Job[None]:
         """Measure the rest of a listing whose records have been dropped."""

@@ -235,9 +235,11 @@ class Store:
         record = self._reader.record(revision)
         return Answer(self._writer.revision, [KVS(len(record)), record, COUNT_ONE])
 
-    def range_stream(self, request: RangeRequest, max_request_bytes: int) -> Stream:
+    def range_stream(
+        self, request: RangeRequest, max_request_bytes: int, has_room: Callable[[int], bool] | None = None
+    ) -> Stream:
         """Answer a checked RangeRequest as a stream of messages. Errors are raised during iteration."""
-        stream = range_stream(self._reader, request, self._writer.revision, max_request_bytes)
+        stream = range_stream(self._reader, request, self._writer.revision, max_request_bytes, has_room)
         return self._counted(stream, self._reader)
 
     def _counted(self, stream: Stream, reader: Reader) -> Stream:

@@ -8,12 +8,14 @@ range from the start key.
 A sort target without a sort order sorts each message separately. etcd then continues after whichever key
 sorted last, so its later messages repeat or miss keys. This module returns each key exactly once.
 
+A message ends early if its connection has no room for more, so that no stream waits for other clients.
+
 A stream may be slow, so it pins nothing. If a compaction overtakes it, it fails with COMPACTED, as in etcd.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from typing import NamedTuple, TypeAlias
 
 from pyetcd.mvcc.ranges import KEY, MAX_INT64, Parts, kvs, resolve, sort_key, upper_end
@@ -40,9 +42,16 @@ Stream: TypeAlias = Generator[StreamMessage | None, None, None]
 """Yields a message when it is complete, and None between slices."""
 
 
-def range_stream(reader: Reader, request: RangeRequest, current: int, target_bytes: int) -> Stream:
+def range_stream(
+    reader: Reader,
+    request: RangeRequest,
+    current: int,
+    target_bytes: int,
+    has_room: Callable[[int], bool] | None = None,
+) -> Stream:
     """Answer `request` at its revision, or at `current`. `target_bytes`: the request size limit.
 
+    `has_room(more)` says whether an unfinished message of that size may be kept.
     Raises COMPACTED or FUTURE_REVISION, at the start or when a compaction comes in between.
     """
     revision = resolve(request.revision, current, reader.compact_revision)
@@ -72,6 +81,8 @@ def range_stream(reader: Reader, request: RangeRequest, current: int, target_byt
         wanted = min(limit, len(rows.revisions))
         while taken < wanted and (size < MESSAGE_BYTES_MAX or request.limit < 0):
             if taken:
+                if request.limit >= 0 and has_room is not None and not has_room(size):
+                    break
                 yield None
             some = rows.revisions[taken : min(taken + SLICE_KEYS, wanted)]
             del some[reader.index.large.slice_end(some, 0) :]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import Outbox
 from pyetcd.api.services.one_request import OneRequest
@@ -60,7 +62,9 @@ class RangeStream(OneRequest[RangeRequest]):
                 self._fail(error)
                 return
         self._member.samples.read(self._meta, self._caller, request)
-        self._stream = self._member.store.range_stream(request, self._member.config.max_request_bytes)
+        member = self._member
+        has_room = partial(member.responses.has_room, self._meta)
+        self._stream = member.store.range_stream(request, member.config.max_request_bytes, has_room)
         self._resume(queues=True)
 
     def _resume(self, queues: bool) -> None:
