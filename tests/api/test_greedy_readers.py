@@ -35,6 +35,12 @@ GREEDY = {
         "KV/Txn",
         TxnRequest(success=[RequestOp(request_range={"key": b"k", "range_end": b"k01"})]),
     ),
+    "write": (
+        "KV/Txn",
+        TxnRequest(
+            success=[{"request_put": {"key": b"a"}}, {"request_range": {"key": b"k", "range_end": b"k01"}}]
+        ),
+    ),
     "watch": (
         "Watch/Watch",
         WatchRequest(create_request={"key": b"k", "range_end": b"l", "start_revision": 1}),

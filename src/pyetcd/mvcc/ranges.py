@@ -30,6 +30,7 @@ from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import varint, view
 
 AT_ONCE_SLICES = 4  # 1,024 keys or 2 MiB, about 3 ms
+SHORT_BYTES = 64 << 10
 TOP_ROWS = 1024  # up to this limit only the best rows so far are held while sorting
 ROW_BYTES: Final = 100  # of a row that is being sorted, without a copied value
 MAX_INT64: Final = (1 << 63) - 1
@@ -104,6 +105,17 @@ class Ranges:
         if not request.range_end:
             return self._single(request, bound)
         return run_at_once(self._range(request, bound, left_out))
+
+    def body_if_short(self, request: RangeRequest, bound: int) -> Parts | Job[Parts]:
+        """Like `body`, but drop what was read and start over later if it is more than `SHORT_BYTES`."""
+        kept = self._reader.kept_bytes
+        body = self.body(request, bound)
+        if self._reader.kept_bytes - kept <= SHORT_BYTES:
+            return body
+        if not isinstance(body, list):
+            body.close()
+        self._reader.kept_bytes = kept
+        return self.body_later(request, bound)
 
     def body_later(self, request: RangeRequest, bound: int) -> Job[Parts]:
         """Like `body`, but read nothing in this step."""

@@ -305,7 +305,11 @@ class Transactions:
         if revision != seen:
             bound = bound_of(revision)
         ranges = self._ranges
-        return ranges.body_later(request, bound) if self._is_step_full else ranges.body(request, bound)
+        if self._is_step_full:
+            return ranges.body_later(request, bound)
+        if read_at is None and request.range_end:  # a write does not wait for room, but its job does
+            return ranges.body_if_short(request, bound)
+        return ranges.body(request, bound)
 
     def put(self, request: PutRequest) -> Parts:
         """Check and write a put with flags, and return the PutResponse without its header.
