@@ -65,10 +65,10 @@ def main() -> None:
     parser.add_argument("--only", choices=("build", "try"), help="do one half of the work")
     options = parser.parse_args()
     parts, pythons = set(options.parts or PARTS), options.pythons or stages.PYTHONS
-    if "deb" in parts:
+    if parts & {"deb", "chart"}:
         parts.add("tarball")
-        if not shutil.which("dpkg-deb"):
-            sys.exit("The Debian package needs dpkg-deb: please install dpkg.")
+    if "deb" in parts and not shutil.which("dpkg-deb"):
+        sys.exit("The Debian package needs dpkg-deb: please install dpkg.")
     try:
         if options.only != "try":
             build(parts, pythons)

@@ -12,9 +12,7 @@ from release.project import PROJECT, ROOT, VERSION, run
 
 
 def try_tarball(place: Path) -> None:
-    run("tar", "-C", place, "-xf", tarball.TARBALL)
-    run(place / tarball.NAME / "install.sh", place / "prefix")
-    _serve_from(place / "prefix")
+    _serve_from(_install_tarball(place))
 
 
 def try_deb(place: Path) -> None:
@@ -34,12 +32,14 @@ def try_wheel(version: str | None, place: Path) -> None:
 
 
 def try_chart(place: Path) -> None:
-    """Its pods need root; `make test-chart` runs them."""
+    """The tarball stands in for the image. Pods with mounts and names of their own need `make test-chart`."""
     run(stages.helm(), "lint", "--strict", chart.CHART)
-    run(stages.helm(), "template", "store", chart.CHART, "--output-dir", place)
-    if f'image: "pyetcd:{VERSION}"' not in (place / "pyetcd/templates/statefulset.yaml").read_text():
+    rendered = place / "rendered.yaml"
+    rendered.write_text(run(stages.helm(), "template", "store", chart.CHART))
+    if f'image: "pyetcd:{VERSION}"' not in rendered.read_text():
         sys.exit(f"{chart.CHART} does not run the image of its version")
-    print("  renders", flush=True)
+    prefix = _install_tarball(place)
+    _run_script(place, _python_of(prefix), "smoke_chart.py", prefix / "bin", rendered)
 
 
 def try_bill(place: Path) -> None:
@@ -49,9 +49,19 @@ def try_bill(place: Path) -> None:
     print(f"  lists {len(listed)} components", flush=True)
 
 
-def _serve_from(prefix: Path) -> None:
+def _install_tarball(place: Path) -> Path:
+    run("tar", "-C", place, "-xf", tarball.TARBALL)
+    run(place / tarball.NAME / "install.sh", place / "prefix")
+    return place / "prefix"
+
+
+def _python_of(prefix: Path) -> Path:
     (python,) = prefix.glob("lib/pyetcd/[0-9]*/bin/python3")
-    _run_script(prefix, python, "smoke.py", prefix / "bin", "compiled")
+    return python
+
+
+def _serve_from(prefix: Path) -> None:
+    _run_script(prefix, _python_of(prefix), "smoke.py", prefix / "bin", "compiled")
 
 
 def _run_script(place: Path, python: Path, name: str, *arguments: str | Path) -> None:
