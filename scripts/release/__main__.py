@@ -16,10 +16,11 @@ from release.project import DIST, ROOT, VERSION
 PARTS = ("tarball", "deb", "wheels", "chart")
 SUMS = DIST / "SHA256SUMS"
 
+Trials = dict[Path, Callable[[Path], None]]
+
 
 def build(parts: set[str], pythons: list[str]) -> None:
     DIST.mkdir(exist_ok=True)
-    SUMS.unlink(missing_ok=True)
     if versions := {
         *(pythons if "wheels" in parts else []),
         *([stages.BUNDLED] if "tarball" in parts else []),
@@ -37,23 +38,34 @@ def build(parts: set[str], pythons: list[str]) -> None:
         chart.build()
 
 
-def try_out(parts: set[str], pythons: list[str]) -> None:
-    by_part: dict[str, dict[Path, Callable[[Path], None]]] = {
+def trials_of(parts: set[str], pythons: list[str]) -> Trials:
+    by_part: dict[str, Trials] = {
         "tarball": {tarball.TARBALL: trials.try_tarball, bill.BILL: trials.try_bill},
         "deb": {deb.PACKAGE: trials.try_deb},
         "wheels": {wheels.path_of(each): partial(trials.try_wheel, each) for each in (None, *pythons)},
         "chart": {chart.CHART: trials.try_chart},
     }
-    files = {path: trial for part in PARTS if part in parts for path, trial in by_part[part].items()}
+    return {path: trial for part in PARTS if part in parts for path, trial in by_part[part].items()}
+
+
+def try_out(files: Trials) -> None:
     for path, trial in files.items():
         if not path.exists():
             sys.exit(f"{path.relative_to(ROOT)} has not been built.")
         print(f"{path.relative_to(ROOT)} ({path.stat().st_size / 1e6:.1f} MB)", flush=True)
         with tempfile.TemporaryDirectory(prefix=f"pyetcd-{VERSION}-") as place:
             trial(Path(place))
-    SUMS.write_text(
-        "".join(f"{hashlib.sha256(each.read_bytes()).hexdigest()}  {each.name}\n" for each in files)
-    )
+    with SUMS.open("a") as sums:
+        sums.writelines(f"{hashlib.sha256(each.read_bytes()).hexdigest()}  {each.name}\n" for each in files)
+
+
+def forget_checksums(files: Trials) -> None:
+    """Those of this version's other files stay, so that `make image` does not undo `make release`."""
+    others = {each.name for each in trials_of(set(PARTS), stages.PYTHONS) if each not in files}
+    lines = SUMS.read_text().splitlines(keepends=True) if SUMS.exists() else []
+    SUMS.unlink(missing_ok=True)
+    if kept := [line for line in lines if line.split()[-1] in others]:
+        SUMS.write_text("".join(kept))
 
 
 def main() -> None:
@@ -69,11 +81,13 @@ def main() -> None:
         parts.add("tarball")
     if "deb" in parts and not shutil.which("dpkg-deb"):
         sys.exit("The Debian package needs dpkg-deb: please install dpkg.")
+    files = trials_of(parts, pythons)
+    forget_checksums(files)
     try:
         if options.only != "try":
             build(parts, pythons)
         if options.only != "build":
-            try_out(parts, pythons)
+            try_out(files)
     except subprocess.CalledProcessError as error:
         sys.exit(f"{error.output or ''}failed: {' '.join(map(str, error.cmd))}")
 
