@@ -114,6 +114,22 @@ def test_none_goes_alone_while_the_last_is_unsent_and_the_wait_ends():
     virtual_time.run(scenario())
 
 
+@pytest.mark.parametrize("looks", range(1, 5))
+def test_the_wire_may_change_its_counts_between_two_looks(looks):
+    async def scenario():
+        member, failures = Member(), []
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context))
+        totals = iter([2 * ROOM, *[0] * looks])
+        member.held_bytes = lambda: (0, next(totals, 2 * ROOM))
+        member.unsent[GREEDY.peer] = MIB
+        member.start(GREEDY, 10)
+        await asyncio.sleep(1)
+        assert not failures
+        member.jobs.close()
+
+    virtual_time.run(scenario())
+
+
 def test_jobs_that_wait_for_room_end_with_their_calls_at_once():
     async def scenario():
         member = Member()

@@ -265,8 +265,9 @@ class Jobs:
     def _let_one_go_alone(self) -> None:
         budget = self._budget
         lines = [line for line in self._order if line.meta and budget.is_short_only_of_kept(line.meta)]
-        largest = max((job for line in lines for job in line.jobs()), key=lambda job: job.kept_bytes)
-        if largest.kept_bytes > 0:
+        jobs = [job for line in lines for job in line.jobs() if job.kept_bytes > 0]
+        if jobs:  # `lines` may be empty too, because the wire's thread changes its counts at any time
+            largest = max(jobs, key=lambda job: job.kept_bytes)
             self._alone = largest
             if largest.line.waiting.pop(largest, False) is None:
                 largest.line.running[largest] = None
