@@ -41,7 +41,7 @@ HOT = (
     "peer/{context,counters,frames,headers,msgappv2,peer,picker,status,stream_in,stream_out,wire}.py",
     "member/applying/{alarms,apply,position,state}.py",
     "member/replication/{amnesia,consensus,fair_queue,pacing,pause_guard,peers,proposals}.py",
-    "member/replication/{slow_disks,thinning,ticker,window}.py",
+    "member/replication/{retention,slow_disks,thinning,ticker,window}.py",
     "member/client_requests/{identity,quota,reads,requests,token_waits,writes}.py",
     "member/leasing/{leases,renewals}.py",
     "member/{member,response_budget,turn}.py",

@@ -195,7 +195,7 @@ class Compactor:
 
     async def _pass(self, previous: int, revision: int) -> KeyValueHash:
         """Remove the obsolete records up to `revision`, and return the hash of the records read."""
-        reader, backend, loop = self._reader, self._reader.backend, asyncio.get_running_loop()
+        backend, loop = self._reader.backend, asyncio.get_running_loop()
         hasher = await _slices(self._hasher(previous, revision))
         at, end = bucket_key(0), bucket_key(revision_of(revision + 1))
         left_in_batch = self._config.batch_limit
