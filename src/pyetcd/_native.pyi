@@ -120,6 +120,7 @@ class Limits:
         concurrent_streams: int = ...,  # per HTTP/2 connection; 0 announces no limit and allows 200,000
         header_timeout: float = ...,
         handshake_timeout: float = ...,
+        stalled_timeout: float = ...,  # for a client to read some of a large backlog
         keepalive_interval: float = ...,  # we ping an idle connection; 0 = never
         keepalive_timeout: float = ...,
         keepalive_min_time: float = ...,  # a client that pings more often gets GOAWAY ENHANCE_YOUR_CALM

@@ -366,6 +366,20 @@ def test_a_silent_connection_makes_way_before_an_older_transfer(
         assert silent.ends()
 
 
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_large_answer_that_nobody_reads_ends_its_connection(version: int) -> None:
+    with serving(Limits(stalled_timeout=0.3)) as harness:
+        raw = Raw(harness.port, hello=version == 2)
+        if version == 1:
+            raw.send(b"GET /hold HTTP/1.1\r\nhost: h\r\n\r\n")
+        else:
+            raw.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, plain_head(raw, "/hold")))
+        harness.server.http_reply(harness.wait("HTTP")[0].call, 200, [], bytes(LONG))
+        eventually(lambda: harness.server.connections() == 0)
+        assert refusals(harness) == {"answers that nobody takes": 1}
+        eventually(lambda: harness.server.held_bytes() == (0, 0))
+
+
 def test_a_transfer_that_has_stalled_makes_way() -> None:
     with serving(Limits(connections=1)) as harness:
         steps = upload_by_http2(harness)

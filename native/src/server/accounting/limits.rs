@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
+use tokio::time::Instant;
+
+/// With more unsent bytes, a connection ends if nothing could be sent for `Limits::stalled_timeout`.
+const STALLED_BYTES_MAX: usize = 16 << 20;
 
 #[pyclass(frozen, skip_from_py_object, module = "pyetcd._native")]
 #[derive(Clone)]
@@ -14,6 +18,7 @@ pub struct Limits {
     pub concurrent_streams: u32,
     pub header_timeout: Option<Duration>,
     pub handshake_timeout: Option<Duration>,
+    pub stalled_timeout: Option<Duration>,
     pub keepalive_interval: Option<Duration>,
     pub keepalive_timeout: Duration,
     pub keepalive_min_time: Option<Duration>,
@@ -33,6 +38,11 @@ impl Limits {
     /// Panic if a test has asked for that at this text.
     pub fn trip(&self, text: &[u8]) {
         assert!(self.tripwire.as_ref().is_none_or(|tripwire| tripwire.as_bytes() != text), "the tripwire was touched");
+    }
+
+    /// The deadline for a client with a large backlog to read some of it.
+    pub fn patience(&self, unsent_bytes: usize, last_sent: Instant) -> Option<Instant> {
+        self.stalled_timeout.filter(|_| unsent_bytes > STALLED_BYTES_MAX).map(|timeout| last_sent + timeout)
     }
 
     /// Whether Python answers a request to this path whose body is too large.
@@ -59,6 +69,7 @@ impl Limits {
         concurrent_streams = 0,
         header_timeout = 30.0,
         handshake_timeout = 10.0,
+        stalled_timeout = 60.0,
         keepalive_interval = 7200.0,
         keepalive_timeout = 20.0,
         keepalive_min_time = 5.0,
@@ -81,6 +92,7 @@ impl Limits {
         concurrent_streams: u32,
         header_timeout: f64,
         handshake_timeout: f64,
+        stalled_timeout: f64,
         keepalive_interval: f64,
         keepalive_timeout: f64,
         keepalive_min_time: f64,
@@ -107,6 +119,7 @@ impl Limits {
             concurrent_streams,
             header_timeout: optional("header_timeout", header_timeout)?,
             handshake_timeout: optional("handshake_timeout", handshake_timeout)?,
+            stalled_timeout: optional("stalled_timeout", stalled_timeout)?,
             keepalive_interval: optional("keepalive_interval", keepalive_interval)?,
             keepalive_timeout: optional("keepalive_timeout", keepalive_timeout)?.unwrap_or(Duration::from_secs(20)),
             keepalive_min_time: optional("keepalive_min_time", keepalive_min_time)?,

@@ -120,6 +120,7 @@ fn limits(settings: u8) -> Limits {
         concurrent_streams: if settings & FEW_STREAMS != 0 { 2 } else { 0 },
         header_timeout: seconds(30),
         handshake_timeout: None,
+        stalled_timeout: seconds(60),
         keepalive_interval: seconds(60),
         keepalive_timeout: Duration::from_secs(20),
         keepalive_min_time: seconds(5),

@@ -45,11 +45,8 @@ const CHARGE_STEP_BYTES: usize = 16 << 10;
 /// A header block may decode to this many bytes, plus so many for each of its own. Referring to every entry of HPACK's
 /// tables takes far less, and so does the shortest literal header. Only many references to one entry exceed it.
 const DECODED_BYTES: (usize, usize) = (64 << 10, 12);
-/// Limits on unsent responses. Above the first, new requests are refused. Above the second, the connection ends if
-/// nothing could be sent for `STALLED_MAX`.
+/// With more unsent bytes, new requests are refused.
 const UNSENT_BYTES_MAX: usize = 1 << 30;
-const STALLED_BYTES_MAX: usize = 16 << 20;
-const STALLED_MAX: Duration = Duration::from_secs(60);
 /// The most frames in one header block.
 const BLOCK_FRAMES_MAX: u32 = 256;
 /// Burst and rate per second of unproductive frames: empty DATA, SETTINGS, PING, PRIORITY and frames on closed streams.
@@ -467,9 +464,8 @@ impl Session {
         self.seat.is_full()
     }
 
-    /// The deadline for a client with a large backlog to read some of it.
-    pub fn patience(&self) -> Option<Instant> {
-        (self.unsent_bytes > STALLED_BYTES_MAX).then(|| self.last_sent + STALLED_MAX)
+    pub fn patience(&self, limits: &Limits) -> Option<Instant> {
+        limits.patience(self.unsent_bytes, self.last_sent)
     }
 
     fn is_known(&self, stream: u32) -> Result<(), Fault> {

@@ -287,7 +287,7 @@ impl Driver {
                 }
                 continue;
             }
-            if self.session().patience().is_some_and(|end| now >= end) {
+            if self.session().patience(&self.wire.limits).is_some_and(|end| now >= end) {
                 self.wire.refusals.note("answers that nobody takes", &self.connection.peer.address);
                 return true;
             }
@@ -330,7 +330,7 @@ impl Driver {
             Some(sent) => Some(sent + limits.keepalive_timeout),
             None => self.keepalive_interval().map(|interval| last_read + interval),
         };
-        let others = [self.farewell, session.patience(), session.pings.deadline(), session.admission.deadline()];
+        let others = [self.farewell, session.patience(limits), session.pings.deadline(), session.admission.deadline()];
         [headers, ping].into_iter().chain(others).flatten().min()
     }
 

@@ -17,7 +17,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use tokio::sync::oneshot;
-use tokio::time::{sleep_until, Sleep};
+use tokio::time::{sleep_until, Instant, Sleep};
 
 use super::upgrade;
 use crate::server::accounting::seats::Charge;
@@ -195,8 +195,9 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
     // Scripts look for `Content-Type:`, as Go writes it.
     http.title_case_headers(true);
     let mut served = http.serve_connection(Io(core.clone()), service);
-    let mut timer: Pin<Box<Sleep>> = Box::pin(sleep_until(tokio::time::Instant::now()));
+    let mut timer: Pin<Box<Sleep>> = Box::pin(sleep_until(Instant::now()));
     let mut stopping = false;
+    let (mut sent_bytes, mut last_sent) = (0, Instant::now());
     // hyper's buffer grows to hold the longest head, and stays that large.
     let (mut buffer, mut head_began, mut longest_head) = (Charge::new(&connection.seat, 0), 0, 0);
     poll_fn(|cx| {
@@ -234,7 +235,15 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
                 Ok(true) | Err(_) => return Poll::Ready(()),
             }
         };
-        let Some(deadline) = deadline else { return Poll::Pending };
+        if core.written_bytes != sent_bytes || !core.has_unwritten() {
+            (sent_bytes, last_sent) = (core.written_bytes, Instant::now());
+        }
+        let patience = wire.limits.patience(connection.seat.usage.responses.own(), last_sent);
+        if patience.is_some_and(|end| Instant::now() >= end) {
+            wire.refusals.note("answers that nobody takes", &connection.peer.address);
+            return Poll::Ready(());
+        }
+        let Some(deadline) = deadline.into_iter().chain(patience).min() else { return Poll::Pending };
         timer.as_mut().reset(deadline);
         timer.as_mut().poll(cx)
     })
