@@ -40,9 +40,8 @@ def test_what_does_not_fit_is_counted_in_the_file(tmp_path: Path) -> None:
             for _ in range(15):
                 writer.write(b"x" * 10)
             goes_on.set()
-            while not path.stat().st_size:
-                await asyncio.sleep(0.001)
-            await asyncio.sleep(0.001)
+            for _batch in ("the first line", "the nine that waited"):
+                await loop.run_in_executor(executor, int)  # the only thread comes to this after the batch
             writer.write(b"y" * 10)
             await writer.close()
             return writer.lost_total
