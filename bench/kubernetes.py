@@ -11,12 +11,12 @@ python -m bench.kubernetes --cases puts-alone --servers pyetcd --pyetcd OTHER/bi
 from __future__ import annotations
 
 import argparse
-import os
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import product
 
+from bench import disk
 from bench.load import LoadFailed, Sample
 from bench.pages import add_choices, line, parser_of, programs_of, table, write_page
 from bench.process import peak_memory
@@ -82,8 +82,7 @@ def measure(cluster: TlsCluster, case: str, options: argparse.Namespace) -> Outc
     if case != "watches":  # they need the history
         rates["compact_seconds"] = min(options.seconds, COMPACT_SECONDS)
     cluster.burden("fill", clients=4, **pods)
-    time.sleep(0.5)  # for the last commit of the database
-    os.sync()  # or the disk would still free the files of the case before
+    disk.wait_until_calm()  # the last commit of the database also falls into this time
     changes, slow = cluster.leader_changes(), cluster.slow_syncs()
     with peak_memory([member.pid for member in cluster.members]) as peak:
         if case.endswith(ALONE):
