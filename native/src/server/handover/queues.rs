@@ -2,7 +2,8 @@
 //!
 //! Rules that hold here:
 //! * Python is woken once per poll batch: events raise a flag, and the bell is rung when the wire's thread is about to
-//!   sleep (or after `RING_AFTER` events, should it never get to sleep). A wake-up per request costs a third more.
+//!   sleep. It may never get to sleep, so a connection that has used up its turn rings too, and so do `RING_AFTER`
+//!   events. A wake-up per request costs a third more.
 //! * Commands wake the wire's thread once per batch. Between `hold` and `release`, several calls form one batch.
 //! * Undrained events are bounded in number and bytes: at the bound, connections stop reading. The last event of a call
 //!   is always accepted, since each call has only one.
@@ -192,7 +193,6 @@ impl Queues {
         }
     }
 
-    /// Called before the wire's thread sleeps.
     pub fn ring_if_news(&self) {
         let news = std::mem::take(&mut self.events().unrung);
         if news > 0 {

@@ -20,10 +20,9 @@ use crate::server::http2::frames::{Fault, Frame, Reason, HEADER_BYTES, PAYLOAD_B
 use crate::server::http2::head::Head;
 use crate::server::http2::session::{Session, Step};
 use crate::server::transport::door::Serves;
-use crate::server::transport::io::{linger, Core, READ_BYTES};
+use crate::server::transport::io::{linger, Core, READ_BYTES, TURN_BYTES};
 
-/// The bytes one connection may read before it yields to the others, and the bytes that it may make us decompress.
-const READ_BYTES_PER_POLL: usize = 256 << 10;
+/// The bytes that one connection may make us decompress before it gives way to the others.
 const WORK_BYTES_PER_POLL: usize = 2 << 20;
 /// Reading stops at this many unwritten bytes, because the client is not reading its responses.
 const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
@@ -113,6 +112,7 @@ impl Driver {
             (self.farewell, self.farewell_ends) = (Some(now + FAREWELL), now + FAREWELL_MAX);
             self.session().say_goodbye();
         }
+        self.session().core.begin_turn();
         let mut over = self.read(cx);
         if let Err(fault) = &over {
             self.wire.refusals.note(fault.1, &self.connection.peer.address);
@@ -127,6 +127,9 @@ impl Driver {
         if over != Ok(false) || self.poll_timer(cx) {
             // `poll_goodbye` flushes the remaining output.
             return Poll::Ready(());
+        }
+        if self.session().core.has_given_way() {
+            self.wire.queues.ring_if_news();
         }
         // Register last: the responses above are already written and need no wake-up.
         self.connection.wakes(cx.waker());
@@ -144,7 +147,7 @@ impl Driver {
     fn read_at(&mut self, desk: &mut Desk, cx: &mut Context<'_>) -> Result<bool, Fault> {
         let mut read_bytes = 0;
         self.work.set(0);
-        while read_bytes < READ_BYTES_PER_POLL && self.work.get() < WORK_BYTES_PER_POLL {
+        while read_bytes < TURN_BYTES && self.work.get() < WORK_BYTES_PER_POLL {
             if !self.wire.has_room(cx.waker()) || self.session().core.unwritten_bytes() >= UNWRITTEN_BYTES_MAX {
                 return Ok(false);
             }
@@ -157,7 +160,7 @@ impl Driver {
             read_bytes += used;
             self.session().core.keep(&desk.input[used..filled]);
         }
-        cx.waker().wake_by_ref();
+        self.session().core.give_way(cx);
         Ok(false)
     }
 

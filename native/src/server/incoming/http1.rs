@@ -219,6 +219,9 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
         if core.flush(cx).is_err() || over {
             return Poll::Ready(());
         }
+        if core.has_given_way() {
+            wire.queues.ring_if_news();
+        }
         connection.note_transfer(&core, !core.between_requests);
         if core.between_requests && core.request_began.is_some() {
             longest_head = longest_head.max(core.read_bytes - head_began);

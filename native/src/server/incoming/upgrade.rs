@@ -60,6 +60,7 @@ pub async fn serve(
         if connection.hung_up.get() {
             return Poll::Ready(());
         }
+        core.borrow_mut().begin_turn();
         loop {
             let mut core = core.borrow_mut();
             if core.flush(cx).is_err() {

@@ -4,18 +4,20 @@
 //! left in its buffer. Here the output of one poll goes out in one `write`, and reads take 64 KiB at a time. This
 //! matters because socket calls are most of the cost of a small request.
 //!
-//! The task that drives a connection must call `flush` after every poll of it.
+//! Connections take turns, by bytes. The task that drives one must call `begin_turn` before every poll of it, and
+//! `flush` afterwards.
 
 use std::cell::RefCell;
-use std::future::poll_fn;
+use std::future::{poll_fn, Future};
 use std::io;
-use std::pin::Pin;
+use std::pin::{pin, Pin};
 use std::rc::Rc;
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::yield_now;
 use tokio::time::{timeout, Instant};
 use tokio_rustls::TlsStream;
 
@@ -23,8 +25,8 @@ use crate::socket::Socket;
 
 /// One read from the socket, at most.
 pub const READ_BYTES: usize = 64 << 10;
-/// The bytes one connection may read before it yields to the others.
-const READ_BYTES_PER_TURN: usize = 256 << 10;
+/// A connection gives way to the others once it has read so much, or written so much.
+pub const TURN_BYTES: usize = 256 << 10;
 /// Unwritten bytes beyond which the HTTP library has to wait, and the most that one of its writes adds.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// A write buffer larger than this is not kept while idle.
@@ -95,6 +97,14 @@ macro_rules! each_transport {
     };
 }
 
+/// What a connection has done in the present poll of its task.
+#[derive(Default)]
+struct Turn {
+    read_bytes: usize,
+    written_bytes: usize,
+    is_used_up: bool,
+}
+
 /// The state of one connection's bytes. Over HTTP/1.1 the library (as `Io`) and the task that drives it share it.
 pub struct Core {
     transport: Transport,
@@ -102,7 +112,7 @@ pub struct Core {
     /// HTTP/2: `unread` may begin with complete frames, such as those left while the event queue was full.
     pub has_whole: bool,
     unwritten: BytesMut,
-    turn_bytes: usize,
+    turn: Turn,
     /// The socket had nothing more to read in this poll; its waker is registered.
     dry: bool,
     pub ended: bool,
@@ -128,7 +138,7 @@ impl Core {
             has_whole: !unread.is_empty(),
             unread,
             unwritten: BytesMut::new(),
-            turn_bytes: 0,
+            turn: Turn::default(),
             dry: false,
             ended: false,
             last_read: Instant::now(),
@@ -146,10 +156,21 @@ impl Core {
         Rc::new(RefCell::new(self))
     }
 
-    /// Reset the read allowance at the start of a poll.
     pub fn begin_turn(&mut self) {
-        self.turn_bytes = 0;
+        self.turn = Turn::default();
         self.dry = false;
+    }
+
+    /// Go on once all other tasks have run and the sockets have been looked at. A task that woke itself would get dozens
+    /// of turns before that.
+    pub fn give_way(&mut self, cx: &mut Context<'_>) {
+        self.turn.is_used_up = true;
+        let _ = pin!(yield_now()).poll(cx);
+    }
+
+    /// Whether there is more to do at once, so that the thread will not sleep.
+    pub fn has_given_way(&self) -> bool {
+        self.turn.is_used_up
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
@@ -163,9 +184,9 @@ impl Core {
         } else if self.dry {
             // The waker is registered with the socket.
             return Poll::Pending;
-        } else if self.turn_bytes >= READ_BYTES_PER_TURN {
+        } else if self.turn.read_bytes >= TURN_BYTES {
             self.dry = true;
-            cx.waker().wake_by_ref();
+            self.give_way(cx);
             return Poll::Pending;
         } else {
             ready!(self.fill(cx, buf))?;
@@ -233,7 +254,7 @@ impl Core {
             let (now, later) = bytes.split_at(bytes.len().min(buf.remaining()));
             buf.put_slice(now);
             self.unread.extend_from_slice(later);
-            self.turn_bytes += bytes.len();
+            self.turn.read_bytes += bytes.len();
             self.note_read(bytes.len());
             if self.between_requests && self.request_began.is_none() && !self.ended {
                 self.request_began = Some(self.last_read);
@@ -258,11 +279,14 @@ impl Core {
         Poll::Ready(Ok(taken))
     }
 
-    /// Write as much of the buffer as the socket accepts. If some remains, the waker is registered.
+    /// Write as much of the buffer as the socket accepts and the turn allows. If some remains, the waker is registered.
     pub fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        let stream = &mut self.transport;
         while !self.unwritten.is_empty() {
-            match each_transport!(stream, stream => Pin::new(stream).poll_write(cx, &self.unwritten)) {
+            if self.turn.written_bytes >= TURN_BYTES {
+                self.give_way(cx);
+                return Ok(());
+            }
+            match each_transport!(&mut self.transport, stream => Pin::new(stream).poll_write(cx, &self.unwritten)) {
                 Poll::Pending => return Ok(()),
                 // The next read returns the response or the connection's error.
                 Poll::Ready(Err(_)) if self.hears_out => self.unwritten.clear(),
@@ -271,10 +295,11 @@ impl Core {
                 Poll::Ready(Ok(written)) => {
                     self.unwritten.advance(written);
                     self.written_bytes += written as u64;
+                    self.turn.written_bytes += written;
                 }
             }
         }
-        if let Transport::Tls(stream) = stream {
+        if let Transport::Tls(stream) = &mut self.transport {
             match Pin::new(stream).poll_flush(cx) {
                 Poll::Ready(Err(error)) if !self.hears_out => return Err(error),
                 _ => {}
@@ -324,7 +349,6 @@ impl Core {
             if self.read_bytes > self.goodbye_bytes + FORGOTTEN_BYTES_MAX {
                 return Poll::Ready(Ok(()));
             }
-            self.turn_bytes = 0;
             ready!(self.fill(cx, &mut ReadBuf::new(&mut forgotten)))?;
             self.unread = BytesMut::new();
         }
@@ -417,5 +441,34 @@ impl hyper::rt::Write for Io {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         AsyncWrite::poll_shutdown(self, cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::duplex;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_socket_that_takes_everything_gets_it_in_turns() {
+        let (near, _far) = duplex(100 * TURN_BYTES);
+        let mut core = Core::new(Transport::Memory(near), BytesMut::new());
+        let (part, mut turns) = (vec![0; TURN_BYTES], Vec::new());
+        poll_fn(|cx| {
+            core.begin_turn();
+            while core.written_bytes < 4 * TURN_BYTES as u64
+                && core.poll_write(cx, &[io::IoSlice::new(&part)]).is_ready()
+            {}
+            core.flush(cx).unwrap();
+            turns.push((core.written_bytes / TURN_BYTES as u64, core.has_given_way()));
+            if core.has_unwritten() {
+                Poll::Pending
+            } else {
+                Poll::Ready(())
+            }
+        })
+        .await;
+        assert_eq!(turns, [(1, true), (2, true), (3, true), (4, true), (5, false)]);
     }
 }
