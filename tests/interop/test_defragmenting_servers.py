@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-import threading
-import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from urllib.request import urlopen
@@ -22,9 +21,12 @@ from pyetcd.proto.rpc_pb2 import (
     DefragmentResponse,
     HashRequest,
     HashResponse,
+    RangeRequest,
+    RangeResponse,
     StatusRequest,
     StatusResponse,
 )
+from pyetcd.storage.defrag import PREFIX
 
 FIELDS = [
     "path",
@@ -131,20 +133,26 @@ def test_everything_is_there_also_for_go_and_after_restarts(etcd: Etcd, goetcd: 
         go.close()
 
 
-def test_writes_and_reads_go_on_meanwhile(etcd: Etcd) -> None:
+def is_served_during_a_copy(etcd: Etcd, folder: Path, prefix: bytes) -> bool:
+    """Defragment beside puts and gets. Return whether one unfinished copy has outlasted a pair of them."""
+    served = []
+    with ThreadPoolExecutor() as pool:
+        defragmented = pool.submit(defragment, etcd)
+        while not defragmented.done():
+            key, copies = prefix + b"%d" % len(served), list(folder.rglob(PREFIX + "*"))
+            etcd.put(key, b"v")
+            assert etcd.call("KV/Range", RangeRequest(key=key), RangeResponse).count == 1
+            served.append(any(copy.exists() for copy in copies))
+        defragmented.result()
+    every = RangeRequest(key=prefix, range_end=prefix + b"~", count_only=True)
+    assert etcd.call("KV/Range", every, RangeResponse).count == len(served)
+    return any(served)
+
+
+def test_writes_and_reads_go_on_meanwhile(etcd: Etcd, tmp_path: Path) -> None:
     for number in range(4_000):
         etcd.put(b"key-%05d" % number, bytes(6000))
-    ended, slowest, done = threading.Event(), 0.0, 0
-    thread = threading.Thread(target=lambda: (defragment(etcd), ended.set()))
-    thread.start()
-    while not ended.is_set():
-        began = time.monotonic()
-        etcd.put(b"meanwhile-%d" % done, b"v")
-        slowest = max(slowest, time.monotonic() - began)
-        done += 1
-    thread.join()
-    assert done > 20
-    assert slowest < 0.5, "the whole takes far longer"
+    assert any(is_served_during_a_copy(etcd, tmp_path, b"meanwhile-%d/" % number) for number in range(20))
     defragment(etcd)
     before = database_hash(etcd)
     etcd.restart()
