@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Iterable
 
 from history import Violation
 
+from pyetcd.cluster.members import Member
 from simulator.cluster import Cluster
 from simulator.faults import garbled
 from simulator.healing import Image, check_kept, moved_aside
@@ -31,6 +33,7 @@ class Stranding:
     async def begin(self) -> None:
         """Strand the others, let them try for a while, and kill them."""
         cluster, survivor = self._cluster, self._survivor
+        cluster.look()
         cluster.is_abandoned = True
         images = {survivor: survivor.disk.image()}
         for machine in cluster.machines:
@@ -42,7 +45,7 @@ class Stranding:
         for machine in self._left:
             cluster.start(machine)
         await asyncio.sleep(self._choice.uniform(2.0, 15.0))
-        if survivor.member is None or survivor.member.cluster.list() != cluster.roster:
+        if survivor.member is None or _seats(survivor.member.cluster.list()) != _seats(cluster.roster):
             raise Violation(f"the autopilot has changed a cluster without a quorum: {survivor}")
         for machine, image in images.items():
             if moved_aside(machine, image) or (machine.member is not None and machine is not survivor):
@@ -71,3 +74,8 @@ class Stranding:
         await asyncio.sleep(0.5)  # `Healing` skips the lines of this time
         cluster.is_abandoned = False
         cluster.look()
+
+
+def _seats(members: Iterable[Member]) -> list[Member]:
+    """Leave out what members publish about themselves. Such an entry may have been on its way."""
+    return [member._replace(name="", client_urls=()) for member in members]
