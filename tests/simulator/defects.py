@@ -460,6 +460,11 @@ IMAGINED = (
         schedule="a_member_that_has_begun_to_join_founds_nothing",
     ),
     _defect(
+        "the autopilot founds a cluster beside the one that it has seen",
+        ("autopilot/rejoining.py", " and must_not_found else", " and False else"),
+        schedule="a_member_that_waits_behind_a_learner_founds_nothing",
+    ),
+    _defect(
         "the autopilot clears the alarm CORRUPT while members differ",
         ("autopilot/alarms.py", "if why := await _disagreement(member):", 'if why := "":'),
         schedule="the_alarm_corrupt_stays_while_no_majority_agrees",

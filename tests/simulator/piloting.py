@@ -15,6 +15,8 @@ from pyetcd.proto.rpc_pb2 import (
     AlarmResponse,
     MemberAddRequest,
     MemberAddResponse,
+    MemberRemoveRequest,
+    MemberRemoveResponse,
     PutRequest,
     StatusRequest,
     StatusResponse,
@@ -212,6 +214,43 @@ async def a_member_that_has_begun_to_join_founds_nothing(stage: Stage) -> None:
     await healed(stage, victim, old_id)
 
 
+async def a_member_that_waits_behind_a_learner_founds_nothing(stage: Stage) -> None:
+    """Its flags would found the cluster anew. The only unused ID in the list is that of another."""
+    leader = await settled(stage)
+    victim, _ = stage.others(leader)
+    stage.cluster.look()
+    old_id = victim.member_id
+    await stage.remove(victim)
+    request = MemberAddRequest(peerURLs=[stage.cluster.pool[3].peer_url], isLearner=True)
+    added = await stage.ask(leader, MEMBERS + "Add", request, MemberAddResponse)
+    stage.start_again(victim)
+    await asyncio.sleep(10.0)
+    assert (victim.is_up, victim.member, victim.failure) == (True, None, None)
+    assert not list(Path(victim.data_dir).glob("member*"))
+    await stage.ask(leader, MEMBERS + "Remove", MemberRemoveRequest(ID=added.member.ID), MemberRemoveResponse)
+    await stage.until(lambda: votes_anew(stage, victim, old_id), "it is not healed", 60.0, 0.1)
+
+
+async def a_false_founder_that_does_not_list_itself_yet_heals(stage: Stage) -> None:
+    """It starts without data while nobody answers, and hears of its removal amid the first entries."""
+    followers = stage.others(await settled(stage))
+    stage.cluster.look()
+    victim = max(followers, key=lambda machine: machine.member_id)
+    old_id = victim.member_id
+    await stage.remove(victim)
+    links = stage.cut_off(victim)
+    stage.start_again(victim)
+    await stage.until(lambda: victim.member is not None, "it founds nothing", step=0.0001)
+    victim.stall_applying()
+    founder = victim.member
+    stage.heal(victim, links)
+    await stage.until(lambda: victim.is_removed, "it hears of no removal")
+    assert founder is not None
+    assert old_id not in founder.cluster.members
+    victim.apply_again()
+    await stage.until(lambda: votes_anew(stage, victim, old_id), "it is not healed", 60.0, 0.1)
+
+
 async def covered_rollback(stage: Stage, /) -> Machine:
     """Roll a follower back, and let a snapshot come before the loss is certain. It serves without a vote."""
     leader = await settled(stage)
@@ -268,6 +307,8 @@ SCHEDULES = (
     Schedule(without_the_autopilot_such_a_member_says_that_it_does_not_vote, settings=SHORT_LOG),
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),
+    Schedule(a_member_that_waits_behind_a_learner_founds_nothing, settings=PILOTED),
+    Schedule(a_false_founder_that_does_not_list_itself_yet_heals, settings=PILOTED),
     Schedule(a_member_whose_flags_name_one_peer_heals, settings=PILOTED),
     Schedule(a_leader_that_differs_heals, settings=COMPARING),
     Schedule(a_member_with_a_revision_too_many_heals, settings=COMPARING),

@@ -145,7 +145,7 @@ class Rejoining:
             if not peers:
                 return None
             lists = await _lists(wire, peers)
-            start = decisions.empty_start(self._own, lists, self._founding(initial))
+            start = self._empty_start(lists, initial)
             if start is Start.AS_FLAGGED:
                 return None
             if start is Start.JOIN and (beginning := await self._join(wire, lists)) is not None:
@@ -156,6 +156,12 @@ class Rejoining:
         finally:
             self._plea = None
         raise Interrupted
+
+    def _empty_start(self, lists: Sequence[ClusterInfo], initial: Initial) -> Start:
+        founding = self._founding(initial)
+        start = decisions.empty_start(self._own, lists, founding)
+        must_not_found = self._config.is_new_cluster and founding is None  # though its flags say so
+        return Start.ASK if start is Start.AS_FLAGGED and must_not_found else start
 
     def _founding(self, initial: Initial) -> ClusterInfo | None:
         if not self._config.is_new_cluster or self._has_seen_cluster:
@@ -190,7 +196,7 @@ class Rejoining:
             lists = await _lists(wire, peers)
             self._has_seen_cluster |= any(each.client_urls for info in lists for each in info.members)
             if trouble is None:
-                if decisions.empty_start(claimant, lists, self._founding(initial)) is not Start.ASK:
+                if self._empty_start(lists, initial) is not Start.ASK:
                     break
             elif self._has_room_aside() and await _has_successor(wire, claimant, lists):
                 await self._move_aside(trouble)
@@ -353,7 +359,8 @@ class Rejoining:
 
 def _has_only_founded(member: Member) -> bool:
     """Whether it has nothing but the first entries. A restored member has the same term, but has keys."""
-    is_founder = member.term == BOOTSTRAP_TERM and member.id in member.cluster.members
+    founders = member.consensus.node.config.voters.incoming  # the member list has only those applied so far
+    is_founder = member.term <= BOOTSTRAP_TERM and member.id in founders
     return is_founder and member.store.revision == 1 and not member.leader_changes
 
 
