@@ -456,12 +456,16 @@ IMAGINED = (
     ),
     _defect(
         "the autopilot forgets that its member has begun to join",
-        ("autopilot/rejoining.py", "if cluster_id == founding.id and ", "if False and "),
+        (
+            "autopilot/rejoining.py",
+            "if start is not Start.AS_FLAGGED:\n            self._f",
+            "if start is Start.ASK:\n            self._f",
+        ),
         schedule="a_member_that_has_begun_to_join_founds_nothing",
     ),
     _defect(
         "the autopilot founds a cluster beside the one that it has seen",
-        ("autopilot/rejoining.py", " and must_not_found else", " and False else"),
+        ("autopilot/rejoining.py", "Start.ASK if start is Start.AS_FLAGGED else start", "start"),
         schedule="a_member_that_waits_behind_a_learner_founds_nothing",
     ),
     _defect(

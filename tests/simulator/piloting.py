@@ -231,6 +231,45 @@ async def a_member_that_waits_behind_a_learner_founds_nothing(stage: Stage) -> N
     await stage.until(lambda: votes_anew(stage, victim, old_id), "it is not healed", 60.0, 0.1)
 
 
+async def a_member_that_may_only_join_waits_behind_a_learner(stage: Stage) -> None:
+    """The unused ID might be its own, under another spelling of its URL. It is not."""
+    leader = await settled(stage)
+    absent, newcomer = stage.cluster.pool[3:]
+    request = MemberAddRequest(peerURLs=[absent.peer_url], isLearner=True)
+    added = await stage.ask(leader, MEMBERS + "Add", request, MemberAddResponse)
+    initial = ",".join(f"{each.name}={each.peer_url}" for each in (*stage.machines, newcomer))
+    newcomer.settings = {"initial_cluster": initial, "initial_cluster_state": "existing"}
+    newcomer.is_out = False
+    stage.start_again(newcomer)
+    first = newcomer.around
+    await asyncio.sleep(10.0)
+    assert (newcomer.around, newcomer.member, newcomer.failure) == (first, None, None)
+    await stage.ask(leader, MEMBERS + "Remove", MemberRemoveRequest(ID=added.member.ID), MemberRemoveResponse)
+    await stage.until(lambda: votes_anew(stage, newcomer, 0), "it does not join", 60.0, 0.1)
+
+
+async def a_majority_without_data_founds_nothing_until_its_marks_are_deleted(stage: Stage) -> None:
+    """Both see the last copy once. Then it is away, and they lose power."""
+    survivor = await settled(stage)
+    emptied = stage.others(survivor)
+    marks = [Path(DataDir(machine.data_dir).seen_cluster) for machine in emptied]
+    for machine in emptied:
+        machine.kill()
+        machine.empty()
+        stage.start_again(machine)
+    await asyncio.sleep(0.3)
+    survivor.kill()
+    for machine in emptied:
+        machine.lose_power()
+        stage.start_again(machine)
+    await asyncio.sleep(20.0)
+    for machine, mark in zip(emptied, marks, strict=True):
+        assert (machine.is_up, machine.member) == (True, None)
+        assert any(f"delete {mark} to found".encode() in line for *_, line in stage.cluster.journal.lines)
+        mark.unlink()
+    await stage.serves(*emptied)
+
+
 async def a_false_founder_that_does_not_list_itself_yet_heals(stage: Stage) -> None:
     """It starts without data while nobody answers, and hears of its removal amid the first entries."""
     followers = stage.others(await settled(stage))
@@ -308,6 +347,8 @@ SCHEDULES = (
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),
     Schedule(a_member_that_waits_behind_a_learner_founds_nothing, settings=PILOTED),
+    Schedule(a_member_that_may_only_join_waits_behind_a_learner, settings=PILOTED),
+    Schedule(a_majority_without_data_founds_nothing_until_its_marks_are_deleted, settings=PILOTED),
     Schedule(a_false_founder_that_does_not_list_itself_yet_heals, settings=PILOTED),
     Schedule(a_member_whose_flags_name_one_peer_heals, settings=PILOTED),
     Schedule(a_leader_that_differs_heals, settings=COMPARING),

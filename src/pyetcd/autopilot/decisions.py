@@ -128,6 +128,11 @@ def is_replaced(claimant: Claimant, lists: Sequence[ClusterInfo]) -> bool:
     return None not in found and any(member and member.id != claimant.lost_id for member in found)
 
 
+def serving(lists: Sequence[ClusterInfo]) -> list[ClusterInfo]:
+    """Return the lists of clusters that have got beyond their founding."""
+    return [info for info in lists if any(member.client_urls for member in info.members)]
+
+
 class Start(Enum):
     AS_FLAGGED = auto()
     JOIN = auto()
@@ -136,14 +141,14 @@ class Start(Enum):
 
 def empty_start(claimant: Claimant, lists: Sequence[ClusterInfo], founding: ClusterInfo | None) -> Start:
     """How a member without data starts. `founding` is the cluster that its flags would found, if any."""
-    serving = [info for info in lists if any(member.client_urls for member in info.members)]
-    if not serving:
+    running = serving(lists)
+    if not running:
         return Start.AS_FLAGGED if lists or founding is not None else Start.ASK
-    awaiting = successor(claimant, serving, has_data=False)
+    awaiting = successor(claimant, running, has_data=False)
     if awaiting is None:
         # An operator may have added it under another spelling of its URL.
-        is_unlisted = all(claimant.among(info.members) is None for info in serving)
-        is_expected = any(not member.is_started for info in serving for member in info.members)
+        is_unlisted = all(claimant.among(info.members) is None for info in running)
+        is_expected = any(not member.is_started for info in running for member in info.members)
         return Start.AS_FLAGGED if founding is None and is_unlisted and is_expected else Start.ASK
     own = claimant.among(awaiting.members)
     founders = () if founding is None or founding.id != awaiting.id else founding.members

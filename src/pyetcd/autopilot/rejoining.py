@@ -9,7 +9,8 @@ The process may be killed at any step, because each leaves something from which 
 
 A member that can still serve pleads while it runs, and stops only when it has been removed. So two damaged
 members never leave at once. Peers are those of `--initial-cluster`: a member that knows of none would found a
-new cluster after step 3, and is therefore never healed.
+new cluster after step 3, and is therefore never healed. Any other leaves the mark `seen-cluster` before it is
+without data beside a cluster, and from then on founds none, whatever its flags say.
 """
 
 from __future__ import annotations
@@ -25,8 +26,17 @@ from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.decisions import Claimant, Start
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
-from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, BadCluster, Beginning, new_cluster, read_metadata
-from pyetcd.cluster.datadir import DataDir, Forgotten, Incomplete, kept_aside, move_aside, note, why_forgotten
+from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, BadCluster, Beginning, new_cluster
+from pyetcd.cluster.datadir import (
+    DataDir,
+    Forgotten,
+    Incomplete,
+    kept_aside,
+    move_aside,
+    note,
+    note_seen_cluster,
+    why_forgotten,
+)
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import UNREADABLE, Holding, Inconsistent
 from pyetcd.member.bootstrap.initial import Initial, from_flags, texts
@@ -38,8 +48,6 @@ from pyetcd.peer.calls import CallFailed, Calls, ClusterInfo
 from pyetcd.peer.port import Response
 from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import EtcdError
-from pyetcd.raft import Entry
-from pyetcd.storage import wal
 from pyetcd.storage.bolt import DatabaseCorrupt, NotADatabase
 from pyetcd.storage.files import Files
 from pyetcd.storage.wal import WalCorrupt
@@ -87,7 +95,6 @@ class Rejoining:
         self._trouble: _Trouble | None = None
         self._plea: Plea | None = None
         self._goes_on = False
-        self._has_seen_cluster = False  # so this member founds none
         self._member_id = 0  # during a start that has got so far
         self._marking = asyncio.Lock()
 
@@ -141,15 +148,22 @@ class Rejoining:
     ) -> Beginning | None:
         """Return None if the member starts as its flags say."""
         peers = self._peers(initial)
-        if self._trouble is None:
+        while self._trouble is None and self.stop_code is None:
             if not peers:
                 return None
             lists = await _lists(wire, peers)
             start = self._empty_start(lists, initial)
-            if start is Start.AS_FLAGGED:
-                return None
             if start is Start.JOIN and (beginning := await self._join(wire, lists)) is not None:
                 return beginning
+            if start is not Start.AS_FLAGGED:
+                break
+            if self._config.is_new_cluster or not decisions.serving(lists):
+                return None
+            try:
+                return await find_cluster(self._config, self._files, wire, self._executor, initial=initial)
+            except BadCluster as error:  # the unused ID in the lists may be that of another
+                self._logbook.note_lasting(Action.WAIT, f"waiting to join the cluster: {error}")
+            await asyncio.sleep(ASK_SECONDS)
         self._listen(wire, entrances)
         try:
             await self._wait(wire, peers, initial)
@@ -158,23 +172,25 @@ class Rejoining:
         raise Interrupted
 
     def _empty_start(self, lists: Sequence[ClusterInfo], initial: Initial) -> Start:
-        founding = self._founding(initial)
+        if self._must_not_found():
+            start = decisions.empty_start(self._own, lists, None)
+            return Start.ASK if start is Start.AS_FLAGGED else start
+        is_new = self._config.is_new_cluster
+        founding = ClusterInfo(*new_cluster(texts(initial.urls), initial.token)) if is_new else None
         start = decisions.empty_start(self._own, lists, founding)
-        must_not_found = self._config.is_new_cluster and founding is None  # though its flags say so
-        return Start.ASK if start is Start.AS_FLAGGED and must_not_found else start
+        if start is not Start.AS_FLAGGED:
+            self._forbid_founding()
+        return start
 
-    def _founding(self, initial: Initial) -> ClusterInfo | None:
-        if not self._config.is_new_cluster or self._has_seen_cluster:
-            return None
-        founding = ClusterInfo(*new_cluster(texts(initial.urls), initial.token))
-        if wal.exists(self._files, self._place.wal):  # an earlier start was cut short, perhaps in joining
-            id, cluster_id = read_metadata(wal.read_only(self._files, self._place.wal, entry=Entry).metadata)
-            if cluster_id == founding.id and all(each.id != id for each in founding.members):
-                return None
-        return founding
+    def _must_not_found(self) -> bool:
+        """Whether its flags would found a cluster beside one that it has seen."""
+        return self._config.is_new_cluster and self._files.exists(self._place.seen_cluster)
+
+    def _forbid_founding(self) -> None:
+        if self._config.is_new_cluster and not self._must_not_found():
+            note_seen_cluster(self._files, self._place)
 
     async def _join(self, wire: PeerWire, lists: Sequence[ClusterInfo]) -> Beginning | None:
-        self._has_seen_cluster = True
         info = decisions.successor(self._own, lists, has_data=False)
         own = None if info is None else self._own.among(info.members)
         if info is None or own is None:
@@ -194,7 +210,6 @@ class Rejoining:
         while self.stop_code is None:
             await asyncio.sleep(ASK_SECONDS)
             lists = await _lists(wire, peers)
-            self._has_seen_cluster |= any(each.client_urls for info in lists for each in info.members)
             if trouble is None:
                 if self._empty_start(lists, initial) is not Start.ASK:
                     break
@@ -206,15 +221,20 @@ class Rejoining:
             elif trouble.may_pass and clock() >= again_at:
                 break
             listed = [url for info in lists for each in info.members for url in each.peer_urls or ()]
-            await self._plead(wire, [*peers, *listed])
+            await self._plead(wire, [*peers, *listed], is_unserved=not decisions.serving(lists))
         self._trouble, self._goes_on = None, True
 
     def _claimant(self) -> Claimant:
         return self._own._replace(lost_id=self._trouble.lost_id if self._trouble else 0)
 
-    async def _plead(self, wire: PeerWire, urls: Sequence[str]) -> None:
+    async def _plead(self, wire: PeerWire, urls: Sequence[str], *, is_unserved: bool = False) -> None:
         why = "it has no data" if self._trouble is None else self._trouble.why
-        if self._has_room_aside():
+        if is_unserved and self._trouble is None and self._must_not_found():
+            answer = (
+                "no member of the cluster that it has seen answers; start them, "
+                f"or delete {self._place.seen_cluster} to found a new and empty cluster"
+            )
+        elif self._has_room_aside():
             self._plea = self._plea or Plea(self._claimant(), self._chance.randbytes(16).hex())
             answer = await self._plea.send(wire, sorted(set(urls) - set(self._own.peer_urls)))
         else:
@@ -266,6 +286,7 @@ class Rejoining:
         self._plea = None
         await self._give_up_id()
         async with self._marking:
+            self._forbid_founding()
             self._trouble = None
             path = move_aside(self._files, self._place, int(self._unix()))
         if path is not None:
@@ -346,11 +367,7 @@ class Rejoining:
                 is_listed = info.id == member.cluster_id and any(
                     each.id == member.id for each in info.members
                 )
-                if (
-                    not is_listed
-                    and any(each.client_urls for each in info.members)
-                    and _has_only_founded(member)
-                ):
+                if not is_listed and decisions.serving([info]) and _has_only_founded(member):
                     self._trouble = _Trouble("it has founded a cluster while the others had one", member.id)
                     self._goes_on = True
                     end()

@@ -7,6 +7,7 @@
     <data-dir>/member/forgotten            if present, the reason why this member must not rejoin its cluster
     <data-dir>/member/restored-from        if present, the archive's timeline that the data came from
     <data-dir>/member.aside-<time>/        what `member` held before the autopilot healed this member
+    <data-dir>/seen-cluster                if present, the autopilot founds no cluster here
 
 The log records the member's identity and the newest snapshot marker. The database records the last applied
 index. A log without a database can be replayed only if it reaches back to the first entry. A database without
@@ -27,6 +28,7 @@ from pyetcd.storage.wal.segments import ASIDE
 
 _log = logs.get("cluster")
 
+SEEN_CLUSTER = "seen-cluster"
 _RECEIVED = re.compile(r"([0-9a-f]{16})\.snap\.db")
 _FORMER_ADVICE = ". Remove it from the cluster"  # earlier versions wrote this behind the reason
 
@@ -76,6 +78,10 @@ class DataDir(NamedTuple):
     @property
     def restored_from(self) -> str:
         return f"{self.path}/member/restored-from"
+
+    @property
+    def seen_cluster(self) -> str:
+        return f"{self.path}/{SEEN_CLUSTER}"
 
     def received_database(self, index: int) -> str:
         """The database that came with a snapshot of `index`."""
@@ -156,14 +162,20 @@ def clear_notes(files: Files, place: DataDir) -> None:
 
 
 def note(files: Files, place: DataDir, path: str, text: str) -> None:
-    """Durably write a marker file: `unanswered`, `forgotten` or `restored_from`."""
+    """Durably write a marker file of `place`, such as `forgotten`."""
     fd = files.open(path, create=True, truncate=True)
     try:
         files.pwrite(fd, f"{text}\n".encode(), 0)
         files.fsync(fd)
     finally:
         files.close(fd)
-    files.fsync_dir(place.member)
+    files.fsync_dir(path.rpartition("/")[0])
+
+
+def note_seen_cluster(files: Files, place: DataDir) -> None:
+    """Write `seen_cluster`, perhaps as the first file. Raises DataDirError and OSError."""
+    _touch(files, place.path, "data directory")
+    note(files, place, place.seen_cluster, "While this file exists, the autopilot founds no cluster here.")
 
 
 def check_database(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pyetcd import logs
+from pyetcd.cluster.datadir import SEEN_CLUSTER
 from pyetcd.former_names import renamed
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage.files import Files
@@ -32,7 +33,7 @@ def look_at_data_dir(files: Files, path: str) -> bool:
         why = f"open {path}: {os_error(error)}"
         raise DataDirLayoutError("failed to list data directory", {"dir": path, "error": why}) from None
     for name in names:
-        if name not in ("member", "proxy") and ASIDE not in name:
+        if name not in ("member", "proxy", SEEN_CLUSTER) and ASIDE not in name:
             _log.warn("found invalid file under data directory", {"filename": name, "data-dir": path})
     if "member" in names and "proxy" in names:
         raise DataDirLayoutError("invalid datadir; both member and proxy directories exist", {})

@@ -17,7 +17,7 @@ from utl_runner import Made, Utl, content, make_database
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
 from pyetcd.cluster.bootstrap import read_metadata
-from pyetcd.cluster.datadir import DataDir, DataDirError, prepare
+from pyetcd.cluster.datadir import DataDir, DataDirError, note_seen_cluster, prepare
 from pyetcd.proto.rpc_pb2 import (
     MemberListRequest,
     MemberListResponse,
@@ -166,6 +166,12 @@ def test_it_restores_onto_volumes_that_are_newly_mounted(utl: Utl, made: Made, t
         (tmp_path / volume / "lost+found").mkdir(parents=True)
     assert utl("snapshot", "restore", str(made.path), "--data-dir=data", "--wal-dir=log").code == 0
     assert utl("check", "--data-dir=data", "--wal-dir=log").code == 0
+
+
+def test_it_restores_where_a_member_has_waited_without_data(utl: Utl, made: Made, tmp_path: Path) -> None:
+    note_seen_cluster(OsFiles(), DataDir(str(tmp_path / "data")))
+    assert utl("snapshot", "restore", str(made.path), "--data-dir=data").code == 0
+    assert utl("check", "--data-dir=data").code == 0
 
 
 def test_without_a_data_dir_the_name_gives_one(utl: Utl, made: Made, tmp_path: Path) -> None:

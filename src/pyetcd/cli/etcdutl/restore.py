@@ -28,7 +28,7 @@ from pyetcd.cli.etcdutl.places import database_in, join, reason, said
 from pyetcd.cli.etcdutl.progress import ByteProgress
 from pyetcd.cli.exits import BAD_ARGS, ERROR, Exit
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, metadata
-from pyetcd.cluster.datadir import DataDir, note
+from pyetcd.cluster.datadir import SEEN_CLUSTER, DataDir, note
 from pyetcd.cluster.membership import MEMBERS, REMOVED, Membership
 from pyetcd.cluster.v2store import membership_json
 from pyetcd.former_names import renamed
@@ -168,9 +168,9 @@ class Restoration:
         return CannotRestore(with_cause(message, self._files, self._wanted.snapshot))
 
     def _is_empty(self, directory: str) -> bool:
-        """Whether it holds no more than a newly mounted volume does."""
+        """Whether it holds no more than a newly mounted volume does, and the mark of a member that has waited."""
         try:
-            return all(name in OF_THE_FILE_SYSTEM for name in self._files.listdir(directory))
+            return set(self._files.listdir(directory)) <= {*OF_THE_FILE_SYSTEM, SEEN_CLUSTER}
         except OSError:
             return False
 
