@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from pyetcd.config.features import FeatureGates
-from pyetcd.config.server_config import ArchiveConfig
+from pyetcd.config.server_config import MEMORY_BUDGET_BYTES_MIN, ArchiveConfig
 from simulator import faults, limits
 from simulator.cluster import MACHINES
 
@@ -36,6 +36,7 @@ PILOTED_EVERY = 8  # the seeds that are its multiples run with `--autopilot`
 PACES = ((0.4, 1), (1.0, 3), (2.0, 10), (5.0, 40))  # a client's mean pause, and its requests at once
 TURNS_SECONDS = (20e-6, 20e-6, 2e-4, 2e-3)  # duration of a loop turn; some machines are slow
 QUOTAS_BYTES = (200_000, 500_000)  # range of quotas in some runs, small enough to be reached
+PREFIX_QUOTAS = ("load/=1000", "ledger/=50000")
 TIMINGS_MS = ((100, 1000), (100, 1000), (100, 1000), (100, 500), (50, 600), (200, 2000))
 SHORT_LOG = {
     "member.replication.retention.COMPACT_EVERY_ENTRIES": 2,
@@ -177,12 +178,15 @@ def _own_settings(choice: random.Random, has_quota: bool) -> dict[str, Any]:
     """The flags in which members may differ."""
     return {
         "quota_backend_bytes": choice.randrange(*QUOTAS_BYTES) if has_quota else _usually(choice, 0, -1),
+        "prefix_quota": _usually(choice, (), PREFIX_QUOTAS) if has_quota else (),
         "auto_disarm": _usually(choice, False, True),
         "auto_defrag": _usually(choice, False, True),
         "auto_defrag_free_percent": _usually(choice, 50, 10, 90),
         "wal_dir": _usually(choice, "", "log"),  # below the root of its disk
         "initial_election_tick_advance": _usually(choice, True, False),
         "raft_read_timeout_seconds": _usually(choice, 5.0, 8.0),
+        "raft_write_timeout_seconds": _usually(choice, 5.0, 8.0),
+        "memory_budget_bytes": _usually(choice, 0, MEMORY_BUDGET_BYTES_MIN),
         "max_snapshots": _usually(choice, 5, 0, 1),
         "max_wals": _usually(choice, 5, 0, 1),
         "backend_batch_interval_seconds": _usually(choice, 0.0, 0.01, 2.0, 20.0),
