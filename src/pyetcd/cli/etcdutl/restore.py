@@ -168,7 +168,7 @@ class Restoration:
         return CannotRestore(with_cause(message, self._files, self._wanted.snapshot))
 
     def _is_empty(self, directory: str) -> bool:
-        """Whether it holds no more than a newly mounted volume does, and the mark of a member that has waited."""
+        """Whether it holds no more than a newly mounted volume does, beside a waiting member's mark."""
         try:
             return set(self._files.listdir(directory)) <= {*OF_THE_FILE_SYSTEM, SEEN_CLUSTER}
         except OSError:
