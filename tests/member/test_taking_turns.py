@@ -55,10 +55,26 @@ def test_a_newcomer_overtakes_any_number_of_backlogs():
     assert queue.take(1, 0) == [b"light"]
 
 
+@pytest.mark.parametrize("small_backlogs", [0, 3])
+def test_a_light_sender_overtakes_equal_backlogs_each_time(small_backlogs):
+    backlogs = dict.fromkeys(range(1, 33), (4, LARGE))
+    queue = queue_of(backlogs | dict.fromkeys(range(100, 100 + small_backlogs), (1000, 100)))
+    for _ in range(100):
+        queue.take(LARGE, 0)
+        queue.add(999, b"light")
+        assert not any(len(data) == LARGE for data in iter(lambda: queue.take(1, 0)[0], b"light"))
+
+
+def test_a_large_proposal_is_not_starved_by_small_ones():
+    queue = queue_of({1: (1, LARGE), 2: (10_000, 100)})
+    assert named(1, 0, LARGE) in queue.take(2 * (LARGE + ENTRY_BYTES), 0)
+
+
 def test_without_room_only_light_senders_pass_and_only_so_far():
     queue = queue_of({1: (10, LARGE), 2: (1000, 100)})
     assert len(queue.take(1, 0)) == 1
     assert queue.take(0, 0) == []
+    assert {data[:2] for data in queue.take(0, WINDOW_BYTES)} == {b"2/"}
     queue.add(3, b"light")
     assert queue.take(0, LARGE) == [b"light"]
     queue = queue_of({2: (1000, 100)})

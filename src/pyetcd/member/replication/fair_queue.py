@@ -1,9 +1,12 @@
 """Orders proposals so that their senders take turns, by bytes.
 
-While everything fits into the next batch, the order is that of arrival. Otherwise this is start-time fair
-queuing (Goyal, Vin and Cheng, 1996). A clock counts the bytes that a sender with a backlog has been served.
-Each proposal starts where its sender's previous one ends, or now if that is later, and the earliest goes
-first. So a sender's proposals keep their order, and a sender without a backlog overtakes all backlogs.
+While everything fits into the next batch, the order is that of arrival. Otherwise this is fair queuing. A
+clock counts the bytes that a sender with a backlog has been served. Each proposal starts where its sender's
+previous one ends, or now if that is later, and the one that ends first goes first. So a sender's proposals
+keep their order.
+
+The clock stays behind the end of the last one served, by the cost of the largest. So a sender without a
+backlog overtakes all backlogs, and goes on doing so until it has had as many bytes as one of their proposals.
 """
 
 from __future__ import annotations
@@ -15,8 +18,8 @@ from typing import Final, TypeAlias
 ENTRY_BYTES: Final = 512  # what a proposal costs besides its data, so that small ones are bounded too
 LIGHT_BYTES = 64 << 10  # a sender is light while it is at most so far ahead of the clock
 
-_Queued: TypeAlias = tuple[int, int, int, int, bytes]
-"""Start, cost, number of arrival, sender and data. Of those that start together, the smallest goes first."""
+_Queued: TypeAlias = tuple[int, int, int, bytes]
+"""End, number of arrival, sender and data."""
 
 
 def cost_of(batch: list[bytes]) -> int:
@@ -36,6 +39,7 @@ class FairQueue:
         self._heap: list[_Queued] = []
         self._ends: dict[int, int] = {}  # by sender: where its last proposal ends
         self._clock = 0
+        self._largest = 0  # cost, since the heap was empty
         self._arrivals = 0
 
     def __len__(self) -> int:
@@ -54,7 +58,7 @@ class FairQueue:
     def bytes_by_sender(self) -> dict[int, int]:
         self._schedule()
         sizes: dict[int, int] = {}
-        for _, _, _, sender, data in self._heap:
+        for _, _, sender, data in self._heap:
             sizes[sender] = sizes.get(sender, 0) + len(data)
         return sizes
 
@@ -68,14 +72,14 @@ class FairQueue:
         self._schedule()
         heap, batch, taken = self._heap, [], 0
         while heap:
-            start, cost, _, _, data = heap[0]
+            end, _, _, data = heap[0]
             if taken < room:
-                self._clock = start
-            elif taken >= light_room or start + cost > self._clock + LIGHT_BYTES:
+                self._clock = max(self._clock, end - self._largest)
+            elif taken >= light_room or end > self._clock + LIGHT_BYTES:
                 break
             heappop(heap)
             batch.append(data)
-            taken += cost
+            taken += len(data) + ENTRY_BYTES
             self.size_bytes -= len(data)
         self._forget_senders()
         return batch
@@ -86,7 +90,7 @@ class FairQueue:
         kept: list[_Queued] = []
         removed: list[tuple[int, bytes]] = []
         for queued in self._heap:
-            _, _, arrival, sender, data = queued
+            _, arrival, sender, data = queued
             if goes(sender, data):
                 removed.append((arrival, data))
                 self.size_bytes -= len(data)
@@ -99,15 +103,17 @@ class FairQueue:
 
     def _schedule(self) -> None:
         for sender, data in zip(self._senders, self._arrived, strict=True):
-            start, cost = max(self._ends.get(sender, 0), self._clock), len(data) + ENTRY_BYTES
-            self._ends[sender] = start + cost
+            cost = len(data) + ENTRY_BYTES
+            end = self._ends[sender] = max(self._ends.get(sender, 0), self._clock) + cost
+            self._largest = max(self._largest, cost)
             self._arrivals += 1
-            heappush(self._heap, (start, cost, self._arrivals, sender, data))
+            heappush(self._heap, (end, self._arrivals, sender, data))
         self._arrived, self._senders = [], []
 
     def _forget_senders(self) -> None:
         """Keep the table of senders from growing with connections that come and go."""
         if not self._heap:
             self._ends.clear()
+            self._largest = 0
         elif len(self._ends) > 2 * len(self._heap) + 1024:
-            self._ends = {queued[3]: self._ends[queued[3]] for queued in self._heap}
+            self._ends = {sender: self._ends[sender] for _, _, sender, _ in self._heap}
