@@ -227,6 +227,17 @@ def test_a_websocket_of_one_answer_gives_it_and_ends(ours: Etcd) -> None:
         assert isinstance(socket.next(), CloseConnection)
 
 
+def test_a_websocket_frames_answers_of_any_length(ours: Etcd) -> None:
+    for size in (0, 48_000, 50_000, 1_000_000):
+        ours.put(b"one", bytes(size))
+        with Socket(ours, "/v3/kv/range") as socket:
+            socket.say(json.dumps({"key": b64(b"one")}))
+            text = socket.next()
+            assert isinstance(text, str)
+            assert json.loads(text)["kvs"][0].get("value", "") == b64(bytes(size))
+            assert isinstance(socket.next(), CloseConnection)
+
+
 def test_a_websocket_that_is_cut_leaves_no_watcher_behind(ours: Etcd) -> None:
     watchers = "etcd_debugging_mvcc_watcher_total"
     before = gauge(ours, watchers)

@@ -1,9 +1,11 @@
 """Serves the gateway's paths over a websocket. The client's messages form the request body, and each line of
 the response is sent as one text message.
 
-wsproto handles the frames and `handshake` the upgrade; the wire carries the raw bytes. Two things differ from
-etcd. At the end of a stream the client gets a close frame, whereas etcd's proxy drops the connection. A unary
-path responds as soon as its request is complete, whereas etcd waits for the body to end, which it never does.
+wsproto handles the frames, except our texts, and `handshake` the upgrade; the wire carries the raw bytes.
+
+Two things differ from etcd. At the end of a stream the client gets a close frame, whereas etcd's proxy drops
+the connection. A unary path responds as soon as its request is complete, whereas etcd waits for the body to
+end, which it never does.
 
 A JSON value may span `PARTS_MAX` messages and be `_text_max` bytes long. Nothing more is read from a client
 while its earlier input is still being parsed.
@@ -15,7 +17,7 @@ from collections import deque
 from collections.abc import Generator
 from typing import Final
 
-from wsproto.connection import Connection, ConnectionType
+from wsproto.connection import Connection, ConnectionState, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Event, Ping, TextMessage
 from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
@@ -192,8 +194,11 @@ class WebSocket(ResponseHalf):
         """Do nothing: the handshake has already sent the status and headers."""
 
     def _put(self, line: list[bytes]) -> None:
-        data = b"".join(line).removesuffix(b"\n")
-        self._send(TextMessage(data.decode("utf-8", "replace")))
+        """wsproto would copy the line several times in one step, which holds the loop if it is long."""
+        if self._frames.state is ConnectionState.OPEN:
+            text = [*line[:-1], line[-1].removesuffix(b"\n")]
+            frame = [_text_header(sum(map(len, text))), *text]
+            self._unsent = self._parts.server.send_many([(self._http, frame)])[0]
 
     def _over(self) -> None:
         self._close(CloseConnection(CloseReason.NORMAL_CLOSURE))
@@ -211,6 +216,15 @@ class WebSocket(ResponseHalf):
         if self._is_open:
             self.on_cancel()
         self._parts.server.finish_many([(self._http, OK, "")])
+
+
+def _text_header(length: int) -> bytes:
+    """The header of an unmasked frame that is a whole text message (RFC 6455, section 5.2)."""
+    if length < 126:
+        return bytes((0x81, length))
+    if length < 1 << 16:
+        return b"\x81\x7e" + length.to_bytes(2, "big")
+    return b"\x81\x7f" + length.to_bytes(8, "big")
 
 
 def refuse_path(parts: ExchangeParts, http: int, request: HttpRequest, error: EtcdError) -> None:
