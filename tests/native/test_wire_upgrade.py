@@ -1,11 +1,13 @@
 """Raw traffic after an HTTP upgrade (status 101), and `Meta` objects constructed from Python."""
 
 import socket
+import ssl
+import time
 
 import pytest
-from wire_harness import Harness, eventually
+from wire_harness import CERTS, Harness, eventually, listen_unix, pem
 
-from pyetcd._native import Limits, Meta
+from pyetcd._native import Limits, Meta, Tls
 
 HEAD = b"GET /raw HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: raw\r\n\r\n"
 AHEAD_BYTES = 1 << 20  # what the wire reads ahead of Python
@@ -30,14 +32,15 @@ def harness():
     running.close()
 
 
-def upgraded(harness, behind=b""):
-    connection = socket.create_connection(("127.0.0.1", harness.port), timeout=10)
+def upgraded(harness, behind=b"", connection=None):
+    connection = connection or socket.create_connection(("127.0.0.1", harness.port), timeout=10)
+    earlier = len(harness.events("HTTP"))
     connection.sendall(HEAD + behind)
     answer = b""
     while not answer.endswith(b"\r\n\r\n"):
         answer += connection.recv(1)
     assert answer.startswith(b"HTTP/1.1 101 Switching Protocols\r\n")
-    return connection, harness.wait("HTTP")[-1].call
+    return connection, harness.wait("HTTP", earlier + 1)[-1].call
 
 
 def heard(harness, size):
@@ -77,6 +80,24 @@ def test_a_client_that_goes_away_is_told_of(harness):
     assert harness.wait("HALF_CLOSE")[0].call == call
     harness.server.finish_many([(call, 0, "")])
     eventually(lambda: harness.server.connections() == 0)
+
+
+def test_a_client_that_pauses_gets_the_tail_that_tls_has_held_back(harness, tmp_path):
+    """Some of the sizes exceed the socket's buffer by less than TLS buffers."""
+    listen_unix(harness.server, str(tmp_path / "s"), Tls(pem("server.pem"), pem("server.key")))
+    context = ssl.create_default_context(cafile=CERTS / "ca.pem")
+    paused = {}
+    for size in range(100_000, 500_000, 25_000):
+        plain = socket.socket(socket.AF_UNIX)
+        plain.settimeout(10)
+        plain.connect(str(tmp_path / "s"))
+        paused[size], call = upgraded(harness, b"", context.wrap_socket(plain, server_hostname="localhost"))
+        harness.server.send_many([(call, bytes(size))])
+        harness.server.finish_many([(call, 0, "")])
+    time.sleep(1.5)  # longer than the wire lingers
+    for size, connection in paused.items():
+        with connection:
+            assert read(connection, size) == bytes(size)
 
 
 def test_finishing_sends_what_is_queued_and_closes(harness):

@@ -66,6 +66,9 @@ pub async fn serve(
             if core.flush(cx).is_err() {
                 return Poll::Ready(());
             }
+            if core.has_given_way() {
+                wire.queues.ring_if_news();
+            }
             if core.unwritten_bytes() >= WRITE_BYTES_MAX {
                 return Poll::Pending;
             }

@@ -112,6 +112,8 @@ pub struct Core {
     /// HTTP/2: `unread` may begin with complete frames, such as those left while the event queue was full.
     pub has_whole: bool,
     unwritten: BytesMut,
+    /// TLS has taken bytes that the socket has not.
+    tls_holds_output: bool,
     turn: Turn,
     /// The socket had nothing more to read in this poll; its waker is registered.
     dry: bool,
@@ -138,6 +140,7 @@ impl Core {
             has_whole: !unread.is_empty(),
             unread,
             unwritten: BytesMut::new(),
+            tls_holds_output: false,
             turn: Turn::default(),
             dry: false,
             ended: false,
@@ -302,7 +305,7 @@ impl Core {
         if let Transport::Tls(stream) = &mut self.transport {
             match Pin::new(stream).poll_flush(cx) {
                 Poll::Ready(Err(error)) if !self.hears_out => return Err(error),
-                _ => {}
+                flushed => self.tls_holds_output = flushed.is_pending(),
             }
         }
         if self.unwritten.capacity() > WRITE_BYTES_KEPT {
@@ -314,7 +317,7 @@ impl Core {
     }
 
     pub fn has_unwritten(&self) -> bool {
-        !self.unwritten.is_empty()
+        !self.unwritten.is_empty() || self.tls_holds_output
     }
 
     pub fn unwritten_bytes(&self) -> usize {
