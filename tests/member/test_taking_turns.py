@@ -65,6 +65,13 @@ def test_a_light_sender_overtakes_equal_backlogs_each_time(small_backlogs):
         assert not any(len(data) == LARGE for data in iter(lambda: queue.take(1, 0)[0], b"light"))
 
 
+def test_what_has_been_served_is_no_backlog():
+    queue = queue_of({1: (2, 10 * LARGE), 2: (5, LARGE)})
+    assert queue.backlog_bytes(2) == 5 * (LARGE + ENTRY_BYTES)
+    assert len(queue.take(5 * LARGE, 0)) == 5
+    assert queue.backlog_bytes(2) == 0
+
+
 def test_a_large_proposal_is_not_starved_by_small_ones():
     queue = queue_of({1: (1, LARGE), 2: (10_000, 100)})
     assert named(1, 0, LARGE) in queue.take(2 * (LARGE + ENTRY_BYTES), 0)

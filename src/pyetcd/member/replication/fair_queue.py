@@ -38,6 +38,7 @@ class FairQueue:
         self._senders: list[int] = []  # of `_arrived`
         self._heap: list[_Queued] = []
         self._ends: dict[int, int] = {}  # by sender: where its last proposal ends
+        self._served = 0  # the latest end among the proposals that have left
         self._clock = 0
         self._largest = 0  # cost, since the heap was empty
         self._arrivals = 0
@@ -53,7 +54,7 @@ class FairQueue:
     def backlog_bytes(self, sender: int) -> int:
         """The cost that others may be served before a new proposal of this sender, each of them."""
         self._schedule()
-        return max(self._ends.get(sender, 0) - self._clock, 0)
+        return max(self._ends.get(sender, 0) - self._served, 0)
 
     def bytes_by_sender(self) -> dict[int, int]:
         self._schedule()
@@ -78,6 +79,7 @@ class FairQueue:
             elif taken >= light_room or end > self._clock + LIGHT_BYTES:
                 break
             heappop(heap)
+            self._served = max(self._served, end)
             batch.append(data)
             taken += len(data) + ENTRY_BYTES
             self.size_bytes -= len(data)
@@ -114,6 +116,6 @@ class FairQueue:
         """Keep the table of senders from growing with connections that come and go."""
         if not self._heap:
             self._ends.clear()
-            self._largest = 0
+            self._served, self._largest = self._clock, 0
         elif len(self._ends) > 2 * len(self._heap) + 1024:
             self._ends = {sender: self._ends[sender] for _, _, sender, _ in self._heap}
