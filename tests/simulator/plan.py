@@ -111,16 +111,38 @@ def draw(seed: int, seconds: float) -> Plan:
         disaster=disaster,
         schedule=faults.schedule_of(choice, seconds, has_fsync=not settings["unsafe_no_fsync"]),
     )
+    if choice.random() < 0.15:
+        plan = _overtaken(plan, choice, seconds)
     return _piloted(plan, choice, seconds) if seed % PILOTED_EVERY == 0 else plan
+
+
+def _overtaken(plan: Plan, choice: random.Random, seconds: float) -> Plan:
+    """The same world, in which snapshots overtake followers that have changes of members yet to apply."""
+    lags = [
+        faults.Fault(
+            choice.random() * seconds, "falls behind", _order(choice), 4.0, choice.random(), "change"
+        )
+        for _ in range(8)
+    ]
+    return replace(
+        plan,
+        size=max(plan.size, 3),
+        settings={**plan.settings, "snapshot_catchup_entries": 1, "strict_reconfig_check": False},
+        limits={**plan.limits, **SHORT_LOG},
+        loads=plan.loads | {"clients", "membership"},
+        schedule=[*plan.schedule[::3], *lags],  # more would leave no quorum for the changes
+    )
+
+
+def _order(choice: random.Random) -> tuple[int, ...]:
+    return tuple(choice.sample(range(MACHINES), MACHINES))
 
 
 def _piloted(plan: Plan, choice: random.Random, seconds: float) -> Plan:
     """The same world, in which members lose their data more often, and quotas are reached more often."""
     kinds = choice.choices(("disk emptied", "disk rolled back", "disk damaged"), k=8)
-    places = (tuple(choice.sample(range(MACHINES), MACHINES)) for _ in kinds)
     losses = [
-        faults.Fault(choice.random() * seconds, kind, machines, 2.0, choice.random())
-        for kind, machines in zip(kinds, places, strict=True)
+        faults.Fault(choice.random() * seconds, kind, _order(choice), 2.0, choice.random()) for kind in kinds
     ]
     has_quotas = plan.value_bytes_max <= 500 and choice.random() < 0.6
     return replace(
