@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from random import Random
 from types import SimpleNamespace
 from typing import Any
@@ -89,3 +90,18 @@ def test_a_call_with_a_new_token_goes_on_once_that_is_applied_unless_its_time_is
     now.index, now.time = 5, applied_at
     waits.applied()
     assert outcomes == [outcome]
+
+
+def test_each_call_with_a_new_token_goes_on_once_when_its_own_entry_is_applied() -> None:
+    now, resumed = SimpleNamespace(index=4), []
+    auth = AuthStore(Buckets(), SimpleTokens(float, Random(1), 300.0))
+    auth.enabled = True
+    waits = TokenWaits(Identity(auth, False), lambda: now.index, float, 7.0, lambda run: run(), lambda: None)
+    for after in (4, 5):
+        meta = Meta(peer="", authority="", headers=[("token", f"issued-after.{after}")], timeout_seconds=None)
+        assert waits.defer(meta, partial(resumed.append, after), resumed.append)
+    for index, so_far in ((5, [4]), (6, [4, 5])):
+        now.index = index
+        waits.applied()
+        assert resumed == so_far
+    assert not waits.waiting

@@ -11,13 +11,14 @@ from pathlib import Path
 import pytest
 from member_seams import Network, SlowDisk, UnsyncedFiles
 from virtual_time import run
-from whole_members import ask, config_of, put, running, until, voting
+from whole_members import ask, config_of, configured, leading, learner_of, level, put, running, until, voting
 
 from pyetcd.member.admin.corruption import Corruption, Inconsistent
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed, PeerHash
+from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import CompactionRequest, DeleteRangeRequest
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
@@ -131,3 +132,17 @@ def changed_behind_its_back(directory: Path) -> None:
     backend.put(schema.KEY, bucket_key, record.replace(b"value", b"other"))
     backend.commit_now()
     backend.discard()
+
+
+def test_a_shadow_withholds_its_hash_from_its_peers(tmp_path: Path) -> None:
+    async def work() -> None:
+        network = Network()
+        async with leading(network, configured(tmp_path / "1"), UnsyncedFiles()) as leader:
+            config, beginning = configured(tmp_path / "2", shadow=True), await learner_of(leader)
+            async with running(network, config, UnsyncedFiles(), beginning=beginning) as shadow:
+                await level(leader, shadow)
+                assert (await PeerService(leader).hash_kv(0)).hash == (await shadow.upkeep.hash_kv(0)).hash
+                with pytest.raises(EtcdError, match="withholds its hashes"):
+                    await PeerService(shadow).hash_kv(0)
+
+    run(work())

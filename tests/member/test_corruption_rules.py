@@ -178,6 +178,13 @@ def test_a_hash_of_which_there_are_two_proves_nothing() -> None:
     assert compared.compactions_now() == []
 
 
+@pytest.mark.parametrize(("certain", "theirs"), [(True, 8), (False, 7)])
+def test_the_autopilot_sees_a_difference_only_where_the_hash_is_certain(certain: bool, theirs: int) -> None:
+    compared = Compared(told(8))
+    compared.own = [KeyValueHash(7, 3, REVISION, certain=certain)]
+    assert run(compared.corruption.hashes_of([1, 2])) == {1: 7, 2: theirs}
+
+
 def test_a_start_ends_when_one_of_the_others_holds_something_else() -> None:
     with pytest.raises(Inconsistent, match=r"^1 found data inconsistency with peers$"):
         Compared(told(7), told(8)).initially()

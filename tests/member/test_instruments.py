@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
 from driven_members import Log, fed
 from member_seams import UnsyncedFiles
 from prometheus_client.parser import text_string_to_metric_families
-from virtual_time import run
-from whole_members import ask, configured, put, serving
+from virtual_time import run, stand_still
+from whole_members import ask, configured, put, serving, voting
 
+from pyetcd.member.client_requests.quota import DEFAULT_BYTES
 from pyetcd.member.member import Member
 from pyetcd.member.telemetry.instruments import Instruments
 from pyetcd.member.telemetry.memory import MemoryParts
@@ -53,6 +56,38 @@ def test_leases_hashes_and_compactions_are_counted(tmp_path: Path) -> None:
                 "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count",
             ):
                 assert value(registry, name) == 1, name
+
+    run(work())
+
+
+def test_a_hash_of_the_database_is_timed_from_its_start(tmp_path: Path) -> None:
+    async def work() -> None:
+        await asyncio.sleep(100)
+        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
+            registry = instrumented(member)
+            await member.upkeep.hash()
+            assert value(registry, "etcd_mvcc_hash_duration_seconds_count") == 1
+            assert 0 <= value(registry, "etcd_mvcc_hash_duration_seconds_sum") < 1
+
+    run(work())
+
+
+@pytest.mark.parametrize(("setting", "shown"), [(0, DEFAULT_BYTES), (1 << 24, 1 << 24)])
+def test_the_quota_is_the_configured_one_or_the_default(tmp_path: Path, setting: int, shown: int) -> None:
+    async def work() -> None:
+        async with serving(configured(tmp_path, quota_backend_bytes=setting), UnsyncedFiles()) as member:
+            assert value(instrumented(member), "etcd_server_quota_backend_bytes") == shown
+
+    run(work())
+
+
+def test_a_late_heartbeat_counts_once_for_each_other_member(tmp_path: Path) -> None:
+    async def work() -> None:
+        async with voting(tmp_path) as voters:
+            registry = instrumented(await voters.led())
+            stand_still(0.3)
+            await asyncio.sleep(0.1)
+            assert value(registry, "etcd_server_heartbeat_send_failures_total") == 2
 
     run(work())
 
@@ -120,6 +155,37 @@ def test_the_quantiles_of_collections_are_those_of_their_pauses() -> None:
         gc.enable()
     lines = dict(line.split() for line in pauses.lines())
     assert [lines[f'pauses{{quantile="{each}"}}'] for each in ("0", "0.5", "1")] == ["1", "2", "3"]
+    assert (lines["pauses_sum"], lines["pauses_count"]) == ("6", "3")
+
+
+def test_the_processor_time_is_that_of_user_and_system(monkeypatch: pytest.MonkeyPatch) -> None:
+    registry = Registry()
+    ProcessMetrics(registry, OsFiles(), float, float).close()
+    monkeypatch.setattr(os, "times", lambda: os.times_result((3.0, 2.0, 10.0, 20.0, 40.0)))
+    assert value(registry, "process_cpu_seconds_total") == 5
+
+
+@pytest.mark.parametrize(("in_ram_kb", "idle_bytes"), [(3, 1024), (5, 0)])
+def test_idle_memory_is_never_negative(tmp_path: Path, in_ram_kb: int, idle_bytes: int) -> None:
+    """Anonymous memory includes the stack, which the data segment does not."""
+    (tmp_path / "proc/self/net").mkdir(parents=True)
+    for name, text in {
+        "status": f"VmData: 4 kB\nRssAnon: {in_ram_kb} kB\n",
+        "stat": "",
+        "net/dev": "",
+    }.items():
+        (tmp_path / "proc/self" / name).write_text(text)
+
+    class OwnProc(OsFiles):
+        def exists(self, path: str) -> bool:
+            return super().exists(f"{tmp_path}{path}")
+
+        def open(self, path: str, **how: bool) -> int:  # type: ignore[override]
+            return super().open(f"{tmp_path}{path}", **how)
+
+    registry = Registry()
+    ProcessMetrics(registry, OwnProc(), float, float).close()
+    assert value(registry, "go_memstats_heap_idle_bytes") == idle_bytes
 
 
 def test_the_memory_of_the_process_is_read_where_the_system_tells_it() -> None:

@@ -86,6 +86,7 @@ class Gated(UnsyncedFiles):
         self.stops: Callable[[str], bool] = lambda what: False
         self.gate, self.waiting = threading.Event(), threading.Event()
         self.done: list[str] = []
+        self.still_open: dict[int, str] = {}
 
     def _pass(self, what: str) -> None:
         if self.stops(what):
@@ -95,9 +96,12 @@ class Gated(UnsyncedFiles):
 
     def open(self, path: str, **how: bool) -> int:  # type: ignore[override]
         self._pass(f"open {path}")
-        return super().open(path, **how)
+        fd = super().open(path, **how)
+        self.still_open[fd] = path
+        return fd
 
     def close(self, fd: int) -> None:
+        self.still_open.pop(fd, None)
         super().close(fd)
         self.done.append(f"close {fd}")
 
@@ -224,6 +228,7 @@ def test_a_member_that_stops_meanwhile_leaves_nothing_open(
         threading.Timer(0.05, files.gate.set).start()  # the loop may be waiting for the thread by then
 
     two(tmp_path, files, act)
+    assert files.still_open == {}
 
 
 def test_a_snapshot_of_our_own_that_is_late_leaves_no_marker_behind_the_leaders(tmp_path: Path) -> None:

@@ -70,6 +70,17 @@ def test_a_slow_entry_is_told_with_its_request(capfd: pytest.CaptureFixture[str]
     assert times.slow == 1
 
 
+def test_an_entry_whose_header_is_too_long_to_read_is_told_without_its_id(
+    capfd: pytest.CaptureFixture[str],
+) -> None:
+    """From 128 bytes on, the length of the header takes two bytes."""
+    header = InternalRaftRequest(header=RequestHeader(ID=7, username="u" * 200)).SerializeToString()
+    data = header + InternalRaftRequest(put=REQUEST).SerializeToString()
+    times_of(Clock(), 0.1).slow_apply(0.25, PUT, REQUEST, data, Answer(300, ()), None, None)
+    (line,) = told(capfd, "apply request took too long")
+    assert line["request"] == 'header:<ID:0 > put:<key:"k" value_size:1>'
+
+
 def test_reads_are_counted_and_slow_ones_told(capfd: pytest.CaptureFixture[str]) -> None:
     clock = Clock()
     times = times_of(clock, 0.5)

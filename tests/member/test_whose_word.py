@@ -182,7 +182,7 @@ def test_what_is_addressed_to_another_one_is_refused() -> None:
     assert world.node.stepped == []
 
 
-def test_a_removed_member_is_told_so_whatever_it_sends() -> None:
+def test_a_removed_member_is_told_so_whatever_it_sends(capfd: pytest.CaptureFixture[str]) -> None:
     world = World()
     for type in (M.MsgProp, M.MsgVote, M.MsgApp, M.MsgSnap):
         with pytest.raises(PeerRefusal, match="removed member"):
@@ -191,6 +191,7 @@ def test_a_removed_member_is_told_so_whatever_it_sends() -> None:
         world.peers.receive_snapshot(Message(M.MsgSnap, to=LOCAL, from_=GONE, term=1))
     assert world.peers.is_removed(GONE)
     assert not world.peers.is_removed(NEW)
+    assert '"removed-member-id":"dead"' in capfd.readouterr().err
 
 
 def test_a_broken_invariant_ends_the_member_and_a_refused_message_does_not() -> None:

@@ -7,17 +7,29 @@ from math import inf
 from pathlib import Path
 
 import pytest
-from driven_members import bare
+from driven_members import Log, bare, fed
 from member_seams import UnsyncedFiles
 from test_old_members import OTHER, OWN, THIRD, write
 from virtual_time import run
-from whole_members import LEARNER_URL, SEGMENT_BYTES, ask, configured, put, serving, until, voting
+from whole_members import (
+    ELECTION_MS,
+    LEARNER_URL,
+    SEGMENT_BYTES,
+    ask,
+    configured,
+    put,
+    serving,
+    until,
+    voting,
+)
 
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member
 from pyetcd.member.admin.compactor import REVISION_INTERVAL_SECONDS
 from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
+from pyetcd.raft import EntryType, MessageType
 
 
 def test_a_forced_snapshot_is_taken_though_no_entry_follows(tmp_path: Path) -> None:
@@ -62,6 +74,36 @@ def test_a_write_in_a_new_segment_is_answered_when_that_has_its_name_without_a_t
             assert not writes[1].done()
             voters.aside(member).go_on()
             await asyncio.wait_for(asyncio.gather(*writes), 0.01)
+
+    run(work())
+
+
+def test_a_move_of_the_leadership_fails_as_soon_as_raft_gives_it_up(tmp_path: Path) -> None:
+    """The leader stays the same, so only a tick can tell."""
+
+    async def work() -> None:
+        async with voting(tmp_path) as voters:
+            leader = await voters.led()
+            voters.network.lost = {MessageType.MsgTimeoutNow}
+            with pytest.raises(EtcdError, match="took too long"):
+                await asyncio.wait_for(
+                    leader.transfer.move(voters.others(leader)[0].id), 2 * ELECTION_MS / 1000
+                )
+
+    run(work())
+
+
+def test_a_member_that_only_a_snapshot_tells_of_is_connected_to(tmp_path: Path) -> None:
+    async def work() -> None:
+        log, added = Log(), Member(0xAB, ("http://127.0.0.1:3383",), True)
+        log.add(changes.add(1, added), EntryType.EntryConfChange)
+        async with fed(tmp_path / "ahead", log) as ahead:
+            await ahead.feed()
+            snapshot, database = await ahead.snapshot()
+        async with fed(tmp_path / "behind", log) as behind:
+            assert not behind.member.transport.has_peer(added.id)
+            await behind.install(snapshot, database)
+            assert behind.member.transport.has_peer(added.id)
 
     run(work())
 
