@@ -70,6 +70,11 @@ IMPOSSIBLE: list[tuple[str, list[RequestOp], type[EtcdError]]] = [
         errors.KEY_NOT_FOUND,
     ),
     (
+        "the same for the first key of a deleted range",
+        [delete(b"k", b"\0"), put(b"k", ignore_value=True)],
+        errors.KEY_NOT_FOUND,
+    ),
+    (
         "the same within a nested transaction",
         [delete(b"a", b"z"), RequestOp(request_txn=TxnRequest(success=[put(b"k", ignore_value=True)]))],
         errors.KEY_NOT_FOUND,
@@ -235,3 +240,11 @@ def test_deleting_many_keys_leaves_room_for_later_puts_and_is_stored_at_once() -
     again = store.range(RangeRequest(key=b"01000"))
     assert isinstance(again, Answer)
     assert KeyValue.FromString(again.body[1]).version == 1
+
+
+def test_each_deletion_is_counted_and_each_put_with_flags_as_a_transaction() -> None:
+    store = Member().store
+    for _ in range(3):
+        store.put(PutRequest(key=b"k", prev_kv=True))
+        store.delete_range(DeleteRangeRequest(key=b"k"))
+    assert (store.counts.puts, store.counts.transactions, store.counts.deletes) == (3, 3, 3)

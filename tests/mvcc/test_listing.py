@@ -12,7 +12,7 @@ from pyetcd.mvcc.listing import KEPT_BYTES, LeftOut
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
 from pyetcd.proto import errors
-from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest
+from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
 
 ALL = RangeRequest(key=b"k", range_end=b"l")
 
@@ -85,3 +85,11 @@ def test_no_piece_comes_from_another_database():
     store.replace(finish(restore(store._reader.backend)))
     with pytest.raises(errors.LEADER_CHANGED):
         next(pieces)
+
+
+def test_the_last_key_of_a_restored_store_is_found_without_a_walk():
+    store = store_of((2000, 0))
+    store.replace(finish(restore(store._reader.backend)))
+    answer = store.range(RangeRequest(key=b"k", range_end=b"l", sort_order="DESCEND", limit=1))
+    assert isinstance(answer, Answer)
+    assert [kv.key for kv in RangeResponse.FromString(b"".join(answer.body)).kvs] == [b"k02000"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -82,3 +83,13 @@ def test_small_records_are_joined_and_large_ones_passed_on() -> None:
     assert RangeResponse.FromString(b"".join(joined)).kvs[9].key == b"k9"
     large = [KeyValue(key=b"k", value=b"v" * 200_000).SerializeToString() for _ in range(2)]
     assert any(part is large[1] for part in record.KVS.pack(large))
+
+
+def test_a_usual_record_is_followed_without_decoding_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(record, "_next_slowly", lambda *_: pytest.fail("the record was decoded"))
+    before = KeyValue(key=b"k", create_revision=200, mod_revision=300, version=2, value=b"old")
+    after = KeyValue(key=b"k", create_revision=200, mod_revision=301, version=3, value=b"new")
+    assert (
+        record.next_record(before.SerializeToString(), b"k", varint(301), b"new", 0)
+        == after.SerializeToString()
+    )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from mvcc_fakes import Background, Book, MemoryBackend
 
+from pyetcd.mvcc.large_records import SLICE_BYTES
 from pyetcd.mvcc.reader import Reader
 from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.stream import StreamMessage
@@ -102,3 +103,19 @@ def test_a_sort_target_without_an_order_sorts_each_message_and_loses_nothing() -
     request = RangeRequest(key=b"0", range_end=b"\0", limit=2, sort_target=1, keys_only=True)
     keys_only = messages(store, request)
     assert [(kv.key, kv.value) for kv in keys_only[0].kvs] == [(b"000000", b""), (b"000001", b"")]
+
+
+@pytest.mark.parametrize(("has_room", "sizes"), [(True, [10, 2]), (False, [3, 3, 3, 3])])
+def test_a_message_ends_after_a_slice_if_there_is_no_room(has_room: bool, sizes: list[int]) -> None:
+    store = filled(12, bytes(SLICE_BYTES // 3))
+    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT, lambda more: has_room)
+    found = [RangeResponse.FromString(b"".join(message.body)) for message in stream if message is not None]
+    assert [len(message.kvs) for message in found] == sizes
+    assert [kv.key for message in found for kv in message.kvs] == [b"%06d" % number for number in range(12)]
+
+
+def test_all_slices_of_a_message_count_as_kept_until_it_is_complete() -> None:
+    store = filled(10, bytes(SLICE_BYTES // 3))
+    stream = store.range_stream(RangeRequest(key=b"0", range_end=b"\0"), LIMIT)
+    assert [store.kept_bytes // SLICE_BYTES for _ in stream] == [1, 2, 3, 0]
+    assert store.kept_bytes == 0

@@ -7,7 +7,7 @@ import random
 import pytest
 from watch_fakes import World
 
-from pyetcd.mvcc.watch.group import BATCH_BYTES, Shape
+from pyetcd.mvcc.watch.group import BATCH_BYTES, JOIN_PARTS, Audience, Group, Shape
 from pyetcd.mvcc.watch.index import FROM_KEY, WatchIndex
 
 KEYS = [bytes([letter]) for letter in b"abcdefgh"]
@@ -44,3 +44,21 @@ def test_the_events_of_one_turn_share_a_response_until_it_is_full() -> None:
     world.loop.settle()
     world.wire.client_reads(1)
     assert [len(response.events) for response in world.wire.lines[1].read if response.events] == [2, 1]
+
+
+def test_the_events_of_a_batch_are_joined_once_each() -> None:
+    group = Group(Audience(lambda change: None), Shape(b"a", None), 0)
+    for _ in range(2 * JOIN_PARTS + 1):
+        group.add(2, b"e")
+    assert [len(part) for part in group.batches[0].parts] == [JOIN_PARTS, JOIN_PARTS, 1]
+
+
+def test_a_notice_of_progress_follows_only_an_interval_without_events() -> None:
+    world = World()
+    world.wire.open(1)
+    world.hub.create(world.hub.open(1), 7, Shape(b"a", None), progress_notify=True)
+    world.put(b"a")
+    for events_of_responses in ([0, 1], [0, 1, 0]):
+        world.loop.advance(world.progress_seconds)
+        world.wire.client_reads(1)
+        assert [len(response.events) for response in world.wire.lines[1].read] == events_of_responses

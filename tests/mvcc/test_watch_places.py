@@ -96,3 +96,15 @@ def test_the_answers_to_a_turns_requests_reach_the_wire_together() -> None:
     world.wire.client_reads(3)
     told = [(each.watch_id, len(each.events)) for each in world.wire.lines[3].read]
     assert told == [(1, 0), (2, 0), (3, 0), (1, 0), (2, 1), (3, 1), (4, 0)]
+
+
+def test_the_watchers_of_a_closed_stream_leave_nothing_behind() -> None:
+    world = World()
+    stream = world.hub.open(1)
+    world.hub.create(stream, 1, KEY)
+    world.hub.create(stream, 2, KEY, start_revision=1000)
+    world.put(b"a")
+    assert world.hub.pending_events == 1
+    world.hub.close(stream)
+    assert (world.hub.pending_events, world.hub.pending_bytes, len(world.hub._live.index)) == (0, 0, 0)
+    assert not world.hub._future
