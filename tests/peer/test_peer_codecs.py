@@ -374,3 +374,14 @@ def test_a_long_message_in_small_chunks_is_copied_only_so_often() -> None:
     data = flat(MsgAppV2Encoder(Batches()).encode(message)[0])
     chunks = [data[at : at + 1024] for at in range(0, len(data), 1024)]
     assert fed(MsgAppV2Decoder(LOCAL, REMOTE), chunks) == [message]
+
+
+def test_the_chunks_of_an_entry_in_a_batch_are_joined_only_once_it_is_whole() -> None:
+    entry = Entry(1, 1, 0, b"x" * 100)
+    body = encode_entry(entry)
+    chunks = [body[at : at + 10] for at in range(0, len(body), 10)]
+    decoder = MsgAppV2Decoder(LOCAL, REMOTE)
+    assert fed(decoder, [b"\x01" + struct.pack(">QQ", 1, len(body)), *chunks[:-1]]) == []
+    assert decoder._pieces._chunks[1:] == chunks[:-1]
+    [message] = decoder.feed(chunks[-1] + bytes(8))
+    assert list(message.entries) == [entry]

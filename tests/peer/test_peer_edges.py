@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import sys
 import weakref
 from types import SimpleNamespace
 
 import pytest
-from fake_peers import URL, FakeMember, Request
+from fake_peers import URL, Answer, FakeMember, Request
 from peer_fakes import Data, FakeRequest, Member, Net, pair
 from test_peer_calls import straight
 from test_peer_endpoints import ask
@@ -22,6 +23,7 @@ from pyetcd.cluster import members
 from pyetcd.net.urls import parse_url
 from pyetcd.peer import message_in, prober
 from pyetcd.peer.frames import encode_framed
+from pyetcd.peer.posting import PostFailed, check_post_response
 from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import InvalidMessage, Message
 from pyetcd.raft.codec import read_entry
@@ -149,6 +151,34 @@ def test_the_rest_of_a_chunk_is_dropped_once_its_sender_is_removed(net: Net) -> 
     run(work())
 
 
+def test_half_a_message_is_freed_with_its_sender_and_needs_no_collection(net: Net) -> None:
+    async def work() -> None:
+        one, _ = await pair()
+        peer = one.transport._peers[2]
+        half = b"".join(encode_framed(heartbeat())[0])[:-1]
+        before = sys.getrefcount(half)
+        peer._incoming[1]._attempt.on_event(MESSAGE, half)
+        assert sys.getrefcount(half) > before
+        one.transport.remove_peer(2)
+        assert sys.getrefcount(half) == before
+
+    run(work())
+
+
+@pytest.mark.parametrize(
+    ("status", "text"),
+    [
+        (500, 'unexpected http status Internal Server Error while posting to "http://a/raft"'),
+        (599, 'unexpected http status  while posting to "http://a/raft"'),
+        (412, 'unhandled error "odd" when precondition failed'),
+    ],
+)
+def test_an_odd_answer_to_a_post_fails_with_etcds_text(status: int, text: str) -> None:
+    with pytest.raises(PostFailed) as failed:
+        check_post_response(Answer(status, (), b"odd"), "http://a/raft", 2, 1)  # type: ignore[arg-type]
+    assert (str(failed.value), failed.value.removed) == (text, False)
+
+
 def test_nothing_is_kept_of_a_snapshot_that_was_sent(net: Net) -> None:
     async def work() -> None:
         one, _ = await pair()
@@ -171,6 +201,22 @@ def test_a_member_with_certificates_dials_a_plain_url_without_them(net: Net) -> 
         for scheme in ("https", "http"):
             wire.dial(parse_url(f"{scheme}://10.0.0.2:2380"), "GET", "/", (), SimpleNamespace())
         assert used == [tls, None]
+
+    run(work())
+
+
+def test_a_member_without_certificates_dials_a_secure_url_with_the_systems_authorities(
+    net: Net, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    systems, used = object(), []
+    monkeypatch.setattr("pyetcd.peer.wire.ClientTls", lambda: systems)
+
+    async def work() -> None:
+        wire = Member(1).wire
+        wire.server.dial = lambda *_, tls, **__: used.append(tls) or len(used)  # type: ignore[method-assign]
+        for scheme in ("https", "http"):
+            wire.dial(parse_url(f"{scheme}://10.0.0.2:2380"), "GET", "/", (), SimpleNamespace())
+        assert used == [systems, None]
 
     run(work())
 

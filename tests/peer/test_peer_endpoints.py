@@ -13,7 +13,9 @@ from fake_peers import FakeMember, Meta, Request, unknown_error
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
 from pyetcd.peer.endpoints import MEMBERS_BEHIND, NotPrimary, PeerHandlers, Response
+from pyetcd.peer.place_release import PLACE_RELEASE
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveRequest
@@ -93,6 +95,19 @@ def test_a_member_that_stops_says_so() -> None:
 
 def test_a_question_without_a_question_is_refused() -> None:
     assert ask(FakeMember(), Request("POST", "/leases/internal"))[0] == 400
+
+
+def test_a_release_that_cannot_be_read_is_refused() -> None:
+    request = Request("POST", PLACE_RELEASE, body=b"short")
+    assert ask(FakeMember(), request) == (400, TEXT, b"error unmarshalling request\n")
+
+
+@pytest.mark.parametrize("state", DefragState)
+def test_a_member_tells_its_part_in_defragmenting(state: DefragState) -> None:
+    member = FakeMember()
+    member.defrag_state = lambda: state
+    status, _, body = ask(member, Request("GET", DEFRAG_STATE))
+    assert (status, body) == (200, state.value)
 
 
 def test_a_downgrade_that_cannot_be_read() -> None:

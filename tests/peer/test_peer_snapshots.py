@@ -16,7 +16,7 @@ from pyetcd.metrics import Registry
 from pyetcd.peer import snapshot_in, snapshot_out
 from pyetcd.peer.frames import encode_framed
 from pyetcd.peer.seams import PeerRefusal
-from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
+from pyetcd.raft import ConfState, InvalidMessage, Message, MessageType, Snapshot, SnapshotMetadata
 
 SIZE = 5_000_003
 
@@ -118,6 +118,7 @@ def test_a_snapshot_arrives_whole_and_then_its_message(net: Net, printed: Callab
         '"sending database snapshot","snapshot-index":7,"remote-peer-id":"2","bytes":5000',
         '"size":"5.0 MB"',
         '"receiving database snapshot","local-member-id":"2","remote-snapshot-sender-id":"1"',
+        '"remote-snapshot-sender-id":"1","incoming-snapshot-index":7,',
         f'"incoming-snapshot-size-bytes":{SIZE}',
         '"sent database snapshot","snapshot-index":7,"remote-peer-id":"2","bytes":5000',
     ):
@@ -263,6 +264,21 @@ def test_however_a_snapshot_fails_raft_is_told_and_nothing_is_left(net: Net, fau
             one.transport.send_snapshot(snapshot(), Data(10))
             await asyncio.sleep(1)
             assert one.raft.reports[-1] == (2, True)
+
+    run(work())
+
+
+def test_a_failed_snapshot_is_followed_by_one_to_the_next_url(net: Net) -> None:
+    async def work() -> None:
+        one, two = await pair()
+        other = Member(9).url
+        one.transport.update_peer(2, [two.url, other])
+        two.raft.refuses_snapshot = PeerRefusal(503, "no snapshot now")
+        for _ in range(2):
+            one.transport.send_snapshot(snapshot(), Data(10))
+            await asyncio.sleep(1)
+        posted = [target for target, _, path in net.dials if path == "/raft/snapshot"]
+        assert posted == [two.url.host, other.host]
 
     run(work())
 
@@ -446,5 +462,20 @@ def test_a_refusal_of_the_member_is_told_as_etcd_tells_it(net: Net) -> None:
         await post.send(framed(snapshot()))
         await post.end()
         assert post.answer == (403, b'{"message":"cannot process message to mismatch member"}')
+
+    run(work())
+
+
+@pytest.mark.parametrize(("error", "counted"), [(RuntimeError("a bug"), 2), (InvalidMessage("unfit"), 0)])
+def test_each_bug_in_processing_a_snapshot_is_counted(net: Net, error: Exception, counted: int) -> None:
+    async def work() -> None:
+        one, two = await pair()
+        two.raft.raises = error
+        for _ in range(2):
+            post = Post(two, one)
+            await post.send(framed(snapshot()))
+            await post.end()
+            assert post.answer == (500, f"failed to process raft message ({error})\n".encode())
+        assert two.transport.internal_errors == counted
 
     run(work())

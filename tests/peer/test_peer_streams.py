@@ -6,6 +6,7 @@ import asyncio
 import random
 from collections.abc import Callable, Coroutine
 from typing import Any
+from unittest import mock
 
 import pytest
 from peer_fakes import FakeRequest, Member, Net, pair
@@ -60,7 +61,10 @@ def test_a_turn_goes_to_the_wire_in_one_piece_and_soon_without_a_flush(net: Net)
         sent: list[int] = []
         real = one.server.send_many
         one.server.send_many = lambda messages: sent.append(len(messages)) or real(messages)  # type: ignore[method-assign,func-returns-value]
-        one.transport.send([append(10), heartbeat(), append(13)])
+        loop = asyncio.get_running_loop()
+        with mock.patch.object(loop, "call_soon", wraps=loop.call_soon) as soon:
+            one.transport.send([append(10), heartbeat(), append(13)])
+        assert soon.call_count == 1
         assert sent == []
         await asyncio.sleep(0.01)
         assert sent == [3]
@@ -282,7 +286,9 @@ def test_a_removed_peer_hears_what_was_said_before_and_nothing_after(net: Net) -
     scene(work())
 
 
-def test_another_cluster_and_a_peer_that_does_not_know_us_are_not_active(net: Net) -> None:
+def test_another_cluster_and_a_peer_that_does_not_know_us_are_not_active(
+    net: Net, printed: Callable[[], str]
+) -> None:
     async def work() -> None:
         one, other, unknowing = Member(1), Member(2, cluster_id=7), Member(3)
         one.knows(other, unknowing)
@@ -294,6 +300,7 @@ def test_another_cluster_and_a_peer_that_does_not_know_us_are_not_active(net: Ne
         assert other.raft.strangers == []
 
     scene(work())
+    assert "request sent was ignored by remote peer due to cluster ID mismatch" in printed()
 
 
 def test_remotes_get_answers_as_requests_until_they_are_peers(net: Net) -> None:
@@ -313,6 +320,17 @@ def test_remotes_get_answers_as_requests_until_they_are_peers(net: Net) -> None:
         one.transport.send([heartbeat(2)])
         await asyncio.sleep(0.1)
         assert two.raft.got == [heartbeat(1), heartbeat(2)]
+
+    scene(work())
+
+
+def test_what_a_remote_has_no_room_for_is_counted_as_failed(net: Net) -> None:
+    async def work() -> None:
+        one, two = Member(1), Member(2)
+        net.silent.add(two.url.host)
+        one.transport.add_remote(2, [two.url])
+        one.transport.send([heartbeat(number) for number in range(70)])
+        assert one.transport._remotes[2]._link.counters.sent_failures == 2
 
     scene(work())
 
