@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from test_node import VOTERS, Server
+from test_node import VOTERS, Lines, Server
 
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import (
+    Compacted,
+    ConfState,
     Entry,
     InvalidMessage,
     InvariantBroken,
@@ -37,6 +39,36 @@ def test_a_snapshot_is_not_taken_beyond_the_log() -> None:
     with pytest.raises(InvariantBroken, match="out of bound"):
         storage.create_snapshot(2, None, b"")
     assert storage.create_snapshot(1, None, b"").index == 1
+
+
+def test_a_new_log_counts_only_the_bytes_of_its_entries() -> None:
+    storage, entry = MemoryStorage(), Entry(1, 1, 0, b"x")
+    assert storage.size_bytes == 0
+    storage.append([entry])
+    assert storage.first_index_within(entry.size) == 1
+
+
+def test_the_rest_of_the_log_begins_after_the_index_and_includes_what_is_not_durable() -> None:
+    server = Server().lead()
+    before = server.node.last_index
+    server.node.propose([b"durable"])
+    server.settle()
+    server.node.propose([b"new"])
+    rests = [[entry.data for entry in server.node.entries_after(before + skipped)] for skipped in range(3)]
+    assert rests == [[b"durable", b"new"], [b"new"], []]
+    with pytest.raises(InvariantBroken, match="invalid slice"):
+        server.node.entries_after(before + 3)
+
+
+def test_entries_that_a_snapshot_has_replaced_are_gone_before_it_is_stable() -> None:
+    server = Server(voters=VOTERS)
+    server.hear(MessageType.MsgApp, 2, index=1, log_term=1, entries=new_entries(1, 1, [b"old"]))
+    server.settle()
+    server.hear(MessageType.MsgSnap, 2, snapshot=Snapshot(SnapshotMetadata(5, 1, ConfState(voters=VOTERS))))
+    assert server.node.entries_after(5) == []
+    for index in (1, 4):
+        with pytest.raises(Compacted):
+            server.node.entries_after(index)
 
 
 def test_new_entries_know_their_size_where_its_own_length_grows() -> None:
@@ -74,3 +106,13 @@ def test_the_description_of_a_ready_has_its_reads_and_messages() -> None:
         "Messages:",
         "1->2 MsgHeartbeatResp Term:1 Log:0/0",
     ]
+
+
+def test_an_ignored_vote_is_logged_with_the_ticks_that_remain_of_the_lease() -> None:
+    log = Lines()
+    server = Server(voters=VOTERS, check_quorum=True, logger=log)
+    server.hear(MessageType.MsgHeartbeat, 2)
+    for _ in range(3):
+        server.node.tick()
+    server.hear(MessageType.MsgVote, 3, term=2, index=1, log_term=1)
+    assert log.lines[-1].endswith("lease is not expired (remaining ticks: 7)")

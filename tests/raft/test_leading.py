@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from test_node import VOTERS, Server
+from test_node import VOTERS, Lines, Server
 
 from pyetcd.raft import MessageType as M
 from pyetcd.raft import Progress, ProposalDropped
@@ -98,6 +98,45 @@ def test_an_append_of_stored_and_new_entries_keeps_to_the_size_of_a_message() ->
     [append] = server.sent_of(M.MsgApp)
     assert [entry.data[:1] for entry in append.entries] == [b"", b"s", b"n"]
     assert encoded_size(append.entries) <= 100
+
+
+@pytest.mark.parametrize(("outcome", "retry"), [("failed", M.MsgSnap), ("succeeded", M.MsgApp)])
+def test_a_snapshot_is_sent_again_only_if_it_failed(outcome: str, retry: M) -> None:
+    log = Lines()
+    server = Server(voters=VOTERS, logger=log).lead()
+    server.hear(M.MsgAppResp, 2, index=1, reject=True)  # its log is empty
+    server.settle()
+    assert [message.to for message in server.sent_of(M.MsgSnap)] == [2]
+    server.node.report_snapshot(2, outcome == "succeeded")
+    server.hear(M.MsgHeartbeatResp, 2)
+    server.settle()
+    assert [message.type for message in server.sent] == [retry]
+    assert any(line.startswith(f"1 snapshot {outcome}, resumed sending") for line in log.lines)
+
+
+def test_an_unreachable_follower_is_probed_from_the_first_entry_that_it_has_not_acknowledged() -> None:
+    server = established()
+    server.node.propose([b"held"])
+    server.settle()
+    server.hear(M.MsgAppResp, 2, index=server.node.last_index)
+    server.node.propose([b"lost"])
+    server.settle()
+    server.sent.clear()
+    server.node.report_unreachable(2)
+    server.hear(M.MsgHeartbeatResp, 2)
+    server.settle()
+    [probe] = server.sent_of(M.MsgApp)
+    assert [entry.data for entry in probe.entries] == [b"lost"]
+
+
+def test_a_repeated_acknowledgement_does_not_resume_a_follower_whose_window_is_full() -> None:
+    progress = Progress(1, 2, Inflights(1, 0))
+    progress.become_replicate()
+    progress.sent_entries(1, 10)
+    assert not progress.acknowledged(1)
+    assert progress.is_paused()
+    assert progress.acknowledged(2)
+    assert not progress.is_paused()
 
 
 def test_a_late_acknowledgement_spares_the_follower_what_it_has() -> None:

@@ -26,8 +26,22 @@ from pyetcd.raft import (
     SnapshotMetadata,
 )
 from pyetcd.raft.codec import conf_change_of
+from pyetcd.raft.logger import SilentLogger
 
 VOTERS = (1, 2, 3)
+
+
+class Lines(SilentLogger):
+    """Keeps what is logged below the level of a warning."""
+
+    def __init__(self) -> None:
+        self.lines: list[str] = []
+
+    def debug(self, message: str, /) -> None:
+        self.lines.append(message)
+
+    def info(self, message: str, /) -> None:
+        self.lines.append(message)
 
 
 class Server:
