@@ -9,6 +9,7 @@ import pytest
 
 from pyetcd.auth import passwords
 from pyetcd.auth.passwords import DECOY_COST_MAX, Passwords, cost_of, hashed, hashed_alike
+from pyetcd.proto.errors import EtcdError
 
 CHEAP, DEARER = 4, 6
 
@@ -41,6 +42,13 @@ def test_a_password_is_right_or_not(compared: list[int]) -> None:
     assert not check("Secret", stored, stored)
     assert not check("secret", b"no hash", stored)
     assert compared == [CHEAP, CHEAP, 0]
+
+
+def test_a_password_may_have_72_bytes_and_no_more() -> None:
+    stored = hashed(b"p" * 72, CHEAP)
+    assert check("p" * 72, stored, stored)
+    with pytest.raises(EtcdError, match="password length exceeds 72 bytes"):
+        hashed(b"p" * 73, CHEAP)
 
 
 def test_nobodys_password_is_compared_as_roots_would_be(compared: list[int]) -> None:

@@ -10,7 +10,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
-from pyetcd.auth.signed_tokens import SignedTokens, signed_tokens
+from pyetcd.auth.signed_tokens import TOKEN_CHARACTERS_MAX, SignedTokens, signed_tokens
 from pyetcd.auth.signing import KEY_MISMATCH, MISSING_KEY
 from pyetcd.auth.tokens import BadTokenOptions
 from pyetcd.proto.errors import EtcdError
@@ -133,6 +133,42 @@ def test_a_token_that_was_made_elsewhere_is_accepted(method: str, clock: Clock) 
     assert (caller.name, caller.revision) == ("\u00fc", 2**40)
 
 
+@pytest.mark.parametrize("method", [*KEYS, "HS256", "HS384", "HS512"])
+def test_the_signature_of_other_claims_is_refused(method: str, clock: Clock) -> None:
+    key = KEYS.get(method, b"secret")
+    file = key if isinstance(key, bytes) else private(key)
+    tokens = made({"priv": file}, clock, sign_method=method, priv_key="priv")
+    alices, roots = (by_hand({"username": name, "revision": 1}, key, method) for name in ("alice", "root"))
+    assert tokens.caller(roots, 1) is not None
+    assert tokens.caller(f"{roots.rpartition('.')[0]}.{alices.rpartition('.')[2]}", 1) is None
+
+
+def test_a_token_without_an_expiry_is_accepted_again_and_again(clock: Clock) -> None:
+    tokens = made({"priv": b"secret"}, clock, sign_method="HS256", priv_key="priv")
+    token = by_hand({"username": "a", "revision": 1}, b"secret", "HS256")
+    for _ in range(2):
+        assert tokens.caller(token, 1) is not None
+        clock.now += 10**9
+
+
+@pytest.mark.parametrize(("name_length", "is_cached"), [(1, True), (TOKEN_CHARACTERS_MAX, False)])
+def test_only_a_short_token_is_cached(name_length: int, is_cached: bool, clock: Clock) -> None:
+    tokens = made({"priv": b"secret"}, clock, sign_method="HS256", priv_key="priv")
+    token = tokens.assign("a" * name_length, 1, "", 1, True)
+    caller = tokens.caller(token, 1)
+    assert caller is not None
+    assert (tokens.caller(token, 1) is caller) == is_cached
+
+
+@pytest.mark.parametrize("value", [None, [1], "text", 1, True])
+def test_a_header_or_claims_that_are_no_object_stand_for_nobody(value: object, clock: Clock) -> None:
+    tokens = made({"priv": b"secret"}, clock, sign_method="HS256", priv_key="priv")
+    token = by_hand(value, b"secret", "HS256")
+    assert tokens.caller(token, 1) is None
+    header, claims, signature = token.split(".")
+    assert tokens.caller(f"{claims}.{header}.{signature}", 1) is None
+
+
 @pytest.mark.parametrize("salt_bytes", [0, 100])
 def test_a_salt_may_have_any_length(salt_bytes: int, clock: Clock) -> None:
     tokens = made({"pub": public(RSA)}, clock, sign_method="PS256", pub_key="pub")
@@ -193,3 +229,12 @@ def test_options_that_cannot_be_used(options: dict[str, str], why: str, clock: C
     files = {"rsa": private(RSA), "other": public(other), "ec": private(KEYS["ES256"]), "junk": b"junk"}
     with pytest.raises(BadTokenOptions, match=why):
         made(files, clock, **options)
+
+
+@pytest.mark.parametrize(
+    ("option", "label"), [("priv_key", "PRIVATE KEY"), ("pub_key", "PUBLIC KEY"), ("pub_key", "CERTIFICATE")]
+)
+def test_a_pem_file_with_damaged_contents_is_an_invalid_key(option: str, label: str, clock: Clock) -> None:
+    file = f"-----BEGIN {label}-----\nAAAA\n-----END {label}-----\n".encode()
+    with pytest.raises(BadTokenOptions, match="invalid key"):
+        made({"key": file}, clock, sign_method="RS256", **{option: "key"})

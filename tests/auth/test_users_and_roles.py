@@ -354,6 +354,16 @@ def test_a_request_needs_to_read_what_it_tells_of_and_to_write_what_it_changes(
         check(member.store.root(), request)
 
 
+def test_root_may_use_a_lease_though_its_auth_revision_is_outdated(member: Member) -> None:
+    """As in etcd, which asks for the root role before it looks at the keys of the lease."""
+    root = member.store.root()
+    member.grant(READ, b"a")
+    assert root.revision < member.store.revision
+    checks = RequestChecks(member.store, lambda lease: KeyList([b"a"]))
+    checks.read_lease(root, LEASE)
+    checks.write_lease(root, LEASE)
+
+
 @pytest.mark.parametrize("request_id", [0, 1, 1 << 63])
 @pytest.mark.parametrize(("name", "revision"), [("", 0), ("alice", 0), ("alice", 300), ("a" * 200, 1)])
 def test_the_caller_of_an_entry_is_read_wherever_its_header_is(

@@ -121,3 +121,25 @@ def test_a_checkpoint_that_has_timed_out_is_cleared_before_a_renewal_too() -> No
     log.checkpointer.take_back(1, lambda error: None)
     log.apply()
     assert log.world.lessor.renew(1) == TTL
+
+
+def test_a_checkpoint_stays_in_doubt_when_a_later_one_times_out_too() -> None:
+    log = Log()
+    for lease in (1, 2):
+        log.world.lessor.grant(lease, TTL)
+        log.world.loop.advance(SOON)
+        request, done = log.under_way.pop()
+        assert [each.ID for each in request.checkpoints] == [lease]
+        done(errors.TIMEOUT())
+    assert log.world.lessor.renew(1) is log.world.lessor.renew(2) is NotRenewed.CHECKPOINTED
+
+
+def test_a_new_primary_has_no_doubt_of_a_checkpoint_from_an_earlier_term() -> None:
+    """It has applied all earlier terms, so that checkpoint will never be applied."""
+    log = Log()
+    log.world.lessor.grant(1, TTL)
+    log.world.loop.advance(SOON)
+    log.under_way.pop()[1](errors.TIMEOUT())
+    log.world.lessor.demote()
+    log.world.promote()
+    assert log.world.lessor.renew(1) == TTL

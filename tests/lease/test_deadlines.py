@@ -63,6 +63,33 @@ def test_ticks_that_are_empty_again_do_not_pile_up() -> None:
     assert deadlines.first == 1.0
 
 
+def test_the_earliest_is_first_after_empty_ticks_were_swept_out() -> None:
+    deadlines = Deadlines()
+    for lease in (3, 1, 2):
+        deadlines.add(float(lease), lease)
+    for number in range(2 * SWEEP_MIN):
+        deadlines.discard(deadlines.add(float(number + 100), 4), 4)
+    assert [deadlines.take_due(3.0) for _ in range(4)] == [1, 2, 3, None]
+
+
+def test_ticks_that_are_all_in_use_are_never_swept() -> None:
+    """A sweep handles every tick, so one for each new tick would take quadratic time."""
+    deadlines = Deadlines()
+    heap = deadlines._ticks
+    for number in range(2 * SWEEP_MIN):
+        deadlines.add(float(number), number)
+    assert deadlines._ticks is heap
+
+
+def test_a_long_queue_is_empty_at_once_and_freed_in_slices() -> None:
+    deadlines = Deadlines()
+    for number in range(4 * SWEEP_MIN):
+        deadlines.add(float(number % 8), number)
+    job = deadlines.clear()
+    assert (len(deadlines), deadlines.first) == (0, None)
+    assert sum(1 for _ in job) == 4
+
+
 def test_the_timer_goes_off_at_the_earliest_time_asked_for() -> None:
     loop = VirtualLoop(0.0)
     fired: list[float] = []

@@ -418,6 +418,16 @@ def test_a_checkpoint_does_not_move_the_deadline_of_the_lease() -> None:
     assert world.lessor.remaining_seconds(lease) == 700
 
 
+def test_a_checkpoint_does_not_move_a_deadline_that_the_promotion_has_not_queued_yet() -> None:
+    world = World(checkpoints=True)
+    lease = world.lessor.grant(1, 1000)
+    job = world.lessor.promote(1.0)
+    world.lessor.checkpoint(1, 650)
+    assert world.lessor.remaining_seconds(lease) == 1001
+    finish(job)
+    assert world.lessor.remaining_seconds(lease) == 1001
+
+
 def test_a_lease_with_a_checkpoint_is_renewed_only_when_that_is_taken_back() -> None:
     world = World(checkpoints=True)
     world.promote()
@@ -439,6 +449,9 @@ def test_without_the_feature_a_checkpoint_shortens_renewals_as_in_etcd() -> None
     assert world.lessor.remaining_seconds(lease) == 50
     world.loop.advance(50.2)
     assert ids(world) == [1], "the earlier deadline has found its place in the queue"
+    world.lessor.revoke(1)
+    world.loop.advance(1000)
+    assert ids(world) == [], "and the later one has left it"
 
 
 def test_long_leases_are_noted_every_interval_and_short_ones_never() -> None:
