@@ -113,6 +113,8 @@ def draw(seed: int, seconds: float) -> Plan:
     )
     if choice.random() < 0.15:
         plan = _overtaken(plan, choice, seconds)
+    elif plan.size == 1 and choice.random() < 0.5:
+        plan = _growing(plan, choice, seconds)
     return _piloted(plan, choice, seconds) if seed % PILOTED_EVERY == 0 else plan
 
 
@@ -131,6 +133,18 @@ def _overtaken(plan: Plan, choice: random.Random, seconds: float) -> Plan:
         limits={**plan.limits, **SHORT_LOG},
         loads=plan.loads | {"clients", "membership"},
         schedule=[*plan.schedule[::3], *lags],  # more would leave no quorum for the changes
+    )
+
+
+def _growing(plan: Plan, choice: random.Random, seconds: float) -> Plan:
+    """The same world, in which the sole voter applies late while it gets company."""
+    places = (faults.LEADER, *_order(choice))
+    lags = [
+        faults.Fault(choice.random() * seconds / 4, "applying stalls", places, 0.5, choice.random(), "change")
+        for _ in range(15)
+    ]
+    return replace(
+        plan, disaster="", loads=plan.loads | {"clients", "membership"}, schedule=[*plan.schedule, *lags]
     )
 
 
