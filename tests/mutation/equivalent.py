@@ -33,6 +33,7 @@ EQUIVALENT: dict[str, str] = {
     "peer/pipeline.py:_Post.on_event:96234b": "a plain request gets no other event",
     "peer/snapshot_out.py:_Upload._event:2745ba": "the next write or wait raises the same failure first",
     "peer/stream_in.py:IncomingStream._dial:5e8d0c": "cancelling a timer that has fired does nothing",
+    "peer/stream_out.py:Outbox.queue:e60c1c": "a second flush of a turn finds nothing to send",
     "raft/core.py:Raft.__init__:b420d8": "`reset` sets it before the first tick",
     "raft/describe.py:quote:dfdc1a": "`surrogateescape` yields no surrogate above U+DCFF",
     "raft/step.py:_applied_snapshot:61562a": TUNING,

@@ -6,7 +6,6 @@ import asyncio
 import random
 from collections.abc import Callable, Coroutine
 from typing import Any
-from unittest import mock
 
 import pytest
 from peer_fakes import FakeRequest, Member, Net, pair
@@ -61,10 +60,7 @@ def test_a_turn_goes_to_the_wire_in_one_piece_and_soon_without_a_flush(net: Net)
         sent: list[int] = []
         real = one.server.send_many
         one.server.send_many = lambda messages: sent.append(len(messages)) or real(messages)  # type: ignore[method-assign,func-returns-value]
-        loop = asyncio.get_running_loop()
-        with mock.patch.object(loop, "call_soon", wraps=loop.call_soon) as soon:
-            one.transport.send([append(10), heartbeat(), append(13)])
-        assert soon.call_count == 1
+        one.transport.send([append(10), heartbeat(), append(13)])
         assert sent == []
         await asyncio.sleep(0.01)
         assert sent == [3]

@@ -26,13 +26,12 @@ from pyetcd.raft import (
     SnapshotMetadata,
 )
 from pyetcd.raft.codec import conf_change_of
-from pyetcd.raft.logger import SilentLogger
 
 VOTERS = (1, 2, 3)
 
 
-class Lines(SilentLogger):
-    """Keeps what is logged below the level of a warning."""
+class Lines:
+    """Keeps what is logged."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
@@ -40,8 +39,7 @@ class Lines(SilentLogger):
     def debug(self, message: str, /) -> None:
         self.lines.append(message)
 
-    def info(self, message: str, /) -> None:
-        self.lines.append(message)
+    info = warning = error = debug
 
 
 class Server:
