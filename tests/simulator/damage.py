@@ -12,6 +12,7 @@ from history import Violation
 
 from pyetcd.config.features import FeatureGates
 from pyetcd.member.admin.corruption import Inconsistent
+from pyetcd.member.member import Member
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import CompactionRequest, CompactionResponse, PutRequest
 from pyetcd.storage import schema
@@ -39,6 +40,20 @@ DETECTORS: Sequence[dict[str, object]] = (
     _only("InitialCorruptCheck"),
 )
 """Flags that each turn one of the three comparisons on."""
+
+
+def oldest_record(member: Member) -> Sequence[tuple[bytes, bytes]]:
+    """The first row of its history, or none."""
+    return member.backend.scan(schema.KEY, b"", None, 1)
+
+
+def spoil_a_value(member: Member) -> None:
+    """Change the oldest stored value, if there is one."""
+    for revision, stored in oldest_record(member):
+        record = KeyValue.FromString(stored)
+        record.value = record.value[::-1]
+        member.backend.put(schema.KEY, revision, record.SerializeToString())
+        member.backend.commit_soon()
 
 
 class Damage:
@@ -102,15 +117,11 @@ class Damage:
         """Change a stored value, or make a revision that no entry asked for."""
         member = victim.member
         assert member is not None, "it serves"
-        rows = member.backend.scan(schema.KEY, b"", None, 1)
         if may_add and self._around.chance.random() < 0.5:
             member.store.put(PutRequest(key=b"unasked"))
             self._unasked_revision = member.store.revision
-        elif rows:
-            record = KeyValue.FromString(rows[0][1])
-            record.value = record.value[::-1]
-            member.backend.put(schema.KEY, rows[0][0], record.SerializeToString())
-            member.backend.commit_soon()
+        else:
+            spoil_a_value(member)
 
     def _looks_ahead_only(self, victim: Machine) -> bool:
         """Whether it leads with a revision too many, and no write has come since, as under a NOSPACE alarm.

@@ -478,6 +478,18 @@ IMAGINED = (
         ("member/admin/reconfigure.py", " and not member.is_shadow", ""),
         schedule="a_learner_is_promoted_unless_it_is_a_shadow",
     ),
+    _defect(
+        "a shadow overlooks that its data differs",
+        ("member/admin/trial.py", "if theirs.hash != own.hash:", "if theirs.hash == -1:"),
+    ),
+    _defect(
+        "a forced start overlooks the changes of members that it has not applied",
+        (
+            "member/bootstrap/forcing.py",
+            "if applied < entry.index <= commit)",
+            "if commit < entry.index <= commit)",
+        ),
+    ),
 )
 
 DEFECTS = ONCE_THERE + IMAGINED

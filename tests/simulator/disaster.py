@@ -11,8 +11,10 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import TypeVar
 
+from google.protobuf.empty_pb2 import Empty
 from history import Violation
 
 from pyetcd.cli.etcdutl.new_member import new_member
@@ -20,6 +22,9 @@ from pyetcd.cli.etcdutl.restore import Restoration, Wanted
 from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
     DeleteRangeResponse,
+    MemberAddRequest,
+    MemberRemoveRequest,
+    MemberUpdateRequest,
     PutRequest,
     PutResponse,
     RangeRequest,
@@ -32,6 +37,8 @@ from simulator.client import CallFailed, Stream, unary
 from simulator.cluster import START_SECONDS, Cluster
 from simulator.damage import DETECTORS, Damage
 from simulator.machine import Machine
+from simulator.membership import PATH as MEMBER
+from simulator.membership import Reconfiguring
 from simulator.stranding import Stranding
 from simulator.surroundings import Surroundings
 
@@ -91,6 +98,9 @@ class Disaster:
         else:
             if not cluster.is_piloted and self._random.random() < 0.4 and await self._has_forgotten(survivor):
                 revision = 0
+            elif not cluster.is_piloted and self._random.random() < 0.6:
+                await self._die_amid_changes(survivor)
+                revision = 0  # its log need not say yet that its last entries are committed
             self._lose_all_but(survivor)
         await asyncio.sleep(self._random.random() * 3)
         await self._stop(survivor)
@@ -138,6 +148,25 @@ class Disaster:
         await asyncio.sleep(5.0)
         return True
 
+    async def _die_amid_changes(self, survivor: Machine) -> None:
+        """Kill a member whose log has changes of members that it has not applied."""
+        cluster = self._cluster
+        cluster.is_abandoned = True  # no machine follows these changes
+        survivor.stall_applying()
+        for _ in range(self._random.randint(1, 4)):
+            other, urls = self._random.choice(cluster.roster), ["http://10.0.9.9:2380"]
+            changes = [("Add", MemberAddRequest(peerURLs=urls, isLearner=self._random.random() < 0.7))]
+            if other.id != survivor.member_id:
+                changes += [("Update", MemberUpdateRequest(ID=other.id, peerURLs=urls))]
+                changes += [("Remove", MemberRemoveRequest(ID=other.id))]
+            what, request = self._random.choice(changes)
+            address = self._random.choice(cluster.machines).client_address
+            cluster.journal.doubtful_changes += 1
+            with suppress(CallFailed):
+                await unary(self._around, address, MEMBER + what, request, Empty, 0.5)
+        await asyncio.sleep(self._random.random() / 2)
+        survivor.kill()
+
     def _lose_all_but(self, survivor: Machine | None) -> None:
         self.is_stopped = True
         self._cluster.is_abandoned = True
@@ -154,8 +183,17 @@ class Disaster:
         saved = await self._insist(self._snapshot, "saving a snapshot")
         if self._cluster.is_piloted:
             await self._until(self._cluster.is_complete, "the autopilot does not complete the cluster")
+        elif self._random.random() < 0.5:
+            await self._damage_a_shadow()
         await Damage(self._around, self._cluster).until_noticed()
         await self._restore(*saved)
+
+    async def _damage_a_shadow(self) -> None:
+        cluster, restarts = self._cluster, self._random.random() < 0.5
+        await asyncio.sleep(5.0)
+        if cluster.is_complete() and self._written:
+            operator = Reconfiguring(self._around, cluster, is_busy=False)
+            await operator.with_a_shadow(lambda shadow: shadow.spoil(restarts=restarts), is_kept=False)
 
     async def restore(self) -> None:
         await self._restore(*await self._insist(self._snapshot, "saving a snapshot"))

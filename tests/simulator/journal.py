@@ -33,7 +33,7 @@ OF_JOINING = (  # the peers are out of reach, lag behind, or are being downgrade
 )
 # The second delays a downgrade.
 OF_ODD_ENTRIES = b"skipped an invalid or unknown log entry", b"failed to read wal: entry"
-OF_DAMAGE = b"compaction hash mismatch", b"found data inconsistency"
+OF_DAMAGE = b"compaction hash mismatch", b"found data inconsistency", b"the shadow's data differs"
 NOISE = (
     "closed TCP ",
     "dropped internal Raft message ",

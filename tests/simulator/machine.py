@@ -51,6 +51,7 @@ class Machine:
         self.waits: list[str] = []  # stacks at which a serving loop blocked on the disk
         self.member_id = 0  # of the member that it is meant to run
         self.is_out = False  # not a member at the moment
+        self.is_shadow = False  # it starts with `--shadow`
         self.has_lost_data = False  # its disk was emptied or rolled back under its member
         self.disk_fails_until = -math.inf
         self.stutters = False  # it is paused again and again, though not for long enough to be given up
@@ -174,6 +175,7 @@ class Machine:
             initial_advertise_peer_urls=peer,
         )
         settings = self.shared_settings | self.own_settings | self.settings | {"wal_dir": self.wal_dir}
+        settings |= {"shadow": True, "autopilot": False} if self.is_shadow else {}
         return replace(config, **settings)  # type: ignore[arg-type]
 
     def _run(self, around: Surroundings, config: ServerConfig) -> None:

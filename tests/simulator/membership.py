@@ -29,6 +29,7 @@ from pyetcd.proto.rpc_pb2 import (
 from simulator.client import CallFailed, may_have_happened, unary
 from simulator.cluster import MACHINES, Cluster
 from simulator.machine import Machine
+from simulator.shadowing import Shadowing
 from simulator.surroundings import Surroundings
 
 PATH = "/etcdserverpb.Cluster/Member"
@@ -102,6 +103,7 @@ class Reconfiguring:
         self._is_busy = is_busy
         self._pause_seconds = self._random.choice((0.3, 0.3, 2.0, 8.0))
         self._wanted = self._draw_size()
+        self._has_shadows = self._random.random() < 0.3  # each holds up the other changes
         self.is_stopped = False
         self.has_ended = False
         self.trouble = ""  # the latest error
@@ -141,6 +143,7 @@ class Reconfiguring:
         deeds += (
             [self._grow] * 8 if size < self._wanted else [self._shrink] * 8 if size > self._wanted else []
         )
+        deeds += [self._try_a_shadow] * (self._has_shadows and self._cluster.lost is None)
         deeds += [lambda: self._promote(self._random.choice(learners))] * (6 if learners else 0)
         return self._random.choice(deeds)
 
@@ -156,15 +159,36 @@ class Reconfiguring:
 
     async def _grow(self) -> None:
         """Add a member, or several at the same moment."""
-        spare = [
-            machine for machine in self._cluster.pool if machine.is_out and not self._cluster.listed(machine)
-        ]
+        await asyncio.gather(*map(self._add, self._spare()[: self._random.choice((1, 1, 2))]))
+
+    def _spare(self) -> list[Machine]:
+        spare = [each for each in self._cluster.pool if each.is_out and not self._cluster.listed(each)]
         self._random.shuffle(spare)
-        await asyncio.gather(*map(self._add, spare[: self._random.choice((1, 1, 2))]))
+        return spare
 
     async def _add(self, machine: Machine) -> None:
-        request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=self._random.random() < 0.65)
+        is_learner = machine.is_shadow or self._random.random() < 0.65
+        request = MemberAddRequest(peerURLs=[machine.peer_url], isLearner=is_learner)
         await self._change("Add", request, lambda: self._cluster.listed(machine) is not None)
+
+    async def _try_a_shadow(self) -> None:
+        seconds, is_kept = 12 * self._random.random(), self._random.random() < 0.5
+        await self.with_a_shadow(lambda shadow: shadow.watch(seconds, lambda: self.is_stopped), is_kept)
+
+    async def with_a_shadow(self, trial: Callable[[Shadowing], Awaitable[object]], is_kept: bool) -> None:
+        """Add a shadow for a `trial`, if there is room. Then remove it, or make it an ordinary learner."""
+        cluster = self._cluster
+        for machine in self._spare()[:1]:
+            machine.is_shadow = True
+            await self._add(machine)
+            if (listed := cluster.listed(machine)) is not None:
+                await trial(Shadowing(cluster, machine))
+                if not is_kept:
+                    await self._remove(listed.id)
+            machine.is_shadow = False
+            if cluster.listed(machine) is not None:
+                machine.stop()
+                cluster.start(machine)
 
     async def _promote(self, learner: Member) -> None:
         def is_done() -> bool:

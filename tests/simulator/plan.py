@@ -89,6 +89,8 @@ def draw(seed: int, seconds: float) -> Plan:
     """Return the plan of a run that lasts `seconds`."""
     choice = random.Random(seed)
     disaster = choice.choice(("",) * 9 + ("force", "force", "restore", "damage", "damage"))
+    is_piloted = seed % PILOTED_EVERY == 0
+    disaster = "damage" if is_piloted and choice.random() < 0.2 else disaster
     settings = _settings(choice, may_archive=disaster != "damage")
     lowered = dict(limits.draw(choice))
     if choice.random() < 0.35:  # drawn one by one, these would rarely meet
@@ -115,11 +117,14 @@ def draw(seed: int, seconds: float) -> Plan:
         plan = _overtaken(plan, choice, seconds)
     elif plan.size == 1 and choice.random() < 0.5:
         plan = _growing(plan, choice, seconds)
-    return _piloted(plan, choice, seconds) if seed % PILOTED_EVERY == 0 else plan
+    elif choice.random() < 0.08:
+        plan = _throttled(plan, choice, seconds)
+    return _piloted(plan, choice, seconds) if is_piloted else plan
 
 
 def _overtaken(plan: Plan, choice: random.Random, seconds: float) -> Plan:
-    """The same world, in which snapshots overtake followers that have changes of members yet to apply."""
+    """The same world with fewer faults, in which snapshots overtake followers that have changes of members
+    yet to apply."""
     lags = [
         faults.Fault(
             choice.random() * seconds, "falls behind", _order(choice), 4.0, choice.random(), "change"
@@ -132,7 +137,7 @@ def _overtaken(plan: Plan, choice: random.Random, seconds: float) -> Plan:
         settings={**plan.settings, "snapshot_catchup_entries": 1, "strict_reconfig_check": False},
         limits={**plan.limits, **SHORT_LOG},
         loads=plan.loads | {"clients", "membership"},
-        schedule=[*plan.schedule[::3], *lags],  # more would leave no quorum for the changes
+        schedule=[*plan.schedule[::3], *lags],
     )
 
 
@@ -146,6 +151,16 @@ def _growing(plan: Plan, choice: random.Random, seconds: float) -> Plan:
     return replace(
         plan, disaster="", loads=plan.loads | {"clients", "membership"}, schedule=[*plan.schedule, *lags]
     )
+
+
+def _throttled(plan: Plan, choice: random.Random, seconds: float) -> Plan:
+    """The same world with fewer faults, in which a member runs in bursts for half a minute. Only a long calm
+    shows that it serves nobody."""
+    places = (faults.LEADER,) * (choice.random() < 0.5) + _order(choice)
+    bursts = faults.Fault(
+        choice.uniform(0.25, 0.5) * seconds, "stutters", places, choice.uniform(6, 8), choice.random()
+    )
+    return replace(plan, schedule=[*plan.schedule[::8], bursts])
 
 
 def _order(choice: random.Random) -> tuple[int, ...]:

@@ -58,6 +58,8 @@ GO = "only a Go member does that"
 DISCOVERY = "discovery uses the system's resolver or the native gRPC client, which are not simulated"
 CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
+RELEASED = "kept for programs that call it; no member does"
+TLS = "the simulated wire has no TLS"
 EMBEDDED = "only tests and embedding programs pass such arguments; `server/run.py` does not"
 
 UNREACHABLE: tuple[Unreachable, ...] = (
@@ -169,6 +171,7 @@ UNREACHABLE: tuple[Unreachable, ...] = (
         "_follow",
         "_publish",
         "_with_attributes",
+        "_in_v2_store",
     ),
     *_never_true("member/bootstrap/old_members.py", OLD, "if is_old(cluster.version):"),
     Unreachable("member/bootstrap/old_members.py", OLD, text="if found := differences(cluster, true):"),
@@ -176,6 +179,9 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_true("member/bootstrap/opening.py", GO, "if position.index > replay.last_index:"),
     *_never_true("member/leasing/leader_leases.py", GO, "if ttls is None:"),
     *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
+    *_functions("member/client_requests/quota.py", RELEASED, "limit_bytes"),
+    *_never_true("member/bootstrap/forcing.py", RELEASED, "for entry in unapplied:"),
+    *_never_false("member/client_requests/identity.py", TLS, "if not self._trusts_certificates:"),
     *_never_true("member/client_requests/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
     *_never_true(
         "member/client_requests/writes.py",

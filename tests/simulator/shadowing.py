@@ -1,0 +1,64 @@
+"""Watches a learner that runs with `--shadow`.
+
+Nobody may promote it unasked. It must find a difference exactly if there is one, and never cause an alarm.
+The journal reports a difference that no damage explains.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from history import Violation
+
+from pyetcd.member.member import Member
+from simulator.cluster import Cluster
+from simulator.damage import NOTICE_SECONDS, oldest_record, spoil_a_value
+from simulator.machine import Machine
+
+LOOK_SECONDS = 0.1
+
+
+class Shadowing:
+    """`shadow` has been added to the cluster. Each method raises Violation."""
+
+    def __init__(self, cluster: Cluster, shadow: Machine) -> None:
+        self._cluster = cluster
+        self._shadow = shadow
+
+    async def watch(self, seconds: float, has_ended: Callable[[], bool]) -> bool:
+        """Return whether `has_ended()` came true within `seconds`."""
+        cluster, end = self._cluster, self._cluster.world.now + seconds
+        while not has_ended() and cluster.world.now < end:
+            await asyncio.sleep(LOOK_SECONDS)
+            if cluster.is_voter(self._shadow):
+                raise Violation(f"a shadow is promoted unasked: {self._shadow.name}, {cluster.world.now:.3f}")
+            if any(each.member.alarms.corrupt for each in cluster.machines if each.member):
+                raise Violation(f"a shadow has caused an alarm: {self._shadow.name}, {cluster.world.now:.3f}")
+        return has_ended()
+
+    async def spoil(self, *, restarts: bool) -> None:
+        """Damage its data once it has been found equal. The cluster must have keys, and no fault."""
+        shadow = self._shadow
+        await self._expect("compare", lambda member: member.trial.comparisons >= 2)
+        assert shadow.member is not None, "it compares"
+        assert shadow.around is not None, "it compares"
+        self._cluster.journal.is_damaged = True
+        sound = oldest_record(shadow.member)
+        shadow.around.loop.call_soon(spoil_a_value, shadow.member)
+        await asyncio.sleep(LOOK_SECONDS)
+        if restarts:
+            shadow.stop()
+            self._cluster.start(shadow)
+
+        def is_settled(member: Member) -> bool:  # a snapshot from the leader mends it
+            return member.trial.differences > 0 or (
+                not member.installer.in_progress and oldest_record(member) == sound
+            )
+
+        await self._expect("notice its damage", is_settled)
+
+    async def _expect(self, what: str, holds: Callable[[Member], bool]) -> None:
+        shadow, seconds = self._shadow, NOTICE_SECONDS * self._cluster.slowness
+        if not await self.watch(seconds, lambda: shadow.member is not None and holds(shadow.member)):
+            raise Violation(f"a shadow does not {what}: {shadow.name}, {self._cluster.world.now:.3f}")
