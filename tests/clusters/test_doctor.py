@@ -14,7 +14,7 @@ import pytest
 from authority import Authority
 from cluster import Cluster, until
 from conftest import Start
-from examining import BIN, found, report_on, shell
+from examining import BIN, FOUND_SECONDS, found, report_on, shell
 from go_programs import go_program
 from programs import GO, GO35, GO36, OURS
 from proxies import State
@@ -111,9 +111,15 @@ def test_versions_a_slow_network_and_lag_are_found(tmp_path: Path) -> None:
     assert cluster.network is not None
     cluster.network.set([""], ["m3"], State.OPEN, delay=0.3)  # probes do not name their sender
     with cluster:
-        findings = found(cluster, "versions", "network")
-        assert findings["versions"].evidence[2].startswith("m3 runs 3.6.")
-        assert all(" to m3, " in line for line in findings["network"].evidence)
+        assert found(cluster, "versions", "network")["versions"].evidence[2].startswith("m3 runs 3.6.")
+
+        def slow_links() -> list[str]:
+            return [line.split(",")[0] for line in found(cluster, "versions", "network")["network"].evidence]
+
+        # On a busy machine the first probes of any link may be slow, until later ones outweigh them.
+        until(
+            lambda: slow_links() == ["from m1 to m3", "from m2 to m3"], "only the slow links", FOUND_SECONDS
+        )
 
         cluster.move_leader(cluster.members[0])
         cluster.network.set(["m1"], ["m3"], State.OPEN, delay=0.2)

@@ -13,6 +13,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from servers import ETCD, free_port
 
 END_SECONDS = 30
+# Real etcd's gateway fails as well, and its monitor of versions may run before the first entry is applied.
+SIDE_EFFECTS = ("registerGateway failed", "failed to update storage version")
 BAD_PEM = "-----BEGIN {0}-----\nAAAA\n-----END {0}-----\n"
 PLAIN = serialization.NoEncryption()
 LOCKED = serialization.BestAvailableEncryption(b"x")
@@ -52,7 +54,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def end(executable: Path, directory: Path, secured: str, flags: list[str]) -> list[tuple[str, str, str]]:
     """Level, message and error of the lines that say why. `secured`: whose URLs are https, clients' or
-    peers'. Real etcd's gateway, which fails as well, is passed over."""
+    peers'."""
     schemes = ("https", "http") if secured == "clients" else ("http", "https")
     client, peer = (f"{scheme}://127.0.0.1:{free_port()}" for scheme in schemes)
     command = [
@@ -72,7 +74,7 @@ def end(executable: Path, directory: Path, secured: str, flags: list[str]) -> li
     return [
         (line["level"], line["msg"], line["error"])
         for line in lines
-        if (line["level"] in ("error", "fatal") and line["msg"] != "registerGateway failed")
+        if (line["level"] in ("error", "fatal") and line["msg"] not in SIDE_EFFECTS)
         or line["msg"] == "cannot generate cert"
     ]
 

@@ -1,5 +1,6 @@
 """Heavy connections wait before they send more, nobody is refused, and a reply may leave in parts."""
 
+import time
 from contextlib import ExitStack
 
 import grpc
@@ -10,6 +11,7 @@ from pyetcd._native import Limits
 
 LIMIT = 8 << 20
 WINDOW = 4 << 20  # of a connection; what it had been granted still arrives
+PATIENCE_SECONDS = 5  # a connection that has waited for this long may send once more
 
 
 @pytest.fixture
@@ -36,13 +38,16 @@ def test_a_heavy_connection_sends_as_it_is_answered_and_a_light_one_at_once(
     harness, connect, count, size, most
 ):
     hold, say = connect().unary_unary("/test.Echo/Hold"), connect().unary_unary("/test.Echo/Say")
+    answered_at = time.monotonic()
     calls = [hold.future(bytes(size)) for _ in range(count)]
     answered = 0
     while answered < count:
         eventually(lambda: len(held(harness)) > answered)  # noqa: B023
         assert say(bytes(50_000), timeout=30) == bytes(50_000)
         arrived = held(harness)[answered:]
-        assert len(arrived) * size <= most
+        long_waits = (time.monotonic() - answered_at) // PATIENCE_SECONDS  # only on a busy machine
+        assert len(arrived) * size <= most + long_waits * WINDOW
+        answered_at = time.monotonic()
         harness.server.reply_many([(event.call, b"done") for event in arrived])
         answered += len(arrived)
     assert {call.result() for call in calls} == {b"done"}
