@@ -44,7 +44,6 @@ def steps_of(page: Path) -> list[Step]:
     return [*own[:at], *EXAMPLE_CLUSTER, *own[at:]] if link else own
 
 
-@pytest.mark.timeout(400)  # Go etcd may have to be built first
 @pytest.mark.parametrize("page", SHOWN, ids=name_of)
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, tmp_path: Path) -> None:
     text = page.read_text()

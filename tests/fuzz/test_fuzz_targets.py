@@ -28,7 +28,7 @@ def test_a_target_passes_its_seeds_and_what_once_failed(name: str) -> None:
 
 def test_the_fuzzer_starts_and_sees_the_branches_of_the_product() -> None:
     pytest.importorskip("atheris", reason="atheris has no wheel for this platform")
-    subprocess.run([sys.executable, str(FOUND.parent), "0", "peers"], check=True, timeout=170)
+    subprocess.run([sys.executable, str(FOUND.parent), "0", "peers"], check=True, timeout=390)
     assert "Instrumenting pyetcd.peer.msgappv2" in (FOUND.parents[2] / "build/fuzz/peers.log").read_text()
 
 

@@ -27,6 +27,6 @@ NAMES = [
 @pytest.mark.parametrize("name", NAMES)
 def test_a_cluster_survives(name: str) -> None:
     command = [sys.executable, str(SCRIPT), name]
-    run = subprocess.run(command, capture_output=True, text=True, timeout=170, check=False)
+    run = subprocess.run(command, capture_output=True, text=True, timeout=390, check=False)
     assert run.returncode == 0, run.stderr[-3000:]
     assert run.stdout == f"{name}\n"

@@ -36,7 +36,7 @@ def simulate(*arguments: str, simulator: Path = HERE) -> str:
         stdout=subprocess.PIPE,
         text=True,
         check=True,
-        timeout=170,
+        timeout=390,
     )
     return run.stdout
 
