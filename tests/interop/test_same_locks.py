@@ -329,7 +329,7 @@ def test_three_hundred_who_wait_get_the_lock_one_after_another(server: Etcd) -> 
     """Each is woken by the one before it and nobody else."""
     count = 300
     first = begin(server, LockRequest(name=b"l")).result()
-    waiting = [begin(server, LockRequest(name=b"l"), count * CALL_SECONDS) for _ in range(count)]
+    waiting = [begin(server, LockRequest(name=b"l"), 10 * CALL_SECONDS) for _ in range(count)]
     eventually(lambda: len(keys(server, b"l/")) == count + 1)
     begin(server, UnlockRequest(key=first.key)).result()
     order = []

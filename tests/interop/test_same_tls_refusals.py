@@ -70,11 +70,12 @@ def end(executable: Path, directory: Path, secured: str, flags: list[str]) -> li
     ]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=END_SECONDS)
     assert ended.returncode == 1
+    passed_over = () if executable == ETCD else SIDE_EFFECTS
     lines = [json.loads(line) for line in ended.stderr.splitlines() if line.startswith("{")]
     return [
         (line["level"], line["msg"], line["error"])
         for line in lines
-        if (line["level"] in ("error", "fatal") and line["msg"] not in SIDE_EFFECTS)
+        if (line["level"] in ("error", "fatal") and line["msg"] not in passed_over)
         or line["msg"] == "cannot generate cert"
     ]
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 
 from history import Violation
 
@@ -56,6 +57,15 @@ def spoil_a_value(member: Member) -> None:
         member.backend.commit_soon()
 
 
+async def compact(around: Surroundings, cluster: Cluster) -> None:
+    """Try to compact the whole history, so that the members have hashes of a compaction to compare."""
+    machine = around.chance.choice(cluster.machines)
+    if machine.member is not None:
+        request, path = CompactionRequest(revision=machine.member.store.revision), "/etcdserverpb.KV/Compact"
+        with suppress(CallFailed):
+            await unary(around, machine.client_address, path, request, CompactionResponse, 3.0)
+
+
 class Damage:
     """The members must run with one of the `DETECTORS`."""
 
@@ -93,7 +103,7 @@ class Damage:
                     return
                 raise Violation(f"the damage of {victim.name} is not noticed by {end:.3f}")
             if config.feature("CompactHashCheck"):
-                await self._compact()
+                await compact(self._around, cluster)
             for _ in range(40):
                 if not self._is_noticed(victim):
                     await asyncio.sleep(0.1)
@@ -145,15 +155,3 @@ class Damage:
 
     def _is_alarmed(self) -> bool:
         return any(machine.member.alarms.corrupt for machine in self._cluster.machines if machine.member)
-
-    async def _compact(self) -> None:
-        machine = self._around.chance.choice(self._cluster.machines)
-        if machine.member is not None:
-            request, path = (
-                CompactionRequest(revision=machine.member.store.revision),
-                "/etcdserverpb.KV/Compact",
-            )
-            try:
-                await unary(self._around, machine.client_address, path, request, CompactionResponse, 3.0)
-            except CallFailed:
-                pass

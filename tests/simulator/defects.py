@@ -483,6 +483,11 @@ IMAGINED = (
         ("member/admin/trial.py", "if theirs.hash != own.hash:", "if theirs.hash == -1:"),
     ),
     _defect(
+        "the leader compares its hashes with a shadow's",
+        ("member/admin/corruption.py", "in others if not member.is_shadow]", "in others]"),
+        ("member/peer_service.py", "if member.config.shadow:", "if member.config.shadow is None:"),
+    ),
+    _defect(
         "a forced start overlooks the changes of members that it has not applied",
         (
             "member/bootstrap/forcing.py",

@@ -100,7 +100,6 @@ class Disaster:
                 revision = 0
             elif not cluster.is_piloted and self._random.random() < 0.6:
                 await self._die_amid_changes(survivor)
-                revision = 0  # its log need not say yet that its last entries are committed
             self._lose_all_but(survivor)
         await asyncio.sleep(self._random.random() * 3)
         await self._stop(survivor)
@@ -149,8 +148,14 @@ class Disaster:
         return True
 
     async def _die_amid_changes(self, survivor: Machine) -> None:
-        """Kill a member whose log has changes of members that it has not applied."""
+        """Kill a member whose log has changes of members that it has not applied. Its log need not say yet
+        which entries are committed, so its database first gets those that it has applied."""
         cluster = self._cluster
+        await self._until(lambda: survivor.is_sound, f"{survivor.name} does not recover")
+        assert survivor.member is not None, "it is sound"
+        assert survivor.around is not None, "it is sound"
+        survivor.around.loop.call_soon(survivor.member.backend.commit_soon)
+        await asyncio.sleep(1.0)
         cluster.is_abandoned = True  # no machine follows these changes
         survivor.stall_applying()
         for _ in range(self._random.randint(1, 4)):

@@ -182,7 +182,7 @@ class Reconfiguring:
             machine.is_shadow = True
             await self._add(machine)
             if (listed := cluster.listed(machine)) is not None:
-                await trial(Shadowing(cluster, machine))
+                await trial(Shadowing(self._around, cluster, machine))
                 if not is_kept:
                     await self._remove(listed.id)
             machine.is_shadow = False

@@ -13,16 +13,19 @@ from history import Violation
 
 from pyetcd.member.member import Member
 from simulator.cluster import Cluster
-from simulator.damage import NOTICE_SECONDS, oldest_record, spoil_a_value
+from simulator.damage import NOTICE_SECONDS, compact, oldest_record, spoil_a_value
 from simulator.machine import Machine
+from simulator.surroundings import Surroundings
 
 LOOK_SECONDS = 0.1
+COMPARED_SECONDS = 5.0  # by then the leader has compared the hashes, with any of the `DETECTORS`
 
 
 class Shadowing:
     """`shadow` has been added to the cluster. Each method raises Violation."""
 
-    def __init__(self, cluster: Cluster, shadow: Machine) -> None:
+    def __init__(self, around: Surroundings, cluster: Cluster, shadow: Machine) -> None:
+        self._around = around
         self._cluster = cluster
         self._shadow = shadow
 
@@ -57,6 +60,8 @@ class Shadowing:
             )
 
         await self._expect("notice its damage", is_settled)
+        await compact(self._around, self._cluster)
+        await self.watch(COMPARED_SECONDS, lambda: False)
 
     async def _expect(self, what: str, holds: Callable[[Member], bool]) -> None:
         shadow, seconds = self._shadow, NOTICE_SECONDS * self._cluster.slowness

@@ -59,7 +59,6 @@ DISCOVERY = "discovery uses the system's resolver or the native gRPC client, whi
 CHECKED = "every caller in a member has ruled it out before"
 FIXTURES = "only the pytest fixtures call it"
 RELEASED = "kept for programs that call it; no member does"
-TLS = "the simulated wire has no TLS"
 EMBEDDED = "only tests and embedding programs pass such arguments; `server/run.py` does not"
 
 UNREACHABLE: tuple[Unreachable, ...] = (
@@ -181,7 +180,6 @@ UNREACHABLE: tuple[Unreachable, ...] = (
     *_never_false("member/bootstrap/opening.py", OLD, "if not lists_only_former(cluster, history):"),
     *_functions("member/client_requests/quota.py", RELEASED, "limit_bytes"),
     *_never_true("member/bootstrap/forcing.py", RELEASED, "for entry in unapplied:"),
-    *_never_false("member/client_requests/identity.py", TLS, "if not self._trusts_certificates:"),
     *_never_true("member/client_requests/requests.py", EMBEDDED, "elif self._lasting:", "if waiter.lasts:"),
     *_never_true(
         "member/client_requests/writes.py",
