@@ -38,6 +38,7 @@ LEASES_SECONDS = 12.0  # the longest TTL, plus a change of leader and the time t
 SETTLE_SECONDS = 30.0
 NOTICE_SECONDS = 8.0  # eight of the archive's intervals
 ROOM_SECONDS = 120.0  # with tiny slices, a slow machine compacts and defragments for half a minute
+CATCH_UP_SECONDS = 120.0  # and it needs 40 s for 40 watchers that are behind, if no two may share a round
 
 T = TypeVar("T")
 
@@ -90,7 +91,7 @@ class Settling:
             down = {m.name: repr(m.failure) for m in cluster.machines if not m.is_ready}
             raise Violation(f"{SERVING_SECONDS} s after all is sound these do not serve: {down}")
         if run.modelled is not None:
-            self._ask(run.modelled.finish, "a last look at the model's keys")
+            self._ask(run.modelled.finish, "a last look at the model's keys", CATCH_UP_SECONDS)
         if cluster.is_piloted:
             self._ask(run.operator.expect_room, "a write after the autopilot's care", ROOM_SECONDS)
             cluster.let_compact(lambda: 0)
