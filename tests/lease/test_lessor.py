@@ -242,6 +242,19 @@ def test_a_new_primary_gives_every_lease_its_ttl_anew_and_an_election_timeout_mo
     assert ids(world) == [1]
 
 
+@pytest.mark.parametrize("is_queued", [True, False])
+def test_a_renewal_leaves_the_time_that_a_new_primary_has_added(is_queued: bool) -> None:
+    world = World()
+    lease = world.lessor.grant(1, 10)
+    job = world.lessor.promote(1.5)
+    if is_queued:
+        list(job)
+    for remaining in (10.5, 10):
+        world.loop.advance(1)
+        assert world.lessor.renew(1) == 10
+        assert world.lessor.remaining_seconds(lease) == remaining
+
+
 def test_a_promotion_is_in_force_before_its_job_has_queued_anything() -> None:
     world = World()
     for number in range(1, 3 * SLICE_LEASES + 1):
@@ -250,8 +263,9 @@ def test_a_promotion_is_in_force_before_its_job_has_queued_anything() -> None:
     last = world.lessor.lookup(3 * SLICE_LEASES)
     assert last is not None
     assert world.lessor.remaining_seconds(last) == 11
+    world.loop.advance(2)
     assert world.lessor.renew(last.id) == 10
-    assert world.lessor.remaining_seconds(last) == 10, "renewed from now on, without what the election gave"
+    assert world.lessor.remaining_seconds(last) == 10
     steps = sum(1 for _ in job)
     assert steps == 3
     assert len(world.lessor._expiries) == 3 * SLICE_LEASES
@@ -446,12 +460,14 @@ def test_without_the_feature_a_checkpoint_shortens_renewals_as_in_etcd() -> None
     lease = world.lessor.grant(1, 1000)
     world.lessor.checkpoint(1, 50)
     assert world.lessor.renew(1) == 1000
+    assert world.lessor.remaining_seconds(lease) == 1000, "but it takes no time away"
+    world.loop.advance(990)
+    assert world.lessor.renew(1) == 1000
     assert world.lessor.remaining_seconds(lease) == 50
-    world.loop.advance(50.2)
-    assert ids(world) == [1], "the earlier deadline has found its place in the queue"
-    world.lessor.revoke(1)
-    world.loop.advance(1000)
-    assert ids(world) == [], "and the later one has left it"
+    world.loop.advance(49.8)
+    assert ids(world) == []
+    world.loop.advance(0.4)
+    assert ids(world) == [1]
 
 
 def test_long_leases_are_noted_every_interval_and_short_ones_never() -> None:

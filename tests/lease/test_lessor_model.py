@@ -121,7 +121,7 @@ class LessorModel(RuleBasedStateMachine):
             assert renewed is NotRenewed.CHECKPOINTED
         else:
             assert renewed == twin.ttl
-            twin.deadline = self.now + twin.left_ttl
+            twin.deadline = max(twin.deadline, self.now + twin.left_ttl)
 
     @rule(extend=st.sampled_from([0.0, 1.0]), steps=st.sampled_from([0, 10]))
     def promote(self, extend: float, steps: int) -> None:

@@ -264,6 +264,16 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="lease_at_a_cut_off_leader",
     ),
     _defect(
+        "a renewal takes away the time that a new leader has added to a lease",
+        ("lease/lessor.py", "max(expiry, now + lease.ttl_seconds)", "now + lease.ttl_seconds"),
+        schedule="renewals_at_two_leaders",
+    ),
+    _defect(
+        "a leader that is cut off renews leases for as long as raft lets it lead",
+        ("member/replication/ticker.py", "now < self._backed_until", "now < math.inf"),
+        schedule="renewals_at_two_leaders",
+    ),
+    _defect(
         "a removed leader takes the last voter for a quorum that it has",
         ("raft/leader.py", "(voters.is_singleton() and raft.id in voters)", "voters.is_singleton()"),
         schedule="read_at_a_removed_leader",
@@ -348,11 +358,7 @@ IMAGINED = (
     ),
     _defect(
         "a renewal is granted by a leader that was suspended",
-        (
-            "member/replication/ticker.py",
-            "return not self._was_suspended and not self._is_late(self._loop.time() - self._ticked_at)",
-            "return True",
-        ),
+        ("member/replication/ticker.py", "return not has_paused and now < self._backed_until", "return True"),
         schedule="renewal_at_a_paused_leader",
     ),
     _defect(

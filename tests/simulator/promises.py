@@ -126,6 +126,31 @@ async def lease_at_a_cut_off_leader(stage: Stage) -> None:
     assert await failure_of(stream.receive(0.1)), "it answers the renewal"
 
 
+async def renewals_at_two_leaders(stage: Stage) -> None:
+    """What a replaced leader promises holds, even if its successor has renewed the lease before that."""
+    for _ in range(5):
+        leader = await stage.leader()
+        heir = stage.others(leader)[0]
+        lease = await leased_key(stage, leader)
+        assert leader.member is not None
+        assert heir.member is not None
+        await stage.revision(heir)
+        links = [(other.name, leader.name) for other in stage.others(leader)]
+        stage.cluster.network.cut(links)
+        leader.member.consensus.node.transfer_leader(heir.member.id)
+        await stage.leader(*stage.others(leader))
+        assert await renewed(stage, heir, lease) == TTL
+        until = asked = stage.world.now
+        while await renewed(stage, leader, lease):
+            until = asked + TTL
+            await asyncio.sleep(0.05)
+            asked = stage.world.now
+        await asyncio.sleep(until - 0.05 - stage.world.now)
+        assert await renewed(stage, heir, lease) == TTL, "the lease has ended before its time"
+        stage.cluster.network.mend(links)
+        await asyncio.sleep(2.3)
+
+
 async def lease_behind_a_change_of_leader(stage: Stage) -> None:
     """After a change of leader, a lease lasts at least as long as the old leader promised."""
     for _ in range(3):
@@ -247,6 +272,7 @@ SCHEDULES = (
     Schedule(leader_with_the_whole_log),
     Schedule(renewal_at_a_paused_leader),
     Schedule(lease_at_a_cut_off_leader),
+    Schedule(renewals_at_two_leaders),
     Schedule(lease_behind_a_change_of_leader),
     Schedule(starts_behind_snapshots, settings={"snapshot_count": 10, "snapshot_catchup_entries": 5}),
     Schedule(read_at_the_compacted_revision),

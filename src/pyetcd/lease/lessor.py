@@ -6,7 +6,7 @@ client would. The end of a lease is therefore a log entry, and members agree on 
 
 A lease must not expire early after a leader change, but a new primary cannot know how much time is left. So
 every lease gets its full TTL again, or what its last checkpoint left, plus an election timeout in which
-clients can find the new leader.
+clients can find the new leader. For that long the old one may still renew it, so no renewal takes it away.
 
 Updating a million leases would stall the loop, so `promote` only records the time and starts a new epoch. A
 lease whose `epoch` differs from the lessor's is untouched since then, and its expiry is computed from that
@@ -201,7 +201,7 @@ class Lessor:
         self.granted += 1
         self.on_grant(lease.ttl_seconds)
         if self.is_primary:
-            self._refresh(lease)
+            self._live_until(lease, lease.expiry_from(self._clock()))
         return lease
 
     def revoke(self, lease_id: int) -> Job | None:
@@ -326,14 +326,15 @@ class Lessor:
         if lease is None:
             return NotRenewed.UNKNOWN
         now = self._clock()
-        if (lease.expiry if lease.epoch == self._epoch else self._expiry(lease)) <= now:
+        expiry = lease.expiry if lease.epoch == self._epoch else self._expiry(lease)
+        if expiry <= now:
             return NotRenewed.EXPIRED
         if self._checkpoints and not keep_checkpoint and self._has_checkpoint(lease):
             return NotRenewed.CHECKPOINTED
         if lease.epoch != self._epoch or lease.checkpoint_seconds:
-            self._refresh(lease)
+            self._live_until(lease, max(expiry, lease.expiry_from(now)))
         else:
-            lease.expiry = now + lease.ttl_seconds  # never earlier than before, so its queue entry can stay
+            lease.expiry = max(expiry, now + lease.ttl_seconds)  # so its queue entry can stay
         self.renewed += 1
         return lease.ttl_seconds
 
@@ -473,10 +474,6 @@ class Lessor:
         """Bring a lease into the current epoch, unless it is there already."""
         if lease.epoch != self._epoch:
             self._live_until(lease, lease.expiry_from(self._refreshed_at))
-
-    def _refresh(self, lease: Lease) -> None:
-        """Restart a lease's time from now."""
-        self._live_until(lease, lease.expiry_from(self._clock()))
 
     def _live_until(self, lease: Lease, expiry: float) -> None:
         lease.expiry = expiry

@@ -424,8 +424,7 @@ class Member:
 
     @property
     def is_certain(self) -> bool:
-        """False if this member acts as leader, but was suspended and may have missed an election (see
-        `ticker.py`)."""
+        """False if this member acts as leader, but may have missed an election (see `ticker.py`)."""
         return self.ticker.is_certain or not (self.consensus.node.is_leader or self.leases.lessor.is_primary)
 
     async def _until_applied(self) -> None:

@@ -4,7 +4,7 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 
 | case | the renewal waits for |
 | --- | --- |
-| this member was suspended and may no longer lead | a linearizable read |
+| this member was suspended or cut off, and may no longer lead | a linearizable read |
 | the lease is unknown, or FastLeaseKeepAlive is off | all committed entries, since one may grant the lease |
 | the lease is still unknown | a linearizable read: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |

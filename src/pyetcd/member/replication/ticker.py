@@ -1,12 +1,14 @@
 """Starts a turn every heartbeat interval, and notices when ticks come late.
 
 A leader whose ticks were late may have been suspended and replaced. It is not *certain* until a quorum has
-confirmed it again, and must not renew leases until then.
+confirmed it again, and must not renew leases until then. Nor is a leader that no quorum has answered for an
+election timeout: raft lets it lead for up to two, but its successor extends the leases only by one.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 
 from pyetcd import logs
@@ -49,6 +51,8 @@ class Ticker:
         self._ticked_at = loop.time()
         self._was_suspended = False  # as leader, and no quorum has answered since
         self._asks_quorum = False
+        self._answered: dict[int, tuple[int, float]] = {}  # a peer's responses, and the tick before its last
+        self._backed_until = -math.inf  # an election timeout after a quorum has last answered
 
     def tick(self) -> None:
         """Tick now, and schedule the next tick."""
@@ -61,6 +65,7 @@ class Ticker:
             self._was_suspended = self._was_suspended or self._is_late(now - before)
             if self._was_suspended:
                 self._ask_quorum()
+            self._note_answers(before, now)
         self._turn.run(self._on_tick)
 
     def stop(self) -> None:
@@ -70,10 +75,28 @@ class Ticker:
     def elected(self) -> None:
         """Note that a quorum has just voted for this member."""
         self._was_suspended = False
+        self._answered = {}
+        self._backed_at(self._loop.time())
 
     @property
     def is_certain(self) -> bool:
-        return not self._was_suspended and not self._is_late(self._loop.time() - self._ticked_at)
+        now = self._loop.time()
+        has_paused = self._was_suspended or self._is_late(now - self._ticked_at)
+        return not has_paused and now < self._backed_until
+
+    def _note_answers(self, before: float, now: float) -> None:
+        times: list[float] = []
+        for id, progress in self._node.progress().items():
+            responses, at = self._answered.get(id, (0, -math.inf))
+            if progress.responses != responses:
+                at = before
+                self._answered[id] = progress.responses, at
+            if not progress.is_learner:
+                times.append(now if id == self._node.id else at)
+        self._backed_at(sorted(times)[(len(times) - 1) // 2])
+
+    def _backed_at(self, when: float) -> None:
+        self._backed_until = max(self._backed_until, when + self._config.effective_election_timeout_seconds)
 
     def _is_late(self, seconds: float) -> bool:
         return seconds >= 3 * self._interval_seconds
