@@ -158,10 +158,10 @@ class Disaster:
         await asyncio.sleep(1.0)
         cluster.is_abandoned = True  # no machine follows these changes
         survivor.stall_applying()
-        for _ in range(self._random.randint(1, 4)):
-            other, urls = self._random.choice(cluster.roster), ["http://10.0.9.9:2380"]
+        for number in range(self._random.randint(2, 5)):
+            other, urls = self._random.choice(cluster.roster), [f"http://10.0.9.{number}:2380"]
             changes = [("Add", MemberAddRequest(peerURLs=urls, isLearner=self._random.random() < 0.7))]
-            if other.id != survivor.member_id:
+            if number and other.id != survivor.member_id:
                 changes += [("Update", MemberUpdateRequest(ID=other.id, peerURLs=urls))]
                 changes += [("Remove", MemberRemoveRequest(ID=other.id))]
             what, request = self._random.choice(changes)
