@@ -57,11 +57,12 @@ def spoil_a_value(member: Member) -> None:
         member.backend.commit_soon()
 
 
-async def compact(around: Surroundings, cluster: Cluster) -> None:
-    """Try to compact the whole history, so that the members have hashes of a compaction to compare."""
+async def compact(around: Surroundings, cluster: Cluster, kept: int = 0) -> None:
+    """Try to compact all but the last `kept` revisions, so that the members have hashes to compare."""
     machine = around.chance.choice(cluster.machines)
     if machine.member is not None:
-        request, path = CompactionRequest(revision=machine.member.store.revision), "/etcdserverpb.KV/Compact"
+        request = CompactionRequest(revision=machine.member.store.revision - kept)
+        path = "/etcdserverpb.KV/Compact"
         with suppress(CallFailed):
             await unary(around, machine.client_address, path, request, CompactionResponse, 3.0)
 

@@ -60,7 +60,8 @@ class Shadowing:
             )
 
         await self._expect("notice its damage", is_settled)
-        await compact(self._around, self._cluster)
+        # The hash of a compacted revision is remembered, so a full cluster would notice no later damage.
+        await compact(self._around, self._cluster, kept=1)
         await self.watch(COMPARED_SECONDS, lambda: False)
 
     async def _expect(self, what: str, holds: Callable[[Member], bool]) -> None:
