@@ -67,7 +67,7 @@ class Cluster:
         for machine in self.pool:
             machine.on_line = self.journal.add
             machine.on_exit = self._restart
-            machine.disk.on_received = partial(self.announce, "snapshot", machine)
+            machine.disk.on_received = partial(self._snapshot_received, machine)
             machine.is_out = machine not in self.machines
 
     @property
@@ -237,6 +237,12 @@ class Cluster:
         """Note that a change of the membership is being asked for."""
         self.changed_at = self.world.now
         self.announce("change", None)
+
+    def _snapshot_received(self, machine: Machine) -> None:
+        """A snapshot ends the writes under way at a member. So one whose pauses outlast the leader's log may
+        never complete any."""
+        machine.is_starved |= machine.stutters
+        self.announce("snapshot", machine)
 
     def announce(self, moment: str, machine: Machine | None) -> None:
         """Call, once each, those that wait for a "change", a "join" or a "snapshot" at any machine."""

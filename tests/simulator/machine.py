@@ -158,9 +158,12 @@ class Machine:
         self.power_back()
         self.is_ready, self.exit_code, self.failure = False, None, None
         self.is_ending = self.goes_on = False
-        around = self.around = Surroundings(
-            self, self.world, lambda level, line: self.on_line(self, level, line)
-        )
+
+        def log(level: int, line: bytes) -> None:
+            if not around.files.dead:  # else the power is gone, and only the simulated process unwinds
+                self.on_line(self, level, line)
+
+        around = self.around = Surroundings(self, self.world, log)
         around.loop.step_seconds = self._step_seconds
         around.loop.call_soon(self._run, around, self._config())
 
