@@ -136,6 +136,14 @@ def test_who_found_nobody_at_its_start_is_compared_later() -> None:
     assert compared.alarms == []
 
 
+def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
+    compared = Compared(CallFailed("refused"))
+    compared.initially()
+    compared.others[2], compared.failures = told(8), [errors.LEADER_CHANGED()]
+    run(compared.corruption.check_late())
+    assert (compared.failures, compared.alarms) == ([], [1])
+
+
 def test_a_difference_that_has_passed_a_moment_later_is_none() -> None:
     """Such as a member tells that is being put right just then."""
     compared = Compared(told(8), told(7))

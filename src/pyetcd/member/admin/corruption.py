@@ -139,7 +139,7 @@ class Corruption:
             await asyncio.sleep(LATE_SECONDS)
             try:
                 agrees = await self._agrees(self._timeout_seconds)
-            except UNREADABLE as error:  # a request that needs the same data will fail visibly
+            except (EtcdError, *UNREADABLE) as error:  # tried again; a snapshot aborts a running hash
                 _log.warn("failed to check hash KV", {"error": str(error)})
                 continue
             self._is_late = agrees is None
