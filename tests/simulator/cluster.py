@@ -228,6 +228,10 @@ class Cluster:
         """Whether it is calm, and all members are voters with their data."""
         return self.is_calm() and self.lost is None and all(map(self.is_voter, self.machines))
 
+    def is_alarmed(self) -> bool:
+        """Whether any member knows of a CORRUPT alarm."""
+        return any(machine.member.alarms.corrupt for machine in self.machines if machine.member)
+
     def let_compact(self, revision: Callable[[], int]) -> None:
         """Hold back the autopilot's compactions beyond this revision."""
         for machine in self.pool:

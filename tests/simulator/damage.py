@@ -119,7 +119,7 @@ class Damage:
     async def _until_healed(self, victim: Machine) -> None:
         cluster = self._cluster
         end = cluster.world.now + HEALING_SECONDS * cluster.slowness
-        while not cluster.is_complete() or self._is_alarmed():
+        while not cluster.is_complete() or cluster.is_alarmed():
             if cluster.world.now > end:
                 raise Violation(f"the damage of {victim.name} is not healed by {end:.3f}")
             await asyncio.sleep(0.1)
@@ -152,7 +152,4 @@ class Damage:
         has_refused = any(
             name == victim.name and b"found data inconsistency" in line for _, name, _, line in lines
         )
-        return has_refused or isinstance(victim.failure, Inconsistent) or self._is_alarmed()
-
-    def _is_alarmed(self) -> bool:
-        return any(machine.member.alarms.corrupt for machine in self._cluster.machines if machine.member)
+        return has_refused or isinstance(victim.failure, Inconsistent) or self._cluster.is_alarmed()

@@ -183,7 +183,7 @@ class Reconfiguring:
             await self._add(machine)
             if (listed := cluster.listed(machine)) is not None:
                 await trial(Shadowing(self._around, cluster, machine))
-                if not is_kept:
+                while not is_kept and listed.id not in cluster.removed:  # a removal may be refused
                     await self._remove(listed.id)
             machine.is_shadow = False
             if cluster.listed(machine) is not None:

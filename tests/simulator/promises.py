@@ -140,11 +140,12 @@ async def renewals_at_two_leaders(stage: Stage) -> None:
         leader.member.consensus.node.transfer_leader(heir.member.id)
         await stage.leader(*stage.others(leader))
         assert await renewed(stage, heir, lease) == TTL
-        until = asked = stage.world.now
+        until, asked = 0.0, stage.world.now
         while await renewed(stage, leader, lease):
             until = asked + TTL
             await asyncio.sleep(0.05)
             asked = stage.world.now
+        assert until, "the replaced leader has promised nothing"
         await asyncio.sleep(until - 0.05 - stage.world.now)
         assert await renewed(stage, heir, lease) == TTL, "the lease has ended before its time"
         stage.cluster.network.mend(links)

@@ -36,7 +36,7 @@ class Shadowing:
             await asyncio.sleep(LOOK_SECONDS)
             if cluster.is_voter(self._shadow):
                 raise Violation(f"a shadow is promoted unasked: {self._shadow.name}, {cluster.world.now:.3f}")
-            if any(each.member.alarms.corrupt for each in cluster.machines if each.member):
+            if cluster.is_alarmed():
                 raise Violation(f"a shadow has caused an alarm: {self._shadow.name}, {cluster.world.now:.3f}")
         return has_ended()
 
