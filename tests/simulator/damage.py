@@ -12,6 +12,7 @@ from contextlib import suppress
 from history import Violation
 
 from pyetcd.config.features import FeatureGates
+from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import Inconsistent
 from pyetcd.member.member import Member
 from pyetcd.proto.kv_pb2 import KeyValue
@@ -24,6 +25,7 @@ from simulator.surroundings import Surroundings
 
 NOTICE_SECONDS = 40.0
 HEALING_SECONDS = 60.0
+UNASKED = b"unasked"
 
 
 def _only(gate: str, periodic_seconds: float = 0.0) -> dict[str, object]:
@@ -87,22 +89,19 @@ class Damage:
             return
         victim = self._around.chance.choice(cluster.machines)
         assert victim.member is not None, "all serve"
-        assert victim.around is not None, "all serve"
         config = victim.member.config
         cluster.journal.is_damaged = True
         if cluster.is_piloted:
             cluster.note_loss(victim, victim.disk.image())
-        victim.around.loop.call_soon(self._spoil, victim, bool(config.corrupt_check_time_seconds))
-        await asyncio.sleep(1.0)
-        if config.feature("InitialCorruptCheck"):
-            victim.stop()
-            cluster.start(victim)
+        await self._inflict(victim, config)
         end = cluster.world.now + NOTICE_SECONDS
         while not self._is_noticed(victim):
             if cluster.world.now > end:
                 if self._looks_ahead_only(victim) or self._is_full_and_compacted(victim):
                     return
                 raise Violation(f"the damage of {victim.name} is not noticed by {end:.3f}")
+            if self._is_undone():
+                await self._inflict(victim, config)
             if config.feature("CompactHashCheck"):
                 await compact(self._around, cluster)
             for _ in range(40):
@@ -124,12 +123,28 @@ class Damage:
                 raise Violation(f"the damage of {victim.name} is not healed by {end:.3f}")
             await asyncio.sleep(0.1)
 
+    async def _inflict(self, victim: Machine, config: ServerConfig) -> None:
+        """Spoil its data, and restart it if only a start compares."""
+        assert victim.around is not None, "all serve"
+        victim.around.loop.call_soon(self._spoil, victim, bool(config.corrupt_check_time_seconds))
+        await asyncio.sleep(1.0)
+        if config.feature("InitialCorruptCheck"):
+            victim.stop()
+            self._cluster.start(victim)
+
+    def _is_undone(self) -> bool:
+        """Whether the members are equal again: a snapshot has replaced the damage, or brought it to all."""
+        members = [machine.member for machine in self._cluster.machines if machine.member]
+        if not self._cluster.is_calm() or any(member.installer.in_progress for member in members):
+            return False
+        return len({(*oldest_record(each), *each.store.keys_from(UNASKED, 1)) for each in members}) == 1
+
     def _spoil(self, victim: Machine, may_add: bool) -> None:
         """Change a stored value, or make a revision that no entry asked for."""
         member = victim.member
         assert member is not None, "it serves"
         if may_add and self._around.chance.random() < 0.5:
-            member.store.put(PutRequest(key=b"unasked"))
+            member.store.put(PutRequest(key=UNASKED))
             self._unasked_revision = member.store.revision
         else:
             spoil_a_value(member)
