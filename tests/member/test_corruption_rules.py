@@ -125,10 +125,10 @@ def test_a_start_hashes_beside_its_peers_and_not_at_all_without_them(other: Told
 def test_who_found_nobody_at_its_start_is_compared_later() -> None:
     refused = [CallFailed("refused")]
     compared = Compared(*refused)
-    compared.by_time = [(95.0, refused), (1e9, [told(8)])]
+    compared.by_time = [(95.0, refused), (170.0, [told(8)]), (1e9, [told(7)])]
     compared.initially()
     run(compared.corruption.check_late())
-    assert compared.alarms == [1]
+    assert compared.alarms == [1, 1], "for as long as it differs"
     compared = Compared(*refused)
     compared.by_time = [(95.0, refused), (1e9, [told(7)])]
     compared.initially()
@@ -139,7 +139,7 @@ def test_who_found_nobody_at_its_start_is_compared_later() -> None:
 def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
     compared = Compared(CallFailed("refused"))
     compared.initially()
-    compared.others[2], compared.failures = told(8), [errors.LEADER_CHANGED()]
+    compared.by_time, compared.failures = [(70.0, [told(8)]), (1e9, [told(7)])], [errors.LEADER_CHANGED()]
     run(compared.corruption.check_late())
     assert (compared.failures, compared.alarms) == ([], [1])
 

@@ -134,7 +134,8 @@ class Corruption:
             _log.warn(reason, {"local-member-id": self._id})
 
     async def check_late(self) -> None:
-        """Retry an initial check that found no peer. On a mismatch, raise the alarm for this member."""
+        """Retry an initial check that found no peer. Raise the alarm for this member at each mismatch,
+        since its proposal may get lost."""
         while self._is_late:
             await asyncio.sleep(LATE_SECONDS)
             try:
@@ -142,7 +143,7 @@ class Corruption:
             except (EtcdError, *UNREADABLE) as error:  # tried again; a snapshot aborts a running hash
                 _log.warn("failed to check hash KV", {"error": str(error)})
                 continue
-            self._is_late = agrees is None
+            self._is_late = not agrees
             if agrees is False:
                 self._raise_alarm(self._cluster.local_id)
 
