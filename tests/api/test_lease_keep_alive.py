@@ -286,6 +286,21 @@ def test_a_lease_that_has_run_out_is_answered_when_its_revocation_is_applied() -
     assert line.answers == [(1, 0), (2, 100)]
 
 
+def test_the_wait_for_a_revocation_that_is_never_applied_ends() -> None:
+    line, told = primary(), []
+    line.grant(1)
+    line.loop.now += TTL
+    line.ask(1)
+    line.loop.now += ServerConfig().request_timeout_seconds - 1
+    line.leases.when_ended(1, lambda: told.append("ended"), told.append)
+    line.leases.tick(line.loop.now)
+    assert line.end is None
+    line.leases.tick(line.loop.now + 1)
+    assert line.end == (UNAVAILABLE, "etcdserver: request timed out")
+    line.apply()
+    assert (line.answers, told) == ([], ["ended"]), "a later request has its own deadline"
+
+
 def test_a_later_empty_entry_of_the_term_revives_no_lease_whose_revocation_is_in_the_log() -> None:
     line = primary()
     line.grant(1)

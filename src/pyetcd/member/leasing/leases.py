@@ -131,6 +131,7 @@ class Leases:
         self.checkpointer = Checkpointer(self.lessor, loop, self._checkpoint)
         self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
         self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
+        self._until_ended: dict[int, Parked] = {}  # by lease
 
     # Member events
 
@@ -158,13 +159,16 @@ class Leases:
             self._until_applied.release(self._log.applied_index)
 
     def tick(self, now: float) -> None:
-        self._until_primary.expire(now)
-        self._until_applied.expire(now)
+        for parked in self._all_parked():
+            parked.expire(now)
 
     def cease(self) -> None:
         """Fail all waiting requests with STOPPED."""
-        self._until_primary.fail(errors.STOPPED())
-        self._until_applied.fail(errors.STOPPED())
+        for parked in self._all_parked():
+            parked.fail(errors.STOPPED())
+
+    def _all_parked(self) -> list[Parked]:
+        return [self._until_primary, self._until_applied, *self._until_ended.values()]
 
     def stop(self) -> None:
         self.revoker.stop()
@@ -191,9 +195,17 @@ class Leases:
         else:
             self._until_applied.add(self._log.committed_index, self._loop.time(), run, fail)
 
-    def when_ended(self, lease_id: int, run: Run) -> None:
-        """Revoke an expired lease ahead of the queue, and call `run` once it is gone."""
-        self.lessor.when_ended(lease_id, run)
+    def when_ended(self, lease_id: int, run: Run, fail: Fail | None = None) -> None:
+        """Revoke an expired lease ahead of the queue, and call `run` once it is gone. If there is a `fail`,
+        call that instead when it takes too long, as it does under the alarm CORRUPT."""
+        if fail is None:
+            self.lessor.when_ended(lease_id, run)
+        elif lease_id in self._until_ended:
+            self._until_ended[lease_id].add(0, self._loop.time(), run, fail)
+        else:
+            self._until_ended[lease_id] = Parked(self._config.request_timeout_seconds, errors.TIMEOUT)
+            self._until_ended[lease_id].add(0, self._loop.time(), run, fail)
+            self.lessor.when_ended(lease_id, lambda: self._until_ended.pop(lease_id).release(0))
         self.revoker.hurry(lease_id)
 
     # Proposals

@@ -76,7 +76,7 @@ class Renewals:
         if ttl is NotRenewed.NOT_PRIMARY:
             requester.not_primary(lease_id, retry)
         elif ttl is NotRenewed.EXPIRED:
-            leases.when_ended(lease_id, retry)
+            leases.when_ended(lease_id, retry, fail)
         elif ttl is NotRenewed.CHECKPOINTED:
             leases.checkpointer.take_back(lease_id, lambda error: retry() if error is None else fail(error))
         elif is_current:
