@@ -19,6 +19,7 @@ from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_direct
 from pyetcd.cluster.members import Member
 from pyetcd.member.replication.amnesia import CERTAIN_SECONDS, Amnesia
 from pyetcd.member.replication.peers import UNANSWERED_SECONDS
+from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import InvalidMessage, Message, MessageType
 from pyetcd.raft.validate import BeyondLog
 
@@ -126,11 +127,37 @@ def test_who_claims_a_newer_term_is_contradicted_by_the_leader_that_is_there(sce
     assert not scene.is_lost()
 
 
-def test_it_does_not_come_back_to_life_with_another_leader(scene: Scene) -> None:
+def test_a_claim_in_the_name_of_the_leader_is_contradicted_by_its_next_heartbeat(scene: Scene) -> None:
+    scene.beat(THIRD, commit=LAST + 1)
+    scene.beat(THIRD, commit=LAST)
+    assert scene.votes()
+
+
+def test_nothing_fills_a_log_that_may_have_lost_entries(scene: Scene) -> None:
+    scene.beat(THIRD, commit=LAST + 1)
+    heard = len(scene.node.stepped)
+    append, snapshot = (Message(type, to=LOCAL, from_=THIRD, term=TERM) for type in (M.MsgApp, M.MsgSnap))
+    scene.peers.process(append)
+    scene.peers.process(snapshot)  # its transfer has begun before the claim
+    assert len(scene.node.stepped) == heard
+    with pytest.raises(PeerRefusal, match="cannot take a snapshot yet"):
+        scene.peers.receive_snapshot(snapshot)
+
+
+def test_a_leader_that_is_accused_still_sends_entries(scene: Scene) -> None:
+    scene.node.lead = LOCAL
+    scene.beat(OTHER, commit=LAST + 1, term=TERM + 1)
+    assert scene.peers.is_accused
+    scene.peers.send([Message(M.MsgApp, to=THIRD, from_=LOCAL, term=TERM)])
+    assert len(scene.transport.sent) == 1
+
+
+@pytest.mark.parametrize("leader", [OTHER, THIRD])
+def test_it_does_not_come_back_to_life_in_a_later_term(scene: Scene, leader: int) -> None:
     """Who leads next begins to count anew, and would bring it up to date."""
     scene.beat(THIRD, commit=LAST + 1)
-    scene.node.lead, scene.node.term = OTHER, TERM + 1
-    scene.beat(OTHER, commit=0, term=TERM + 1)
+    scene.node.lead, scene.node.term = leader, TERM + 1
+    scene.beat(leader, commit=0, term=TERM + 1)
     assert scene.is_lost()
 
 

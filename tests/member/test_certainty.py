@@ -18,7 +18,6 @@ from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest
-from pyetcd.raft import ReadState
 
 MANY = 3000  # keys that a condition looks at in several turns
 TXN = InternalRaftRequest.TXN_FIELD_NUMBER
@@ -141,59 +140,23 @@ def test_who_gives_up_waiting_for_the_log_harms_nobody_when_time_is_over(tmp_pat
     asyncio.run(scenario())
 
 
-class Suspended:
-    """A member as a leader among others, which has to ask them what it may say. What it asks is kept."""
-
-    def __init__(self, member: Member) -> None:
-        self.member = member
-        self.questions: list[bytes] = []
-        member.reads.set_current(False)
-        member.reads._ask = self.questions.append
-
-    def pause(self) -> None:
-        """SIGSTOP, a second, SIGCONT."""
-        virtual_time.stand_still(1.0)
-
-    async def tick(self) -> None:
-        await asyncio.sleep(1.5 * self.member.config.heartbeat_interval_ms / 1000)
-
-    def answer(self) -> None:
-        self.member.reads.answered(ReadState(self.member.committed_index, self.questions[-1]))
-
-
 def test_a_leader_that_was_suspended_is_certain_again_when_a_quorum_has_spoken(tmp_path: Path) -> None:
     """Not as soon as its own clock ticks."""
 
     async def scenario() -> None:
-        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
-            suspended = Suspended(member)
-            await suspended.tick()
-            assert member.is_certain
-            suspended.pause()
-            assert not member.is_certain
-            await suspended.tick()
-            assert not member.is_certain
-            for _ in range(3):
-                await suspended.tick()
-            assert not member.is_certain
-            suspended.answer()
-            assert member.is_certain
-
-    virtual_time.run(scenario())
-
-
-def test_a_leader_that_was_suspended_asks_until_it_is_answered(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with serving(configured(tmp_path), UnsyncedFiles()) as member:
-            suspended = Suspended(member)
-            suspended.pause()
-            await suspended.tick()
-            member.reads.leader_changed()
-            assert not member.is_certain
-            await suspended.tick()
-            assert len(suspended.questions) == 2
-            suspended.answer()
-            assert member.is_certain
+        async with voting(tmp_path) as voters:
+            [leader] = [member for member in voters if member.leader == member.id]
+            await asyncio.sleep(0.15)
+            assert leader.is_certain
+            virtual_time.stand_still(1.0)
+            assert not leader.is_certain
+            send, leader.consensus._send = leader.consensus._send, lambda messages: None
+            await asyncio.sleep(0.35)
+            assert not leader.is_certain
+            leader.consensus._send = send
+            await asyncio.sleep(0.15)
+            assert leader.consensus.node.is_leader
+            assert leader.is_certain
 
     virtual_time.run(scenario())
 

@@ -311,6 +311,29 @@ def test_reads_that_come_during_a_round_share_the_next_one() -> None:
     assert server.sent_of(MessageType.MsgHeartbeat) == []
 
 
+def test_a_round_without_a_read_travels_with_the_next_heartbeat_and_delays_no_read() -> None:
+    server = Server(voters=VOTERS, gather_reads=True).lead()
+    server.hear(MessageType.MsgAppResp, 2, index=server.node.last_index)
+    round = server.node.begin_round()
+    server.settle()
+    assert server.sent_of(MessageType.MsgHeartbeat) == []
+    server.node.tick()
+    server.settle()
+    periodic = server.sent_of(MessageType.MsgHeartbeat)[0]
+    server.node.read_index(b"one")
+    server.settle()
+    for_the_read = server.sent_of(MessageType.MsgHeartbeat)[0]
+    later = server.node.begin_round()
+    assert server.node.answered_round() < round
+    server.hear(MessageType.MsgHeartbeatResp, 2, context=periodic.context)
+    server.settle()
+    assert (server.node.answered_round(), server.reads) == (round, {})
+    server.hear(MessageType.MsgHeartbeatResp, 2, context=for_the_read.context)
+    server.settle()
+    assert set(server.reads) == {b"one"}
+    assert server.node.answered_round() < later
+
+
 def test_a_round_that_is_lost_is_made_good_by_the_next_heartbeat() -> None:
     server = Server(voters=VOTERS, gather_reads=True).lead()
     server.hear(MessageType.MsgAppResp, 2, index=server.node.last_index)

@@ -63,7 +63,7 @@ class Cluster:
         self.on_retired: Callable[[Machine], object] = lambda machine: None
         self._losses: Counter[str] = Counter()  # by machine
         self._roster_index = 0
-        self._leaders: dict[int, int] = {}  # by term
+        self._leaders: dict[int, tuple[int, float]] = {}  # by term: the ID, and when it was first seen
         for machine in self.pool:
             machine.on_line = self.journal.add
             machine.on_exit = self._restart
@@ -195,15 +195,25 @@ class Cluster:
             if member is None:
                 continue
             machine.member_id = machine.member_id or member.id
-            node = member.consensus.node
-            if node.is_leader and self._leaders.setdefault(node.term, node.id) != node.id:
-                raise Violation(f"{machine.name} leads in term {node.term}, and so does another")
+            if member.consensus.node.is_leader:
+                self._check_leader(machine)
             if member.applied_index > self._roster_index:
                 self._roster_index = member.applied_index
                 self.roster, self.removed = member.cluster.list(), frozenset(member.cluster.removed)
                 self.served.update(each.id for each in self.roster if each.client_urls)
             machine.check_snapshot()
             machine.check_configuration()
+
+    def _check_leader(self, machine: Machine) -> None:
+        """A term has one leader. Once replaced, it renews leases only within its successor's extension."""
+        member, now = machine.member, self.world.now
+        assert member is not None, "it leads"
+        term = member.consensus.node.term
+        if self._leaders.setdefault(term, (member.id, now))[0] != member.id:
+            raise Violation(f"{machine.name} leads in term {term}, and so does another")
+        replaced = min((since for later, (_, since) in self._leaders.items() if later > term), default=now)
+        if now - replaced > self.election_seconds / machine.clock_rate and member.is_certain:
+            raise Violation(f"{machine.name} was replaced by {replaced:.3f}, and would renew at {now:.3f}")
 
     def listed(self, machine: Machine) -> Member | None:
         return next((member for member in self.roster if machine.peer_url in (member.peer_urls or ())), None)

@@ -270,8 +270,19 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a leader that is cut off renews leases for as long as raft lets it lead",
-        ("member/replication/ticker.py", "now < self._backed_until", "now < math.inf"),
+        ("member/replication/ticker.py", "self._last_backed() + ", "self._last_backed() + 2 * "),
         schedule="renewals_at_two_leaders",
+    ),
+    _defect(
+        "a leader takes old answers of its quorum for fresh ones",
+        ("member/replication/ticker.py", "return began", "return self._ticked_at"),
+        schedule="answers_that_wait_for_a_replaced_leader",
+    ),
+    _defect(
+        "a snapshot hides that a member has lost entries",
+        ("member/replication/amnesia.py", " or fills_the_log", ""),
+        ("member/replication/peers.py", "is_in_doubt:\n            raise", "is_unknown:\n            raise"),
+        schedule="without_the_autopilot_such_a_member_stays_out",
     ),
     _defect(
         "a removed leader takes the last voter for a quorum that it has",
@@ -358,7 +369,7 @@ IMAGINED = (
     ),
     _defect(
         "a renewal is granted by a leader that was suspended",
-        ("member/replication/ticker.py", "return not has_paused and now < self._backed_until", "return True"),
+        ("member/replication/ticker.py", "return now < self._certain_until", "return True"),
         schedule="renewal_at_a_paused_leader",
     ),
     _defect(

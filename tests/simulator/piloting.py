@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
-from pyetcd.cluster.datadir import DataDir, note
+from pyetcd.cluster.datadir import DataDir, Forgotten, note
 from pyetcd.member.member import Member
 from pyetcd.proto.errors import DOES_NOT_VOTE
 from pyetcd.proto.rpc_pb2 import (
@@ -21,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     StatusRequest,
     StatusResponse,
 )
+from pyetcd.raft import Message, MessageType
 from pyetcd.storage import schema
 from pyetcd.storage.files import OsFiles
 from simulator.machine import Machine
@@ -290,8 +291,8 @@ async def a_false_founder_that_does_not_list_itself_yet_heals(stage: Stage) -> N
     await stage.until(lambda: votes_anew(stage, victim, old_id), "it is not healed", 60.0, 0.1)
 
 
-async def covered_rollback(stage: Stage, /) -> Machine:
-    """Roll a follower back, and let a snapshot come before the loss is certain. It serves without a vote."""
+async def rollback_beside_a_snapshot(stage: Stage, /) -> Machine:
+    """Roll a follower back, and let the leader send a snapshot before the loss is certain."""
     leader = await settled(stage)
     victim, _ = stage.others(leader)
     image = victim.disk.image()
@@ -302,21 +303,32 @@ async def covered_rollback(stage: Stage, /) -> Machine:
     stage.start_again(victim)
     await stage.until(lambda: bool(victim.member and victim.member.peers.is_accused), "it is not accused")
     await asyncio.gather(*(stage.put(leader, b"other") for _ in range(300)))
-    await stage.serves(victim)
-    assert victim.member is not None
-    assert victim.member.peers.is_accused
     return victim
 
 
-async def a_rollback_that_a_snapshot_covers_heals(stage: Stage) -> None:
-    victim = await covered_rollback(stage)
+async def a_rollback_beside_a_snapshot_heals(stage: Stage) -> None:
+    victim = await rollback_beside_a_snapshot(stage)
     await healed(stage, victim, victim.member_id)
 
 
-async def without_the_autopilot_such_a_member_says_that_it_does_not_vote(stage: Stage) -> None:
-    victim = await covered_rollback(stage)
-    await asyncio.sleep(70.0)
-    assert sum(b"serves but does not vote" in line for *_, line in stage.cluster.journal.lines) == 2
+async def without_the_autopilot_such_a_member_stays_out(stage: Stage) -> None:
+    victim = await rollback_beside_a_snapshot(stage)
+    await asyncio.sleep(0.5)
+    victim.kill()
+    stage.start_again(victim)
+    await stage.until(lambda: isinstance(victim.failure, Forgotten), "a restart has ended the doubt")
+
+
+async def a_member_in_doubt_says_that_it_does_not_vote(stage: Stage) -> None:
+    leader = await settled(stage)
+    victim, _ = stage.others(leader)
+    member = victim.member
+    assert member is not None
+    assert victim.around is not None
+    stage.cut_off(victim)
+    await asyncio.sleep(0.1)
+    claim = Message(MessageType.MsgHeartbeat, to=member.id, from_=member.leader, term=member.term, commit=999)
+    victim.around.loop.call_soon(member.peers.process, claim)
     for machine in stage.machines:
         status = await stage.ask(machine, "/etcdserverpb.Maintenance/Status", StatusRequest(), StatusResponse)
         assert status.errors == [DOES_NOT_VOTE] * (machine is victim)
@@ -342,8 +354,9 @@ async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
 
 
 SCHEDULES = (
-    Schedule(a_rollback_that_a_snapshot_covers_heals, settings=PILOTED | SHORT_LOG),
-    Schedule(without_the_autopilot_such_a_member_says_that_it_does_not_vote, settings=SHORT_LOG),
+    Schedule(a_rollback_beside_a_snapshot_heals, settings=PILOTED | SHORT_LOG),
+    Schedule(without_the_autopilot_such_a_member_stays_out, settings=SHORT_LOG),
+    Schedule(a_member_in_doubt_says_that_it_does_not_vote),
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),
     Schedule(a_member_that_waits_behind_a_learner_founds_nothing, settings=PILOTED),

@@ -28,6 +28,7 @@ from simulator.machine import Machine
 from simulator.stage import KV, LIMITS, Schedule, Stage, failure_of
 
 TTL = 5
+FAR_APART = {"election_timeout_ms": 10_000}
 
 
 async def one_leader_in_a_term(stage: Stage) -> None:
@@ -78,12 +79,12 @@ async def leased_key(stage: Stage, machine: Machine) -> int:
     return lease
 
 
-async def renewed(stage: Stage, machine: Machine, lease: int) -> int:
+async def renewed(stage: Stage, machine: Machine, lease: int, seconds: float = 0.5) -> int:
     """Renew a lease. Return the TTL, or 0 if there is no response."""
     stream = Stream(stage.around, machine.client_address, "/etcdserverpb.Lease/LeaseKeepAlive")
     stream.send(LeaseKeepAliveRequest(ID=lease))
     try:
-        async with asyncio.timeout(0.5):
+        async with asyncio.timeout(seconds):
             return LeaseKeepAliveResponse.FromString(await stream.receive()).TTL
     except (CallFailed, TimeoutError):
         return 0
@@ -150,6 +151,77 @@ async def renewals_at_two_leaders(stage: Stage) -> None:
         assert await renewed(stage, heir, lease) == TTL, "the lease has ended before its time"
         stage.cluster.network.mend(links)
         await asyncio.sleep(2.3)
+
+
+async def answers_that_wait_for_a_replaced_leader(stage: Stage) -> None:
+    """A leader is paused twice, and wakes up to answers from before its replacement. It renews nothing."""
+    leader = await stage.leader()
+    lease = await leased_key(stage, leader)
+    assert leader.around is not None
+    for other in stage.others(leader):
+        stage.cluster.network.slow_down((other.name, leader.name), 0.1)
+    leader.around.suspend()
+    await asyncio.sleep(0.4)
+    leader.around.resume()
+    await asyncio.sleep(0.02)
+    leader.around.suspend()
+    await asyncio.sleep(0.3)
+    stage.cut_off(leader)
+    await stage.leader(*stage.others(leader))
+    await asyncio.sleep(1.0)
+    leader.around.resume()
+    await asyncio.sleep(0.25)
+    assert await renewed(stage, leader, lease) == 0
+
+
+async def certainty_of_a_leader(stage: Stage) -> None:
+    """It lasts while a quorum answers, and for an election timeout from the last heartbeat that one does."""
+    leader, network = await stage.leader(), stage.cluster.network
+    member, (one, other) = leader.member, stage.others(leader)
+    assert member is not None
+    await stage.revision(leader)
+    other.kill()
+    for _ in range(100):
+        await asyncio.sleep(0.03)
+        assert member.is_certain
+    network.cut([(one.name, leader.name)])
+    await asyncio.sleep(0.15)
+    network.cut([(leader.name, one.name)])
+    await asyncio.sleep(0.4)
+    network.mend([(one.name, leader.name)])  # the answers come late
+    await asyncio.sleep(0.45)
+    assert member.is_certain
+    await asyncio.sleep(0.2)
+    assert not member.is_certain
+    network.mend([(leader.name, one.name)])
+    await asyncio.sleep(0.3)
+    assert member.consensus.node.is_leader
+    assert member.is_certain
+
+
+async def leases_through_a_distant_follower(stage: Stage) -> None:
+    """A follower waits for the leader's answer for as long as the election timeout suggests."""
+    leader = await stage.leader()
+    follower = stage.others(leader)[0]
+    lease = await leased_key(stage, leader)
+    stage.cluster.network.slow_down((follower.name, leader.name), 4.1)  # at least half of that
+    request, path = LeaseTimeToLiveRequest(ID=lease), "/etcdserverpb.Lease/LeaseTimeToLive"
+    told, *ttls = await asyncio.gather(
+        stage.ask(follower, path, request, LeaseTimeToLiveResponse, 20.0),
+        *(renewed(stage, follower, lease, 20.0) for _ in range(3)),
+    )
+    assert [told.grantedTTL, *ttls] == [15] * 4
+
+
+async def founders_that_are_far_apart(stage: Stage) -> None:
+    """Each must hear from another that it is new, however long that answer takes."""
+    for machine in stage.machines:
+        machine.kill()
+        machine.empty()
+        for other in stage.others(machine):
+            stage.cluster.network.slow_down((machine.name, other.name), 1.0)
+    stage.cluster.found()
+    await stage.until(lambda: all(each.is_ready for each in stage.machines), "not all serve", 120.0)
 
 
 async def lease_behind_a_change_of_leader(stage: Stage) -> None:
@@ -274,6 +346,10 @@ SCHEDULES = (
     Schedule(renewal_at_a_paused_leader),
     Schedule(lease_at_a_cut_off_leader),
     Schedule(renewals_at_two_leaders),
+    Schedule(answers_that_wait_for_a_replaced_leader),
+    Schedule(certainty_of_a_leader),
+    Schedule(leases_through_a_distant_follower, settings=FAR_APART),
+    Schedule(founders_that_are_far_apart, settings=FAR_APART),
     Schedule(lease_behind_a_change_of_leader),
     Schedule(starts_behind_snapshots, settings={"snapshot_count": 10, "snapshot_catchup_entries": 5}),
     Schedule(read_at_the_compacted_revision),

@@ -58,7 +58,6 @@ if TYPE_CHECKING:
 ASK_SECONDS = 0.5  # between two pleas
 LIST_SECONDS = 1.5  # a peer may first have entries to apply
 COMPARE_SECONDS = 10.0  # between two comparisons with the others
-ACCUSED_SECONDS = 5.0  # a true leader has contradicted a false accusation by then
 KEPT_MAX = 5  # directories that have been moved aside; a disk that spoils more needs a person
 
 _DAMAGE = (WalCorrupt, DatabaseCorrupt, NotADatabase, Incomplete, Forgotten, Inconsistent)
@@ -301,7 +300,6 @@ class Rejoining:
         self._member_id = member.id
         if self._knows_peers():
             yield self._compare_during_alarms(member)
-            yield self._end_lasting_doubt(member)
             yield self._plead_while_running(member, wire)
             yield self._leave_false_founding(member, wire, end)
 
@@ -340,14 +338,6 @@ class Rejoining:
                 elif decisions.differs_alone(member.id, await corruption.compaction_hashes(), members):
                     self.damaged(Inconsistent("its compacted history differed from that of the majority"))
             await asyncio.sleep(COMPARE_SECONDS)
-
-    async def _end_lasting_doubt(self, member: Member) -> None:
-        """A snapshot may fill a log before its loss is certain. The member then serves, but never votes."""
-        seconds = 0.0
-        while seconds < ACCUSED_SECONDS:
-            await asyncio.sleep(ASK_SECONDS)
-            seconds = seconds + ASK_SECONDS if member.peers.is_accused and member.leader else 0.0
-        self.damaged(Forgotten("the leader has said that its log has lost entries"))
 
     async def _plead_while_running(self, member: Member, wire: PeerWire) -> None:
         while True:

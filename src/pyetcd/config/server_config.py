@@ -253,6 +253,11 @@ class ServerConfig:
         return 5.0 + 2 * self.effective_election_timeout_seconds
 
     @property
+    def peer_answer_seconds(self) -> float:
+        """How long a peer gets for a short answer, which may need a new connection, before a retry."""
+        return max(2.0, 2 * self.effective_election_timeout_seconds)
+
+    @property
     def _chose_comparison(self) -> bool:
         """Whether the operator has explicitly enabled a periodic corruption check."""
         return (

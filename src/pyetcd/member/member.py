@@ -162,6 +162,7 @@ class Member:
             on_removed,
             self._on_failure,
             opened.amnesia,
+            config.peer_answer_seconds,
         )
         timeouts = Timeouts(config.raft_read_timeout_seconds, config.raft_write_timeout_seconds)
         self.transport = Transport(self.id, self.cluster_id, advertised, wire, self.peers, loop, timeouts)
@@ -287,7 +288,12 @@ class Member:
         )
         self.renewals = Renewals(self.leases, self, config.feature("FastLeaseKeepAlive"))
         self.leader_leases = LeaderLeases(
-            self.leases, opened.node, self.ask_leader, self.calls, self.background.spawn
+            self.leases,
+            opened.node,
+            self.ask_leader,
+            self.calls,
+            self.background.spawn,
+            config.peer_answer_seconds,
         )
 
     def _build_administration(self, config: ServerConfig, opened: Opened) -> None:

@@ -110,7 +110,6 @@ def _checked_conf_change(raft: Raft, entry: Entry, index: int) -> Entry:
 def handle_append_response(raft: Raft, message: Message, progress: Progress) -> None:
     """Handle the acknowledgement or rejection of an append, from a follower or from our own disk."""
     progress.recent_active = True
-    progress.responses += 1
     if message.reject:
         _handle_append_rejection(raft, message, progress)
         return
@@ -170,7 +169,6 @@ def _handle_append_rejection(raft: Raft, message: Message, progress: Progress) -
 
 def handle_heartbeat_response(raft: Raft, message: Message, progress: Progress) -> None:
     progress.recent_active = True
-    progress.responses += 1
     progress.paused = False
     if progress.match < raft.log.last_index() or progress.state is PROBE:
         send_append(raft, message.from_)

@@ -116,6 +116,20 @@ class Node:
             Message(MessageType.MsgReadIndex, entries=[Entry(0, 0, EntryType.EntryNormal, context)]),
         )
 
+    def begin_round(self) -> int:
+        """Return a new number, which the leader's heartbeats carry from now on. This sends nothing.
+
+        If `answered_round` reaches it in this term, no successor had been elected at the time of this call.
+        """
+        queue = self._raft.read_queue
+        round = queue.begin_round()
+        queue.acknowledge(self.id, round)
+        return round
+
+    def answered_round(self) -> int:
+        """Return the last round of this term that a quorum has answered."""
+        return self._raft.read_queue.answered_round(self._raft.tracker.config.voters)
+
     def campaign(self) -> None:
         """Stand for election now."""
         step(self._raft, Message(MessageType.MsgHup))

@@ -36,7 +36,6 @@ class Progress:
         "paused",
         "pending_snapshot",
         "recent_active",
-        "responses",
         "sent_commit",
         "state",
     )
@@ -54,7 +53,6 @@ class Progress:
         self.inflights = inflights
         self.is_learner = is_learner
         self.recent_active = recent_active  # heard from since the last quorum check
-        self.responses = 0  # to appends and heartbeats, in this term
         self.state = PROBE
         self.paused = False  # send nothing until the follower answers or a heartbeat is answered
         self.pending_snapshot = 0  # index of the snapshot under way
@@ -64,7 +62,6 @@ class Progress:
         """Return a copy that shares the window. That suffices for configuration changes, which only modify
         `is_learner`."""
         twin = Progress(self.match, self.next, self.inflights, self.is_learner, self.recent_active)
-        twin.responses = self.responses
         twin.state = self.state
         twin.paused = self.paused
         twin.pending_snapshot = self.pending_snapshot

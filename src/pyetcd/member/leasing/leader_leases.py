@@ -44,12 +44,14 @@ class LeaderLeases:
         leader: Leader,
         calls: Calls,
         spawn: Callable[[Coroutine[None, None, None]], None],
+        ask_seconds: float = ASK_SECONDS,
     ) -> None:
         self._leases = leases
         self._node = node
         self._leader = leader
         self._calls = calls
         self._spawn = spawn
+        self._ask_seconds = ask_seconds
         self._under_way = 0  # requests with renewals
         self._gathered: list[_Renewal] = []
         self._lingers = False
@@ -84,7 +86,7 @@ class LeaderLeases:
             return
 
         def question(url: Url) -> Awaitable[LeaseTimeToLiveResponse]:
-            return self._calls.time_to_live(url, lease_id, keys, ASK_SECONDS)
+            return self._calls.time_to_live(url, lease_id, keys, self._ask_seconds)
 
         self._spawn(self._put(question, again, answered, fail))
 
@@ -110,7 +112,7 @@ class LeaderLeases:
             if len(renewals) == 1:
                 lease_id, again, answered, fail = renewals[0]
                 await self._put(
-                    lambda url: self._calls.renew(url, lease_id, ASK_SECONDS), again, answered, fail
+                    lambda url: self._calls.renew(url, lease_id, self._ask_seconds), again, answered, fail
                 )
             else:
                 await self._forward_batch(renewals)
@@ -121,7 +123,7 @@ class LeaderLeases:
     async def _forward_batch(self, renewals: Sequence[_Renewal]) -> None:
         leases = [renewal.lease_id for renewal in renewals]
         try:
-            ttls = await self._leader.ask(lambda url: self._calls.renew_many(url, leases, ASK_SECONDS))
+            ttls = await self._leader.ask(lambda url: self._calls.renew_many(url, leases, self._ask_seconds))
         except WeLead:
             for renewal in renewals:
                 self._leases.when_primary(renewal.again, renewal.fail)

@@ -13,10 +13,10 @@ acknowledged nothing. Rules that hold here:
 * A heartbeat's commit index never exceeds what this member has acknowledged to that leader, so an index
   beyond the log indicates a loss. One message is not proof, but from the first one on the member neither
   votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,
-  or another member leads in a later term. If another leader of the same or an earlier term appears, the claim
-  did not come from a real leader and is dismissed.
-* A snapshot may fill the log before the loss is certain. The member then serves, but still does not vote, and
-  keeps saying so: no snapshot brings back a vote, or what the member has promised in a later term.
+  or any member leads in a later term. If a leader of the same or an earlier term sends a heartbeat that fits
+  the log, the claim did not come from a real leader and is dismissed.
+* Until then the member takes neither entries nor a snapshot. They would hide the gap from later heartbeats
+  and later starts, and would bring back neither a vote nor what the member has promised in a later term.
 * A certain loss is recorded in the data directory before the member exits, and later starts are refused.
 * `--force-new-cluster` ends both the wait and the refusal (see `forcing`).
 """
@@ -31,10 +31,9 @@ from pyetcd.raft import Message, MessageType
 from pyetcd.storage.files import Files
 
 CERTAIN_SECONDS: Final = 1.0
-REMIND_SECONDS: Final = 60.0
 
 _VOTES: Final = frozenset((MessageType.MsgVote, MessageType.MsgPreVote, MessageType.MsgTimeoutNow))
-_OF_LEADERS: Final = frozenset((MessageType.MsgHeartbeat, MessageType.MsgApp))
+_FILL_THE_LOG: Final = frozenset((MessageType.MsgApp, MessageType.MsgSnap))
 
 _log = logs.get("member")
 
@@ -53,12 +52,12 @@ class Amnesia:
         self._accuser = 0
         self._term = 0  # in which the accuser leads
         self._since = 0.0
-        self._remind_at = 0.0
         self._why = ""
 
     def holds_back(self, message: Message) -> bool:
         """Return whether this message, incoming or outgoing, must be dropped during the doubt."""
-        return self.is_unknown or message.type in _VOTES
+        fills_the_log = message.type in _FILL_THE_LOG and message.to == self._local_id
+        return self.is_unknown or fills_the_log or message.type in _VOTES
 
     def told(self, has_served: bool) -> Forgotten | None:
         """Handle another member's answer on whether this one has served before."""
@@ -74,7 +73,6 @@ class Amnesia:
         leader, term = heartbeat.from_, heartbeat.term
         if (leader, term) != (self._accuser, self._term):
             self._accuser, self._term, self._since = leader, term, now
-            self._remind_at = now + CERTAIN_SECONDS
             self.is_in_doubt = True
             self._why = (
                 f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
@@ -87,17 +85,9 @@ class Amnesia:
             return None
         return self._certain(self._why) if now - self._since >= CERTAIN_SECONDS else None
 
-    def heard(self, message: Message, now: float) -> Forgotten | None:
+    def heard(self, message: Message) -> Forgotten | None:
         """Handle a message that raft accepted from its current leader during the doubt."""
-        if message.type not in _OF_LEADERS or not self._accuser:
-            return None
-        if message.from_ == self._accuser:
-            if message.type is MessageType.MsgHeartbeat and now >= self._remind_at:
-                self._remind_at = now + REMIND_SECONDS
-                _log.warn(
-                    "this member serves but does not vote, and will stop when another member leads",
-                    {"error": self._why, "remedy": "Stop it, and run etcdctl member replace."},
-                )
+        if message.type is not MessageType.MsgHeartbeat or not self._accuser:
             return None
         if message.term > self._term:
             return self._certain(self._why)

@@ -11,7 +11,8 @@ Rules that hold here:
 * Without a leader, nobody may be left to vouch for the sender, and an election may need it. Its messages are
   then accepted, and answered at the URLs it claims, until another member leads. This is safe, because votes
   and entries are judged by terms and logs, not by membership (Raft thesis, section 4.1).
-* While this member may have lost acknowledged entries (`amnesia`), it neither grants nor requests votes.
+* While this member may have lost acknowledged entries (`amnesia`), it neither grants nor requests votes, and
+  its log stays as it is.
 * A message that cannot be processed is dropped, with no other effect. So is a proposal that no correct member
   would make: some of those crash etcd when applied, on every member and at every restart.
 * A member whose new peer URLs are unusable keeps its old ones, or stays unconnected until it has usable ones.
@@ -94,6 +95,7 @@ class Peers:
         on_removed: Callable[[], None],
         on_failure: Callable[[BaseException], None],
         amnesia: Amnesia,
+        ask_seconds: float = INTRODUCTION_SECONDS,
     ) -> None:
         self._cluster = cluster
         self._node = node
@@ -105,6 +107,7 @@ class Peers:
         self._on_removed = on_removed
         self._on_failure = on_failure
         self._amnesia = amnesia
+        self._ask_seconds = ask_seconds
         self._thinning = Thinning()
         self._vouched: dict[int, Member] = {}  # members that the applied log does not list yet
         self._connected: set[int] = set()
@@ -209,7 +212,7 @@ class Peers:
             self._end_if(self._amnesia.accused(message, beyond.last_index, self._clock()))
         else:
             if self._amnesia.is_in_doubt and self._node.lead == message.from_:
-                self._end_if(self._amnesia.heard(message, self._clock()))
+                self._end_if(self._amnesia.heard(message))
 
     def is_removed(self, id: int) -> bool:
         return id in self._cluster.removed
@@ -244,7 +247,7 @@ class Peers:
 
     def receive_snapshot(self, message: Message) -> SnapshotSink:
         self._check(message)
-        if self._amnesia.is_unknown:
+        if self._amnesia.is_in_doubt:
             raise PeerRefusal(NOT_YET, "cannot take a snapshot yet")
         return self._incoming.receive(message)
 
@@ -288,7 +291,7 @@ class Peers:
     async def _ask_about(self, id: int) -> None:
         for url in self._known_urls():
             try:
-                told = await self._calls.members(url, INTRODUCTION_SECONDS)
+                told = await self._calls.members(url, self._ask_seconds)
             except CallFailed:
                 continue
             if told.id != self._cluster.cluster_id:
@@ -306,7 +309,7 @@ class Peers:
         while True:
             members = {member.id: member for member in (*first, *self._cluster.list()) if member.id != local}
             urls = [url for member in members.values() for url in _urls(member)]
-            known = await self._calls.is_known(urls, local, INTRODUCTION_SECONDS, self._cluster.cluster_id)
+            known = await self._calls.is_known(urls, local, self._ask_seconds, self._cluster.cluster_id)
             if known is not None:
                 self._end_if(self._amnesia.told(known))
                 return

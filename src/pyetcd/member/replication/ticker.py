@@ -1,14 +1,16 @@
-"""Starts a turn every heartbeat interval, and notices when ticks come late.
+"""Starts a turn every heartbeat interval, and knows for how long a leader may trust its leadership.
 
-A leader whose ticks were late may have been suspended and replaced. It is not *certain* until a quorum has
-confirmed it again, and must not renew leases until then. Nor is a leader that no quorum has answered for an
-election timeout: raft lets it lead for up to two, but its successor extends the leases only by one.
+A leader that was suspended or cut off may have been replaced, and its successor extends the leases only by
+one election timeout. So it is *certain*, and may renew leases by itself, for one election timeout after it
+has sent a heartbeat that a quorum answers. The time of the answer proves nothing: it may have waited in the
+network, or in the socket of a suspended process.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
+from collections import deque
 from collections.abc import Callable
 
 from pyetcd import logs
@@ -27,7 +29,7 @@ _log = logs.get("member")
 
 
 class Ticker:
-    """`on_tick` is the event handler of each such turn."""
+    """`on_tick` is the event handler of each such turn. `reads` is unused, and stays for former callers."""
 
     def __init__(
         self,
@@ -43,16 +45,14 @@ class Ticker:
         self._interval_seconds = config.heartbeat_interval_ms / 1000
         self._node = opened.node
         self._cluster = opened.cluster
-        self._reads = reads
         self._turn = turn
         self._on_tick = on_tick
         self._loop = loop
         self._timer: asyncio.TimerHandle | None = None
         self._ticked_at = loop.time()
-        self._was_suspended = False  # as leader, and no quorum has answered since
-        self._asks_quorum = False
-        self._answered: dict[int, tuple[int, float]] = {}  # a peer's responses, and the tick before its last
-        self._backed_until = -math.inf  # an election timeout after a quorum has last answered
+        # The term, the number and the time of each recent round of heartbeats.
+        self._rounds: deque[tuple[int, int, float]] = deque(maxlen=config.election_ticks)
+        self._certain_until = -math.inf
 
     def tick(self) -> None:
         """Tick now, and schedule the next tick."""
@@ -62,10 +62,7 @@ class Ticker:
         if self._node.is_leader:
             if now - before > 2 * self._interval_seconds:
                 self._heartbeats_late(now - before)
-            self._was_suspended = self._was_suspended or self._is_late(now - before)
-            if self._was_suspended:
-                self._ask_quorum()
-            self._note_answers(before, now)
+            self._begin_round()
         self._turn.run(self._on_tick)
 
     def stop(self) -> None:
@@ -74,44 +71,25 @@ class Ticker:
 
     def elected(self) -> None:
         """Note that a quorum has just voted for this member."""
-        self._was_suspended = False
-        self._answered = {}
-        self._backed_at(self._loop.time())
+        self._begin_round()
+
+    def _begin_round(self) -> None:
+        self._rounds.append((self._node.term, self._node.begin_round(), self._loop.time()))
 
     @property
     def is_certain(self) -> bool:
         now = self._loop.time()
-        has_paused = self._was_suspended or self._is_late(now - self._ticked_at)
-        return not has_paused and now < self._backed_until
+        if now >= self._certain_until:
+            self._certain_until = self._last_backed() + self._config.effective_election_timeout_seconds
+        return now < self._certain_until
 
-    def _note_answers(self, before: float, now: float) -> None:
-        times: list[float] = []
-        for id, progress in self._node.progress().items():
-            responses, at = self._answered.get(id, (0, -math.inf))
-            if progress.responses != responses:
-                at = before
-                self._answered[id] = progress.responses, at
-            if not progress.is_learner:
-                times.append(now if id == self._node.id else at)
-        self._backed_at(sorted(times)[(len(times) - 1) // 2])
-
-    def _backed_at(self, when: float) -> None:
-        self._backed_until = max(self._backed_until, when + self._config.effective_election_timeout_seconds)
-
-    def _is_late(self, seconds: float) -> bool:
-        return seconds >= 3 * self._interval_seconds
-
-    def _ask_quorum(self) -> None:
-        """Start a linearizable read, to learn whether this member still leads after a suspension."""
-        if self._asks_quorum:
-            return
-        self._asks_quorum = True
-        self._reads.add(lambda: self._quorum_told(True), lambda error: self._quorum_told(False))
-
-    def _quorum_told(self, certain: bool) -> None:
-        self._asks_quorum = False
-        if certain:
-            self._was_suspended = False
+    def _last_backed(self) -> float:
+        """Return when the last round began that a quorum has answered."""
+        answered = self._node.answered_round()
+        for term, round, began in reversed(self._rounds):
+            if term == self._node.term and round <= answered:
+                return began
+        return -math.inf
 
     def _heartbeats_late(self, seconds: float) -> None:
         interval = self._interval_seconds
