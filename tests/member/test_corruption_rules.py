@@ -136,6 +136,15 @@ def test_who_found_nobody_at_its_start_is_compared_later() -> None:
     assert compared.alarms == []
 
 
+@pytest.mark.parametrize(("hashes", "blamed"), [((7, 8), [3]), ((8, 8), [1]), ((7, 8, 8), [1])])
+def test_a_late_comparison_blames_no_member_of_a_majority(hashes: tuple[int, ...], blamed: list[int]) -> None:
+    compared = Compared(*[CallFailed("refused")] * len(hashes))
+    compared.initially()
+    compared.by_time = [(40.0, [*map(told, hashes)]), (1e9, [told(7)] * len(hashes))]
+    run(compared.corruption.check_late())
+    assert compared.alarms == blamed
+
+
 def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
     compared = Compared(CallFailed("refused"))
     compared.initially()

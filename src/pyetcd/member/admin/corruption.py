@@ -10,8 +10,8 @@ There are three checks, each following etcd's rules (server/etcdserver/corrupt.g
 
 A mismatch raises the CORRUPT alarm, which stops almost all service, so it needs proof. It counts only if it
 is seen twice, some time apart, and only where a single hash can be correct (see `pyetcd.mvcc.hash`). The
-compaction check blames the minority. The periodic check blames the member that differs from the leader,
-although either of the two may be wrong.
+late check and the compaction check blame the minority. The periodic check blames the member that differs from
+the leader, although either of the two may be wrong.
 
 In etcd these checks are off by default. Here they are on, because they cost little: hashing runs in slices,
 and a single member has nobody to compare with. Explicitly enabling a later check turns the initial one off,
@@ -121,12 +121,12 @@ class Corruption:
             {"local-member-id": self._id, "timeout": duration(timeout_seconds)},
         )
         try:
-            agrees = await self._agrees(timeout_seconds)
+            suspects = await self._suspects(timeout_seconds)
         except UNREADABLE as error:
             raise self._refusal(f"failed to fetch hash ({error})") from error
-        if agrees is False:
+        if suspects:
             raise self._refusal("found data inconsistency with peers")
-        if agrees:
+        if suspects is not None:
             _log.info("initial corruption checking passed; no corruption", {"local-member-id": self._id})
         else:
             self._is_late = True
@@ -134,28 +134,28 @@ class Corruption:
             _log.warn(reason, {"local-member-id": self._id})
 
     async def check_late(self) -> None:
-        """Retry an initial check that found no peer. Raise the alarm for this member at each mismatch,
-        since its proposal may get lost."""
+        """Retry an initial check that found no peer. Each mismatch raises the alarm, which may get lost."""
         while self._is_late:
             await asyncio.sleep(LATE_SECONDS)
             try:
-                agrees = await self._agrees(self._timeout_seconds)
+                suspects = await self._suspects(self._timeout_seconds)
             except (EtcdError, *UNREADABLE) as error:  # tried again; a snapshot aborts a running hash
                 _log.warn("failed to check hash KV", {"error": str(error)})
                 continue
-            self._is_late = not agrees
-            if agrees is False:
-                self._raise_alarm(self._cluster.local_id)
+            self._is_late = suspects != []
+            for id in suspects or ():
+                self._raise_alarm(id)
 
-    async def _agrees(self, timeout_seconds: float) -> bool | None:
-        """Return whether this member's data matches its peers', or None if none can be compared now."""
-        agrees = await self._agrees_now(timeout_seconds)
-        if agrees is False:
+    async def _suspects(self, timeout_seconds: float) -> list[int] | None:
+        """Return the peers that differ from this member if a majority agrees with it, and otherwise this
+        member if any differs. None means that no peer can be compared now."""
+        suspects = await self._suspects_now(timeout_seconds)
+        if suspects:
             await asyncio.sleep(AGAIN_SECONDS)
-            agrees = await self._agrees_now(timeout_seconds)
-        return agrees
+            suspects = await self._suspects_now(timeout_seconds)
+        return suspects
 
-    async def _agrees_now(self, timeout_seconds: float) -> bool | None:
+    async def _suspects_now(self, timeout_seconds: float) -> list[int] | None:
         revision = self._revision()  # fixed once, because entries keep being applied
         asking = asyncio.create_task(self._ask_all(revision, timeout_seconds))
         own = None
@@ -168,7 +168,11 @@ class Corruption:
         finally:
             asking.cancel()
         found = [self._agrees_with(own, answer) for answer in answers]
-        return False if False in found else True if True in found else None
+        if False not in found:
+            return [] if True in found else None
+        if 2 * (found.count(True) + 1) <= len(found) + 1:
+            return [self._cluster.local_id]
+        return [answer.member.id for answer, agrees in zip(answers, found, strict=True) if agrees is False]
 
     def _refusal(self, reason: str) -> Inconsistent:
         failure = Inconsistent(f"{self._id} {reason}")
