@@ -10,6 +10,7 @@ import pytest
 import virtual_time
 from small_cluster import Buckets, member, membership
 
+from pyetcd.cluster.members import Member
 from pyetcd.cluster.versions import Downgrade, Version
 from pyetcd.member.admin.version_keeper import DOWNGRADE_INFO_SET, SLICE_ENTRIES, VersionKeeper
 from pyetcd.member.applying.position import Position
@@ -68,8 +69,10 @@ class Kept:
         if isinstance(request, DowngradeInfoSetRequest):
             self.cluster.set_downgrade(Downgrade(request.enabled, request.ver))
 
-    async def versions_of(self, others: object, timeout_seconds: float) -> dict[int, Versions]:
-        return {2: Versions(self.other)}
+    async def versions_of(
+        self, others: Sequence[Member], timeout_seconds: float
+    ) -> dict[int, Versions | None]:
+        return {each.id: Versions(self.other) if each.id == 2 else None for each in others}
 
     @property
     def storage(self) -> bytes | None:
@@ -178,6 +181,20 @@ def test_a_member_proposes_nothing_while_another_runs_etcd_3_4() -> None:
         assert not waiting.done()
         kept.other = SERVER_VERSION
         await asyncio.wait_for(waiting, 2)
+
+    virtual_time.run(run())
+
+
+@pytest.mark.parametrize("are_learners", [True, False])
+def test_data_of_etcd_3_4_waits_only_for_silent_voters(are_learners: bool) -> None:
+    async def run() -> None:
+        kept = Kept()
+        kept.cluster.version = Version(3, 4)
+        kept.cluster.members |= {id: member(id, learner=are_learners) for id in (3, 4)}
+        waiting = asyncio.create_task(kept.keeper.until_understood())
+        await asyncio.sleep(30)
+        assert waiting.done() == are_learners
+        waiting.cancel()
 
     virtual_time.run(run())
 

@@ -90,7 +90,7 @@ class VersionKeeper:
         self._leads.set()
 
     async def until_understood(self) -> None:
-        """On data from before etcd 3.5, wait until a majority answers and none of them is that old."""
+        """On data from before etcd 3.5, wait until most voters answer and no member that does is that old."""
         while is_too_old(self._cluster.version):
             # 3.4 moved its consistent index only with keys, so members may be added by entries after it.
             committed = self._node.committed_index
@@ -98,7 +98,8 @@ class VersionKeeper:
                 await asyncio.sleep(DECISION_POLL_SECONDS)
             servers = await self._servers()
             known = {id: version for id, version in servers.items() if version is not None}
-            if 2 * len(known) > len(servers) and not is_too_old(lowest_server_version(known)):
+            voters = servers.keys() - {learner.id for learner in self._cluster.learners()}
+            if 2 * len(voters & known.keys()) > len(voters) and not is_too_old(lowest_server_version(known)):
                 return
             _log.warn(
                 "waiting for the other members to be upgraded: etcd before 3.5 would crash on our entries",
