@@ -210,7 +210,20 @@ async def leases_through_a_distant_follower(stage: Stage) -> None:
         stage.ask(follower, path, request, LeaseTimeToLiveResponse, 20.0),
         *(renewed(stage, follower, lease, 20.0) for _ in range(3)),
     )
-    assert [told.grantedTTL, *ttls] == [15] * 4
+    assert [told.grantedTTL, *ttls] == [45] * 4
+
+
+async def renewal_past_a_leader_that_hangs(stage: Stage) -> None:
+    """With a long election timeout too, a follower turns to the successor well within the shortest TTL."""
+    leader = await stage.leader()
+    follower = stage.others(leader)[0]
+    lease = await leased_key(stage, leader)
+    assert leader.around is not None
+    leader.around.suspend()
+    await asyncio.sleep(9.0)
+    renewal = asyncio.create_task(renewed(stage, follower, lease, 60.0))
+    await stage.until(lambda: stage.cluster.leader() is not leader, "nobody takes over")
+    assert await asyncio.wait_for(renewal, 5.5) == 15
 
 
 async def founders_that_are_far_apart(stage: Stage) -> None:
@@ -348,7 +361,8 @@ SCHEDULES = (
     Schedule(renewals_at_two_leaders),
     Schedule(answers_that_wait_for_a_replaced_leader),
     Schedule(certainty_of_a_leader),
-    Schedule(leases_through_a_distant_follower, settings=FAR_APART),
+    Schedule(leases_through_a_distant_follower, settings={"election_timeout_ms": 30_000}),
+    Schedule(renewal_past_a_leader_that_hangs, settings=FAR_APART),
     Schedule(founders_that_are_far_apart, settings=FAR_APART),
     Schedule(lease_behind_a_change_of_leader),
     Schedule(starts_behind_snapshots, settings={"snapshot_count": 10, "snapshot_catchup_entries": 5}),

@@ -254,8 +254,9 @@ class ServerConfig:
 
     @property
     def peer_answer_seconds(self) -> float:
-        """How long a peer gets for a short answer, which may need a new connection, before a retry."""
-        return max(2.0, 2 * self.effective_election_timeout_seconds)
+        """How long a peer gets for a short answer before a retry. Half an election timeout holds the round
+        trips of a new connection, and is a third of the shortest lease."""
+        return max(2.0, self.effective_election_timeout_seconds / 2)
 
     @property
     def _chose_comparison(self) -> bool:
