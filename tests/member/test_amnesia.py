@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ import virtual_time
 from member_seams import UnsyncedFiles
 from small_cluster import member
 from test_whose_word import LOCAL, OTHER, THIRD, World
-from whole_members import configured, opened
+from whole_members import configured, opened, serving
 
 from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_directory
 from pyetcd.cluster.members import Member
@@ -32,7 +33,7 @@ class Scene(World):
     """Follows `THIRD` in `TERM`; its log ends at `LAST`."""
 
     def __init__(self, directory: Path) -> None:
-        make_directory(UnsyncedFiles(), str(directory / "member"))
+        (directory / "member").mkdir(exist_ok=True)
         super().__init__(str(directory))
         self.node.term = TERM
         self.place = DataDir(str(directory))
@@ -131,6 +132,33 @@ def test_a_claim_in_the_name_of_the_leader_is_contradicted_by_its_next_heartbeat
     scene.beat(THIRD, commit=LAST + 1)
     scene.beat(THIRD, commit=LAST)
     assert scene.votes()
+
+
+@pytest.mark.parametrize(("term", "is_lost"), [(TERM, False), (TERM + 1, True)])
+def test_a_doubt_outlasts_a_restart_until_a_leader_decides(tmp_path: Path, term: int, is_lost: bool) -> None:
+    Scene(tmp_path).beat(THIRD, commit=LAST + 1)
+    scene = Scene(tmp_path)
+    assert not scene.votes()
+    scene.beat(THIRD, commit=0, term=term)
+    assert scene.is_lost() == is_lost
+    assert scene.votes() == Scene(tmp_path).votes() == (not is_lost)
+
+
+@pytest.mark.parametrize("torn", [b"", b"\0" * 9, b"\xff"])
+def test_a_torn_mark_is_a_doubt_too(scene: Scene, tmp_path: Path, torn: bytes) -> None:
+    Path(scene.place.doubted).write_bytes(torn)
+    assert not Scene(tmp_path).votes()
+
+
+def test_a_forced_start_ends_a_doubt(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        config, files = configured(tmp_path), UnsyncedFiles()
+        async with serving(config, files):
+            (tmp_path / "member" / "doubted").write_text("5 because\n")
+        async with serving(replace(config, force_new_cluster=True), files) as forced:
+            assert not forced.peers.is_accused
+
+    asyncio.run(scenario())
 
 
 def test_nothing_fills_a_log_that_may_have_lost_entries(scene: Scene) -> None:

@@ -279,6 +279,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="answers_that_wait_for_a_replaced_leader",
     ),
     _defect(
+        "a restart ends a member's doubt about its log",
+        ("member/replication/amnesia.py", "if files.exists(place.doubted):", "if False:"),
+        schedule="a_restart_gives_no_vote_back",
+    ),
+    _defect(
         "a snapshot hides that a member has lost entries",
         ("member/replication/amnesia.py", " or fills_the_log", ""),
         ("member/replication/peers.py", "is_in_doubt:\n            raise", "is_unknown:\n            raise"),

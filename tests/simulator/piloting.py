@@ -291,8 +291,8 @@ async def a_false_founder_that_does_not_list_itself_yet_heals(stage: Stage) -> N
     await stage.until(lambda: votes_anew(stage, victim, old_id), "it is not healed", 60.0, 0.1)
 
 
-async def rollback_beside_a_snapshot(stage: Stage, /) -> Machine:
-    """Roll a follower back, and let the leader send a snapshot before the loss is certain."""
+async def accused_follower(stage: Stage, /) -> tuple[Machine, Machine]:
+    """Roll a follower back. Return the leader and that follower as soon as it hears of its loss."""
     leader = await settled(stage)
     victim, _ = stage.others(leader)
     image = victim.disk.image()
@@ -302,6 +302,12 @@ async def rollback_beside_a_snapshot(stage: Stage, /) -> Machine:
     stage.cluster.roll_back(victim, image)
     stage.start_again(victim)
     await stage.until(lambda: bool(victim.member and victim.member.peers.is_accused), "it is not accused")
+    return leader, victim
+
+
+async def rollback_beside_a_snapshot(stage: Stage, /) -> Machine:
+    """Let the leader send a snapshot before the loss is certain."""
+    leader, victim = await accused_follower(stage)
     await asyncio.gather(*(stage.put(leader, b"other") for _ in range(300)))
     return victim
 
@@ -317,6 +323,18 @@ async def without_the_autopilot_such_a_member_stays_out(stage: Stage) -> None:
     victim.kill()
     stage.start_again(victim)
     await stage.until(lambda: isinstance(victim.failure, Forgotten), "a restart has ended the doubt")
+
+
+async def a_restart_gives_no_vote_back(stage: Stage) -> None:
+    """The leader dies before the loss is certain. Only its return ends the doubt."""
+    leader, victim = await accused_follower(stage)
+    leader.kill()
+    victim.lose_power()
+    stage.start_again(victim)
+    await asyncio.sleep(10.0)
+    assert stage.cluster.leader() is None, "it has voted"
+    stage.start_again(leader)
+    await stage.until(lambda: isinstance(victim.failure, Forgotten), "it stays")
 
 
 async def a_member_in_doubt_says_that_it_does_not_vote(stage: Stage) -> None:
@@ -356,6 +374,7 @@ async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
 SCHEDULES = (
     Schedule(a_rollback_beside_a_snapshot_heals, settings=PILOTED | SHORT_LOG),
     Schedule(without_the_autopilot_such_a_member_stays_out, settings=SHORT_LOG),
+    Schedule(a_restart_gives_no_vote_back),
     Schedule(a_member_in_doubt_says_that_it_does_not_vote),
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),

@@ -4,6 +4,7 @@
     <data-dir>/member/snap/*.snap, .snap.db  raft snapshots, databases received with them
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
     <data-dir>/member/unanswered           exists until a peer confirms that this member is new
+    <data-dir>/member/doubted              if present, a leader's term and its claim that entries are lost
     <data-dir>/member/forgotten            if present, the reason why this member must not rejoin its cluster
     <data-dir>/member/restored-from        if present, the archive's timeline that the data came from
     <data-dir>/member.aside-<time>/        what `member` held before the autopilot healed this member
@@ -70,6 +71,10 @@ class DataDir(NamedTuple):
     @property
     def unanswered(self) -> str:
         return f"{self.path}/member/unanswered"
+
+    @property
+    def doubted(self) -> str:
+        return f"{self.path}/member/doubted"
 
     @property
     def forgotten(self) -> str:
@@ -154,11 +159,15 @@ def restored_from(files: Files, place: DataDir) -> str:
 
 
 def clear_notes(files: Files, place: DataDir) -> None:
-    """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the other."""
-    for path in (place.unanswered, place.forgotten):
-        if files.exists(path):
-            files.unlink(path)
-            files.fsync_dir(place.member)
+    """Durably remove the marker files. `forgotten` goes last, since it keeps a start from using the rest."""
+    for path in (place.unanswered, place.doubted, place.forgotten):
+        clear_note(files, place, path)
+
+
+def clear_note(files: Files, place: DataDir, path: str) -> None:
+    if files.exists(path):
+        files.unlink(path)
+        files.fsync_dir(place.member)
 
 
 def note(files: Files, place: DataDir, path: str, text: str) -> None:

@@ -15,10 +15,12 @@ acknowledged nothing. Rules that hold here:
   votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,
   or any member leads in a later term. If a leader of the same or an earlier term sends a heartbeat that fits
   the log, the claim did not come from a real leader and is dismissed.
-* Until then the member takes neither entries nor a snapshot. They would hide the gap from later heartbeats
-  and later starts, and would bring back neither a vote nor what the member has promised in a later term.
+* Until then the member takes neither entries nor a snapshot. They would hide the gap from later heartbeats,
+  and would bring back neither a vote nor what the member has promised in a later term.
+* The claim is recorded in the data directory. If that leader dies, the others may be unable to elect one, and
+  a restart must not give this member its vote back.
 * A certain loss is recorded in the data directory before the member exits, and later starts are refused.
-* `--force-new-cluster` ends both the wait and the refusal (see `forcing`).
+* `--force-new-cluster` ends the wait, the doubt and the refusal (see `forcing`).
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import DataDir, Forgotten, clear_notes, forgotten_remedy, note
+from pyetcd.cluster.datadir import DataDir, Forgotten, clear_note, clear_notes, forgotten_remedy, note
 from pyetcd.raft import Message, MessageType
 from pyetcd.storage.files import Files
 
@@ -53,6 +55,9 @@ class Amnesia:
         self._term = 0  # in which the accuser leads
         self._since = 0.0
         self._why = ""
+        if files.exists(place.doubted):
+            term, _, why = files.read(place.doubted).decode("utf-8", "replace").strip().partition(" ")
+            self._doubt(int(term) if term.isdecimal() else 0, why or f"{place.doubted} exists")
 
     def holds_back(self, message: Message) -> bool:
         """Return whether this message, incoming or outgoing, must be dropped during the doubt."""
@@ -71,26 +76,35 @@ class Amnesia:
     def accused(self, heartbeat: Message, last_index: int, now: float) -> Forgotten | None:
         """Handle a heartbeat whose commit index is beyond the end of the log."""
         leader, term = heartbeat.from_, heartbeat.term
-        if (leader, term) != (self._accuser, self._term):
-            self._accuser, self._term, self._since = leader, term, now
-            self.is_in_doubt = True
-            self._why = (
-                f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
-                f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
-            )
-            _log.error(
-                "the log may have lost entries; not voting for now, and stopping if that is confirmed",
-                {"error": self._why},
-            )
-            return None
-        return self._certain(self._why) if now - self._since >= CERTAIN_SECONDS else None
+        if (leader, term) == (self._accuser, self._term):
+            return self._certain(self._why) if now - self._since >= CERTAIN_SECONDS else None
+        self._accuser, self._since = leader, now
+        why = (
+            f"the leader of term {term}, {leader:x}, says that this member has acknowledged entry "
+            f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
+        )
+        self._mark(self._place.doubted, f"{term} {why}")
+        self._doubt(term, why)
+        return None
+
+    def _doubt(self, term: int, why: str) -> None:
+        self.is_in_doubt, self._term, self._why = True, term, why
+        _log.error(
+            "the log may have lost entries; not voting for now, and stopping if that is confirmed",
+            {"error": why},
+        )
 
     def heard(self, message: Message) -> Forgotten | None:
         """Handle a message that raft accepted from its current leader during the doubt."""
-        if message.type is not MessageType.MsgHeartbeat or not self._accuser:
+        if message.type is not MessageType.MsgHeartbeat or self.is_unknown or not self.is_in_doubt:
             return None
         if message.term > self._term:
             return self._certain(self._why)
+        try:
+            clear_note(self._files, self._place, self._place.doubted)
+        except OSError as error:  # the next heartbeat tries again
+            _log.warn("failed to remove the mark of a dismissed doubt", {"error": error})
+            return None
         fields = {"remote-peer-id": f"{self._accuser:x}", "leader": f"{message.from_:x}"}
         _log.warn("no log entries were lost: the report did not come from the leader; voting again", fields)
         self._accuser = 0
@@ -102,8 +116,12 @@ class Amnesia:
             f"member {self._local_id:x} has lost what it had acknowledged: {why}. It must neither vote nor "
             "serve, since it could help to elect a leader that lacks committed writes"
         )
+        self._mark(self._place.forgotten, text)
+        return Forgotten(f"{text}. {forgotten_remedy(self._place, f'{self._local_id:x}')}")
+
+    def _mark(self, path: str, text: str) -> None:
+        """This blocks the loop, which has nothing to replicate during a doubt."""
         try:
-            note(self._files, self._place, self._place.forgotten, text)
+            note(self._files, self._place, path, text)
         except OSError as error:  # the loss will be detected again
             _log.error("failed to mark the data directory as unusable; do not reuse it", {"error": error})
-        return Forgotten(f"{text}. {forgotten_remedy(self._place, f'{self._local_id:x}')}")
