@@ -25,6 +25,7 @@ from enum import Enum
 from typing import TypeVar
 
 FROM = re.compile(rb"\r\nX-Server-From: ([0-9a-fA-F]+)\r\n", re.IGNORECASE)
+PROBE = b"GET /raft/probing "
 CHUNK = 1 << 16
 
 Result = TypeVar("Result")
@@ -70,6 +71,7 @@ class Network:
         self._thread.start()
         self._links: dict[tuple[str, str], Link] = {}
         self._names: dict[str, str] = {}  # member IDs in hex, as the header has them → names
+        self._probe_delays: dict[str, float] = {}
         self._connections: set[Connection] = set()
         self._servers: list[asyncio.Server] = []
         self._tasks: set[asyncio.Task[None]] = set()
@@ -95,8 +97,13 @@ class Network:
         self.set(some, others, state, delay)
         self.set(others, some, state, delay)
 
+    def delay_probes(self, target: str, seconds: float) -> None:
+        """Delay every probe of `target`, also one that reuses a connection of some link."""
+        self._probe_delays[target] = seconds
+
     def heal(self) -> None:
-        """Open all links and remove their delays."""
+        """Open all links and remove all delays."""
+        self._probe_delays.clear()
         self._run(self._set(list(self._links), State.OPEN, 0.0))
 
     def close(self) -> None:
@@ -182,6 +189,8 @@ class Network:
                 if self._is_to_be_reset(connection):
                     connection.reset()
                     return
+            if chunk.startswith(PROBE):
+                await asyncio.sleep(self._probe_delays.get(connection.target, 0))
             if delay := link_of(connection).delay:
                 await asyncio.sleep(delay)  # bytes that arrive meanwhile go with the next chunk
             while (link := link_of(connection)).state is State.STALLED:

@@ -16,7 +16,9 @@ from cluster import Cluster, until
 from conftest import Start
 from examining import BIN, FOUND_SECONDS, found, report_on, shell
 from go_programs import go_program
+from members import Member
 from programs import GO, GO35, GO36, OURS
+from prometheus_client.parser import text_string_to_metric_families
 from proxies import State
 from test_corruption import changed_behind_its_back, with_history
 from test_peer_tls import Secured
@@ -109,23 +111,37 @@ def test_missing_members_and_other_data_are_found(start: Start, monkeypatch: pyt
 def test_versions_a_slow_network_and_lag_are_found(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, [GO, OURS, GO36], proxied=True, unsafe_no_fsync=True)
     assert cluster.network is not None
-    cluster.network.set([""], ["m3"], State.OPEN, delay=0.3)  # probes do not name their sender
+    cluster.network.delay_probes("m3", 0.3)
     with cluster:
         assert found(cluster, "versions", "network")["versions"].evidence[2].startswith("m3 runs 3.6.")
 
-        def slow_links() -> list[str]:
-            return [line.split(",")[0] for line in found(cluster, "versions", "network")["network"].evidence]
+        def named() -> set[str]:
+            return {line.split(",")[0] for line in found(cluster, "versions", "network")["network"].evidence}
 
-        # On a busy machine the first probes of any link may be slow, until later ones outweigh them.
-        until(
-            lambda: slow_links() == ["from m1 to m3", "from m2 to m3"], "only the slow links", FOUND_SECONDS
-        )
+        until(lambda: named() >= {"from m1 to m3", "from m2 to m3"}, "both delayed links", FOUND_SECONDS)
+        # A busy machine can delay the first probe of any link, and the metrics show that for minutes.
+        assert named() <= _links_with_a_slow_probe(cluster)
 
         cluster.move_leader(cluster.members[0])
         cluster.network.set(["m1"], ["m3"], State.OPEN, delay=0.2)
         for _ in range(30):
             cluster.members[0].client.put(b"k", VALUE * 10)
         assert found(cluster, "versions", "network", "lag")["lag"].summary.startswith("m3 is at least")
+
+
+def _links_with_a_slow_probe(cluster: Cluster) -> set[str]:
+    names = {f"{cluster.id_of(member):x}": member.name for member in cluster.members}
+    links = set()
+    for member in cluster.members:
+        within = {
+            (sample.labels["To"], sample.labels["le"]): sample.value
+            for family in text_string_to_metric_families(_metrics(member))
+            for sample in family.samples
+            if sample.name == "etcd_network_peer_round_trip_time_seconds_bucket"
+        }
+        slow = {peer for peer, _ in within if within[peer, "0.1024"] < within[peer, "+Inf"]}
+        links |= {f"from {member.name} to {names[peer]}" for peer in slow}
+    return links
 
 
 def test_a_slow_disk_under_a_go_leader_is_found(start: Start) -> None:
@@ -224,10 +240,10 @@ def test_with_authentication_it_says_what_it_may_not_check_and_needs_no_quorum(s
     assert shell(cluster, "etcdctl doctor --user root:wrong").returncode == 3
     for member in cluster.members[1:]:
         member.kill()
-    until(lambda: b"etcd_server_has_leader 0" in _metrics(cluster), "the leader is lost")
+    until(lambda: "etcd_server_has_leader 0" in _metrics(cluster.members[0]), "the leader is lost")
     assert "no quorum" in found(cluster, "quorum", user="root:secret")["quorum"].summary
 
 
-def _metrics(cluster: Cluster) -> bytes:
-    with urlopen(cluster.members[0].client_url + "/metrics", timeout=20) as answer:
-        return answer.read()
+def _metrics(member: Member) -> str:
+    with urlopen(member.client_url + "/metrics", timeout=20) as answer:
+        return answer.read().decode()

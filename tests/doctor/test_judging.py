@@ -92,6 +92,44 @@ def test_a_learner_that_is_out_of_reach_is_not_said_to_have_caught_up() -> None:
     assert not judge(Observed(NOW, (*three('etcd_network_active_peers{Remote="4"} 1'), hidden))).notes
 
 
+def round_trips(to: int, *seconds: float) -> str:
+    name = "etcd_network_peer_round_trip_time_seconds"
+    lines = [f'{name}_count{{To="{to}"}} {len(seconds)}', f'{name}_sum{{To="{to}"}} {sum(seconds)}']
+    for bound in ("0.0512", "0.1024", "0.2048", "0.4096", "+Inf"):
+        within = sum(each <= float(bound) for each in seconds)
+        lines.append(f'{name}_bucket{{To="{to}",le="{bound}"}} {within}')
+    return "\n".join(lines) + "\n"
+
+
+def test_only_the_slow_links_are_named() -> None:
+    finding = only(
+        member(1, round_trips(2, 0.01, 0.01) + round_trips(3, 0.3, 0.3)),
+        member(2, round_trips(1, 0.01, 0.01) + round_trips(3, 0.2, 0.2)),
+        member(3, round_trips(1, 0.01, 0.01) + round_trips(2, 0.01, 0.01)),
+    )
+    assert finding.summary == "The network to m3 is slow."
+    assert finding.evidence == (
+        "from m1 to m3, 2 of 2 round trips took more than 102 ms, and the mean is 300 ms",
+        "from m2 to m3, 2 of 2 round trips took more than 102 ms, and the mean is 200 ms",
+    )
+
+
+@pytest.mark.parametrize(
+    ("slow", "fast", "is_found"),
+    [
+        ([0.1] * 2, 0, False),
+        ([0.15] * 2, 2, True),
+        ([0.15] * 2, 3, False),
+        ([0.3] * 4, 96, False),
+        ([0.3] * 5, 495, True),
+        ([0.3] * 5, 496, False),
+    ],
+)
+def test_fast_round_trips_outweigh_slow_ones(slow: list[float], fast: int, is_found: bool) -> None:
+    found = problems(member(1, round_trips(2, *slow, *[0.01] * fast)), member(2), member(3))
+    assert ("network" in found) == is_found
+
+
 def test_a_file_of_mostly_free_pages_is_found_once_they_are_many() -> None:
     finding = only(*three()[:2], member(3, db_size=500 * MB, db_size_in_use=200 * MB))
     assert finding.evidence == ("m3: 500 MB in the file, 200 MB in use, quota 2.0 GB",)
