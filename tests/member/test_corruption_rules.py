@@ -14,6 +14,7 @@ from pyetcd.mvcc.hash import KeyValueHash
 from pyetcd.net.urls import Url
 from pyetcd.peer.calls import CallFailed, PeerHash
 from pyetcd.proto import errors
+from pyetcd.server import refusals
 from pyetcd.storage.bolt import DatabaseError
 
 Told = PeerHash | Exception
@@ -128,7 +129,7 @@ def test_who_found_nobody_at_its_start_is_compared_later() -> None:
     compared.by_time = [(95.0, refused), (170.0, [told(8)]), (1e9, [told(7)])]
     compared.initially()
     run(compared.corruption.check_late())
-    assert compared.alarms == [1, 1], "for as long as it differs"
+    assert compared.alarms == [0, 0], "for as long as it differs"
     compared = Compared(*refused)
     compared.by_time = [(95.0, refused), (1e9, [told(7)])]
     compared.initially()
@@ -136,13 +137,34 @@ def test_who_found_nobody_at_its_start_is_compared_later() -> None:
     assert compared.alarms == []
 
 
-@pytest.mark.parametrize(("hashes", "blamed"), [((7, 8), [3]), ((8, 8), [1]), ((7, 8, 8), [1])])
-def test_a_late_comparison_blames_no_member_of_a_majority(hashes: tuple[int, ...], blamed: list[int]) -> None:
-    compared = Compared(*[CallFailed("refused")] * len(hashes))
+@pytest.mark.parametrize(
+    ("others", "blamed"),
+    [
+        ([told(7), told(8)], [3]),
+        ([told(8), told(8)], [1]),
+        ([told(7), told(8), told(8), told(8)], [1, 2]),
+        ([told(8), told(9)], [0]),
+        ([told(7), told(8), told(8)], [0]),
+        ([told(8), CallFailed("refused")], [0]),
+        ([told(8), told(8, compacted=4)], [0]),
+        ([told(7), told(8), CallFailed("refused")], [0]),
+    ],
+)
+def test_a_late_comparison_blames_only_whom_a_majority_contradicts(
+    others: list[Told], blamed: list[int]
+) -> None:
+    compared = Compared(*[CallFailed("refused")] * len(others))
     compared.initially()
-    compared.by_time = [(40.0, [*map(told, hashes)]), (1e9, [told(7)] * len(hashes))]
+    compared.by_time = [(40.0, others), (1e9, [told(7)] * len(others))]
     run(compared.corruption.check_late())
     assert compared.alarms == blamed
+
+
+@pytest.mark.parametrize(("second", "is_sound"), [(7, True), (8, False), (9, False)])
+def test_a_refused_start_advises_replacing_no_member_of_a_majority(second: int, is_sound: bool) -> None:
+    with pytest.raises(Inconsistent, match="1 found data inconsistency with peers") as refused:
+        Compared(told(second), told(8)).initially()
+    assert ("Stop the members that differ (3)" in str(refusals.told(refused.value)["remedy"])) == is_sound
 
 
 def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
@@ -150,7 +172,7 @@ def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
     compared.initially()
     compared.by_time, compared.failures = [(70.0, [told(8)]), (1e9, [told(7)])], [errors.LEADER_CHANGED()]
     run(compared.corruption.check_late())
-    assert (compared.failures, compared.alarms) == ([], [1])
+    assert (compared.failures, compared.alarms) == ([], [0])
 
 
 def test_a_difference_that_has_passed_a_moment_later_is_none() -> None:

@@ -18,7 +18,7 @@ from pyetcd.cluster.bootstrap import BadCluster
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.versions import NewerCluster
 from pyetcd.config.checks import TracingUnavailable
-from pyetcd.member.admin.corruption import Inconsistent
+from pyetcd.member.admin.corruption import Inconsistent, PeersInconsistent
 from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.net.listen import CannotListen
 from pyetcd.server.audit_log import CannotAudit
@@ -35,6 +35,7 @@ _HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
     DataDirError: "the data directory cannot be used",
     CannotOpen: "the data directory cannot be used",
     NewerCluster: "the data directory cannot be used",
+    PeersInconsistent: "another member's data differs from the majority's",
     Inconsistent: "this member's data differs from the other members'",
     ArchiveError: UNFORESEEN,
     CannotAudit: UNFORESEEN,
@@ -60,6 +61,9 @@ def heading(error: Exception) -> str:
 def told(error: BaseException) -> dict[str, object]:
     """Return the log fields for an error, with a remedy if data is damaged."""
     fields: dict[str, object] = {"error": str(error)}
-    if isinstance(error, WalCorrupt | DatabaseCorrupt | Inconsistent):
+    if isinstance(error, PeersInconsistent):
+        ids = ", ".join(f"{id:x}" for id in error.ids)
+        fields["remedy"] = f"Stop the members that differ ({ids}), start this one again, then replace them."
+    elif isinstance(error, WalCorrupt | DatabaseCorrupt | Inconsistent):
         fields["remedy"] = REPLACE
     return fields

@@ -21,6 +21,7 @@ as in etcd, unless that is configured too (`ServerConfig.feature`).
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -52,6 +53,14 @@ Fields = dict[str, object]
 
 class Inconsistent(Exception):
     """This member's data differs from that of its peers, or cannot be read."""
+
+
+class PeersInconsistent(Inconsistent):
+    """Some peers differ from this member, with which a majority agrees."""
+
+    def __init__(self, text: str, ids: Sequence[int]) -> None:
+        super().__init__(text)
+        self.ids = ids
 
 
 class PeerAnswer(NamedTuple):
@@ -125,7 +134,8 @@ class Corruption:
         except UNREADABLE as error:
             raise self._refusal(f"failed to fetch hash ({error})") from error
         if suspects:
-            raise self._refusal("found data inconsistency with peers")
+            is_sound = suspects != [0] and self._cluster.local_id not in suspects
+            raise self._refusal("found data inconsistency with peers", suspects if is_sound else ())
         if suspects is not None:
             _log.info("initial corruption checking passed; no corruption", {"local-member-id": self._id})
         else:
@@ -147,8 +157,8 @@ class Corruption:
                 self._raise_alarm(id)
 
     async def _suspects(self, timeout_seconds: float) -> list[int] | None:
-        """Return the peers that differ from this member if a majority agrees with it, and otherwise this
-        member if any differs. None means that no peer can be compared now."""
+        """Return the members that differ from the majority, or the ID 0 if some differ and there is no
+        majority. None means that no peer can be compared now."""
         suspects = await self._suspects_now(timeout_seconds)
         if suspects:
             await asyncio.sleep(AGAIN_SECONDS)
@@ -167,15 +177,18 @@ class Corruption:
             answers = await asking
         finally:
             asking.cancel()
-        found = [self._agrees_with(own, answer) for answer in answers]
-        if False not in found:
-            return [] if True in found else None
-        if 2 * (found.count(True) + 1) <= len(found) + 1:
-            return [self._cluster.local_id]
-        return [answer.member.id for answer, agrees in zip(answers, found, strict=True) if agrees is False]
+        hashes = {
+            answer.member.id: answer.hash.hash
+            for answer in answers
+            if self._agrees_with(own, answer) is not None and answer.hash is not None
+        }
+        if own is None or not hashes:
+            return None
+        return _minority({self._cluster.local_id: own.hash, **hashes}, len(answers) + 1)
 
-    def _refusal(self, reason: str) -> Inconsistent:
-        failure = Inconsistent(f"{self._id} {reason}")
+    def _refusal(self, reason: str, blamed_peers: Sequence[int] = ()) -> Inconsistent:
+        text = f"{self._id} {reason}"
+        failure = PeersInconsistent(text, blamed_peers) if blamed_peers else Inconsistent(text)
         _log.error("checkInitialHashKV failed", {"error": failure})
         return failure
 
@@ -469,6 +482,12 @@ class Corruption:
             "local-member-compact-revision": own.compact_revision,
             "local-member-hash": own.hash,
         }
+
+
+def _minority(hashes: dict[int, int], members: int) -> list[int]:
+    [(commonest, count)] = Counter(hashes.values()).most_common(1)
+    others = [id for id, hash in hashes.items() if hash != commonest]
+    return [0] if others and count <= members // 2 else others
 
 
 def _text_of(error: Exception) -> str:
