@@ -144,17 +144,37 @@ def test_a_doubt_outlasts_a_restart_until_a_leader_decides(tmp_path: Path, term:
     assert scene.votes() == Scene(tmp_path).votes() == (not is_lost)
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("commit", [LAST, LAST + 1])
+def test_a_replaced_leader_neither_ends_a_doubt_nor_gets_an_answer(
+    tmp_path: Path, restarts: bool, commit: int
+) -> None:
+    scene = Scene(tmp_path)
+    scene.node.lead = 0
+    scene.beat(OTHER, commit=LAST + 1, term=TERM + 1)
+    if restarts:
+        scene = Scene(tmp_path)
+    heard = len(scene.node.stepped)
+    scene.node.lead = THIRD
+    scene.beat(THIRD, commit=commit)
+    scene.beat(THIRD, commit=LAST)
+    assert len(scene.node.stepped) == heard
+    assert not scene.votes()
+
+
 @pytest.mark.parametrize("torn", [b"", b"\0" * 9, b"\xff"])
 def test_a_torn_mark_is_a_doubt_too(scene: Scene, tmp_path: Path, torn: bytes) -> None:
     Path(scene.place.doubted).write_bytes(torn)
     assert not Scene(tmp_path).votes()
 
 
-def test_a_forced_start_ends_a_doubt(tmp_path: Path) -> None:
+def test_the_only_voter_needs_a_forced_start_to_end_its_doubt(tmp_path: Path) -> None:
     async def scenario() -> None:
         config, files = configured(tmp_path), UnsyncedFiles()
         async with serving(config, files):
             (tmp_path / "member" / "doubted").write_text("5 because\n")
+        with pytest.raises(Forgotten, match=r"doubted: because\. .*--force-new-cluster"):
+            opened(config, files)
         async with serving(replace(config, force_new_cluster=True), files) as forced:
             assert not forced.peers.is_accused
 

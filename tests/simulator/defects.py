@@ -280,12 +280,17 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a restart ends a member's doubt about its log",
-        ("member/replication/amnesia.py", "if files.exists(place.doubted):", "if False:"),
+        ("member/replication/amnesia.py", "if doubt := read_doubt(files, place):", "if doubt := None:"),
         schedule="a_restart_gives_no_vote_back",
     ),
     _defect(
+        "a replaced leader ends a member's doubt about its log",
+        ("member/replication/amnesia.py", "is_outdated or ", ""),
+        schedule="a_replaced_leader_ends_no_doubt",
+    ),
+    _defect(
         "a snapshot hides that a member has lost entries",
-        ("member/replication/amnesia.py", " or fills_the_log", ""),
+        ("member/replication/amnesia.py", " or message.type in _FILL_THE_LOG", ""),
         ("member/replication/peers.py", "is_in_doubt:\n            raise", "is_unknown:\n            raise"),
         schedule="without_the_autopilot_such_a_member_stays_out",
     ),

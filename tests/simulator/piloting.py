@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pyetcd.cluster.datadir import DataDir, Forgotten, note
+from pyetcd.config.features import FeatureGates
 from pyetcd.member.member import Member
 from pyetcd.proto.errors import DOES_NOT_VOTE
 from pyetcd.proto.rpc_pb2 import (
@@ -28,6 +29,7 @@ from simulator.machine import Machine
 from simulator.stage import MEMBERS, Schedule, Stage
 
 PILOTED = {"autopilot": True}
+QUICK_START = {"features": FeatureGates({"InitialCorruptCheck": False})}  # waits for no silent peer
 COMPARING = {**PILOTED, "corrupt_check_time_seconds": 3.0}
 SHORT_LOG = {"snapshot_count": 5, "snapshot_catchup_entries": 1}
 
@@ -295,14 +297,17 @@ async def accused_follower(stage: Stage, /) -> tuple[Machine, Machine]:
     """Roll a follower back. Return the leader and that follower as soon as it hears of its loss."""
     leader = await settled(stage)
     victim, _ = stage.others(leader)
-    image = victim.disk.image()
+    await lose_a_write(stage, victim, victim.disk.image())
+    return leader, victim
+
+
+async def lose_a_write(stage: Stage, victim: Machine, image: dict[str, bytes | None]) -> None:
     await stage.put(victim, b"other")
     await asyncio.sleep(1.0)
     stage.cluster.look()
     stage.cluster.roll_back(victim, image)
     stage.start_again(victim)
     await stage.until(lambda: bool(victim.member and victim.member.peers.is_accused), "it is not accused")
-    return leader, victim
 
 
 async def rollback_beside_a_snapshot(stage: Stage, /) -> Machine:
@@ -335,6 +340,26 @@ async def a_restart_gives_no_vote_back(stage: Stage) -> None:
     assert stage.cluster.leader() is None, "it has voted"
     stage.start_again(leader)
     await stage.until(lambda: isinstance(victim.failure, Forgotten), "it stays")
+
+
+async def a_replaced_leader_ends_no_doubt(stage: Stage) -> None:
+    """It wakes up after its successor has died, and its heartbeats fit the log that was rolled back."""
+    former = await settled(stage)
+    assert former.around is not None
+    images = {machine: machine.disk.image() for machine in stage.others(former)}
+    former.around.suspend()
+    links = stage.cut_off(former)
+    leader = await stage.leader(*images)
+    [victim] = [machine for machine in images if machine is not leader]
+    await lose_a_write(stage, victim, images[victim])
+    leader.kill()
+    stage.heal(former, links)
+    former.around.resume()
+    await asyncio.sleep(10.0)
+    assert stage.cluster.leader() is None, "it follows a leader that lacks a write"
+    stage.start_again(leader)
+    await stage.until(lambda: isinstance(victim.failure, Forgotten), "it stays")
+    assert await stage.get(former, b"other") is not None
 
 
 async def a_member_in_doubt_says_that_it_does_not_vote(stage: Stage) -> None:
@@ -375,6 +400,7 @@ SCHEDULES = (
     Schedule(a_rollback_beside_a_snapshot_heals, settings=PILOTED | SHORT_LOG),
     Schedule(without_the_autopilot_such_a_member_stays_out, settings=SHORT_LOG),
     Schedule(a_restart_gives_no_vote_back),
+    Schedule(a_replaced_leader_ends_no_doubt, settings=QUICK_START),
     Schedule(a_member_in_doubt_says_that_it_does_not_vote),
     Schedule(a_learner_is_promoted_unless_it_is_a_shadow, settings=PILOTED),
     Schedule(a_member_that_has_begun_to_join_founds_nothing, settings=PILOTED),

@@ -142,6 +142,14 @@ def why_forgotten(files: Files, place: DataDir) -> str | None:
     return text.partition(_FORMER_ADVICE)[0] or "this member must not rejoin its cluster"
 
 
+def read_doubt(files: Files, place: DataDir) -> tuple[int, str] | None:
+    """Return the term and the claim in `doubted`, if that exists. A torn file has the term 0."""
+    if not files.exists(place.doubted):
+        return None
+    term, _, why = files.read(place.doubted).decode("utf-8", "replace").strip().partition(" ")
+    return int(term) if term.isdecimal() else 0, why or "a leader has said that entries are missing"
+
+
 def forgotten_remedy(place: DataDir, member: str = "ID") -> str:
     """What to do with a member that must not rejoin. `member` is its hexadecimal ID."""
     return (

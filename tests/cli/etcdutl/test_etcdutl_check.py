@@ -220,6 +220,11 @@ def test_a_directory_that_must_not_rejoin_is_not_sound(utl: Utl, member: Path) -
     assert found(utl) == ["data/member/forgotten: because"]
 
 
+def test_a_directory_whose_log_a_leader_has_doubted_is_not_sound(utl: Utl, member: Path) -> None:
+    (member / "doubted").write_text("5 because\n")
+    assert found(utl) == ["data/member/doubted: because"]
+
+
 def test_keys_of_leases_that_are_gone_are_told_of(utl: Utl, member: Path) -> None:
     rewritten(member, lambda rows: rows[schema.LEASE].clear())
     assert found(utl) == []

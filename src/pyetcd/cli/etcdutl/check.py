@@ -22,7 +22,7 @@ from pyetcd.cli.etcdutl.checks.together import check_together
 from pyetcd.cli.etcdutl.output import chosen_format
 from pyetcd.cli.etcdutl.places import check_is_there, join, patiently, reason, said
 from pyetcd.cli.exits import BAD_FEATURE, ERROR, Exit
-from pyetcd.cluster.datadir import DataDir, forgotten_remedy, why_forgotten
+from pyetcd.cluster.datadir import DataDir, forgotten_remedy, read_doubt, why_forgotten
 from pyetcd.storage.bolt import Database, DatabaseError, DatabaseLocked
 from pyetcd.storage.files import Files, OsFiles
 from pyetcd.storage.wal import exists
@@ -78,6 +78,8 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     _leftovers(report, files, place)
     if (why := why_forgotten(files, place)) is not None:
         report.damage(place.forgotten, why, forgotten_remedy(place) + ".")
+    elif doubt := read_doubt(files, place):
+        report.damage(place.doubted, doubt[1], forgotten_remedy(place) + ".")
     if contents is not None and log is not None:
         check_together(report, files, place, contents, log)
     elif log is not None and not has_database:

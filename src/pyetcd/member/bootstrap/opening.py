@@ -41,13 +41,16 @@ from pyetcd.cluster.bootstrap import (
 from pyetcd.cluster.changes import check_learners
 from pyetcd.cluster.datadir import (
     DataDir,
+    Forgotten,
     Found,
     check_database,
     check_memory,
     discard_unused,
+    forgotten_remedy,
     note,
     place_received,
     prepare,
+    read_doubt,
     received_databases,
 )
 from pyetcd.cluster.members import Member, to_json
@@ -328,6 +331,8 @@ class _Opening:
             self._check_learners(cluster)
             if self.config.force_new_cluster:
                 self._check_forcible(cluster, replay, position.index)
+            else:
+                self._check_doubt(cluster)
             if replay.hard_state is None:
                 if position.index:
                     why = f"holds no hard state, yet {self.place.database} has applied entry {position.index}"
@@ -393,6 +398,12 @@ class _Opening:
                 f"member {id:x} was removed from its cluster, so it cannot force a new one. To use its "
                 "data, restore its database into a new directory (etcdutl snapshot restore --skip-hash-check)"
             )
+
+    def _check_doubt(self, cluster: Membership) -> None:
+        """The only voter would elect itself, and no other leader would ever settle a doubt about its log."""
+        is_alone = [voter.id for voter in cluster.voters()] == [cluster.local_id]
+        if is_alone and (doubt := read_doubt(self.files, self.place)):
+            raise Forgotten(f"{self.place.doubted}: {doubt[1]}. {forgotten_remedy(self.place)}")
 
     def _check_learners(self, cluster: Membership) -> None:
         try:

@@ -13,8 +13,10 @@ acknowledged nothing. Rules that hold here:
 * A heartbeat's commit index never exceeds what this member has acknowledged to that leader, so an index
   beyond the log indicates a loss. One message is not proof, but from the first one on the member neither
   votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,
-  or any member leads in a later term. If a leader of the same or an earlier term sends a heartbeat that fits
-  the log, the claim did not come from a real leader and is dismissed.
+  or any member leads in a later term. If a leader of the same term sends a heartbeat that fits the log, the
+  claim did not come from a real leader and is dismissed.
+* A leader of an earlier term may have been replaced without knowing it. It can dismiss the claim only if this
+  member had a leader when the claim came, and has not restarted since. Otherwise it is not even answered.
 * Until then the member takes neither entries nor a snapshot. They would hide the gap from later heartbeats,
   and would bring back neither a vote nor what the member has promised in a later term.
 * The claim is recorded in the data directory. If that leader dies, the others may be unable to elect one, and
@@ -28,7 +30,15 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.datadir import DataDir, Forgotten, clear_note, clear_notes, forgotten_remedy, note
+from pyetcd.cluster.datadir import (
+    DataDir,
+    Forgotten,
+    clear_note,
+    clear_notes,
+    forgotten_remedy,
+    note,
+    read_doubt,
+)
 from pyetcd.raft import Message, MessageType
 from pyetcd.storage.files import Files
 
@@ -53,16 +63,18 @@ class Amnesia:
         self.is_in_doubt = self.is_unknown  # while set, check each message with `holds_back`
         self._accuser = 0
         self._term = 0  # in which the accuser leads
+        self._least_term = 0  # of the heartbeats that count
         self._since = 0.0
         self._why = ""
-        if files.exists(place.doubted):
-            term, _, why = files.read(place.doubted).decode("utf-8", "replace").strip().partition(" ")
-            self._doubt(int(term) if term.isdecimal() else 0, why or f"{place.doubted} exists")
+        if doubt := read_doubt(files, place):
+            self._doubt(*doubt, has_leader=False)
 
     def holds_back(self, message: Message) -> bool:
         """Return whether this message, incoming or outgoing, must be dropped during the doubt."""
-        fills_the_log = message.type in _FILL_THE_LOG and message.to == self._local_id
-        return self.is_unknown or fills_the_log or message.type in _VOTES
+        if self.is_unknown or message.type in _VOTES:
+            return True
+        is_outdated = message.type is MessageType.MsgHeartbeat and message.term < self._least_term
+        return message.to == self._local_id and (is_outdated or message.type in _FILL_THE_LOG)
 
     def told(self, has_served: bool) -> Forgotten | None:
         """Handle another member's answer on whether this one has served before."""
@@ -73,7 +85,9 @@ class Amnesia:
         self.is_unknown = self.is_in_doubt = False
         return None
 
-    def accused(self, heartbeat: Message, last_index: int, now: float) -> Forgotten | None:
+    def accused(
+        self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True
+    ) -> Forgotten | None:
         """Handle a heartbeat whose commit index is beyond the end of the log."""
         leader, term = heartbeat.from_, heartbeat.term
         if (leader, term) == (self._accuser, self._term):
@@ -84,14 +98,16 @@ class Amnesia:
             f"{heartbeat.commit}, but this member's log ends with entry {last_index}"
         )
         self._mark(self._place.doubted, f"{term} {why}")
-        self._doubt(term, why)
+        self._doubt(term, why, has_leader)
         return None
 
-    def _doubt(self, term: int, why: str) -> None:
+    def _doubt(self, term: int, why: str, has_leader: bool) -> None:
         self.is_in_doubt, self._term, self._why = True, term, why
+        if not has_leader:
+            self._least_term = term
         _log.error(
             "the log may have lost entries; not voting for now, and stopping if that is confirmed",
-            {"error": why},
+            {"error": why, "path": self._place.doubted},
         )
 
     def heard(self, message: Message) -> Forgotten | None:
@@ -107,7 +123,7 @@ class Amnesia:
             return None
         fields = {"remote-peer-id": f"{self._accuser:x}", "leader": f"{message.from_:x}"}
         _log.warn("no log entries were lost: the report did not come from the leader; voting again", fields)
-        self._accuser = 0
+        self._accuser = self._least_term = 0
         self.is_in_doubt = False
         return None
 

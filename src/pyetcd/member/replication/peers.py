@@ -209,7 +209,8 @@ class Peers:
         except BeyondLog as beyond:  # mypyc wants a name for each type
             if not self._may_lead(message):
                 raise
-            self._end_if(self._amnesia.accused(message, beyond.last_index, self._clock()))
+            has_leader = self._node.lead != NONE
+            self._end_if(self._amnesia.accused(message, beyond.last_index, self._clock(), has_leader))
         else:
             if self._amnesia.is_in_doubt and self._node.lead == message.from_:
                 self._end_if(self._amnesia.heard(message))
