@@ -18,6 +18,7 @@ from whole_members import configured, opened, serving
 
 from pyetcd.cluster.datadir import DataDir, Forgotten, check_memory, make_directory
 from pyetcd.cluster.members import Member
+from pyetcd.member.bootstrap.opening import CannotOpen
 from pyetcd.member.replication.amnesia import CERTAIN_SECONDS, Amnesia
 from pyetcd.member.replication.peers import UNANSWERED_SECONDS
 from pyetcd.peer.seams import PeerRefusal
@@ -173,7 +174,7 @@ def test_the_only_voter_needs_a_forced_start_to_end_its_doubt(tmp_path: Path) ->
         config, files = configured(tmp_path), UnsyncedFiles()
         async with serving(config, files):
             (tmp_path / "member" / "doubted").write_text("5 because\n")
-        with pytest.raises(Forgotten, match=r"doubted: because\. .*--force-new-cluster"):
+        with pytest.raises(CannotOpen, match=r"doubted: because\. .*--force-new-cluster"):
             opened(config, files)
         async with serving(replace(config, force_new_cluster=True), files) as forced:
             assert not forced.peers.is_accused

@@ -79,7 +79,8 @@ def look_at(files: Files, place: DataDir, timeout_ns: int) -> Report:
     if (why := why_forgotten(files, place)) is not None:
         report.damage(place.forgotten, why, forgotten_remedy(place) + ".")
     elif doubt := read_doubt(files, place):
-        report.damage(place.doubted, doubt[1], forgotten_remedy(place) + ".")
+        advice = f"If nobody leads, start that leader or continue from it. {forgotten_remedy(place)}."
+        report.damage(place.doubted, doubt[1], advice)
     if contents is not None and log is not None:
         check_together(report, files, place, contents, log)
     elif log is not None and not has_database:

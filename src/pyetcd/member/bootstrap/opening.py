@@ -41,12 +41,10 @@ from pyetcd.cluster.bootstrap import (
 from pyetcd.cluster.changes import check_learners
 from pyetcd.cluster.datadir import (
     DataDir,
-    Forgotten,
     Found,
     check_database,
     check_memory,
     discard_unused,
-    forgotten_remedy,
     note,
     place_received,
     prepare,
@@ -403,7 +401,11 @@ class _Opening:
         """The only voter would elect itself, and no other leader would ever settle a doubt about its log."""
         is_alone = [voter.id for voter in cluster.voters()] == [cluster.local_id]
         if is_alone and (doubt := read_doubt(self.files, self.place)):
-            raise Forgotten(f"{self.place.doubted}: {doubt[1]}. {forgotten_remedy(self.place)}")
+            # Not `Forgotten`, which the autopilot heals: it may have taken writes that nobody else has.
+            raise CannotOpen(
+                f"{self.place.doubted}: {doubt[1]}. It knows no other voter. If its cluster has others, "
+                f"replace it. Otherwise copy {self.place.path}, then start once with --force-new-cluster"
+            )
 
     def _check_learners(self, cluster: Membership) -> None:
         try:

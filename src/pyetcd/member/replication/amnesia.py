@@ -123,7 +123,7 @@ class Amnesia:
             return None
         fields = {"remote-peer-id": f"{self._accuser:x}", "leader": f"{message.from_:x}"}
         _log.warn("no log entries were lost: the report did not come from the leader; voting again", fields)
-        self._accuser = self._least_term = 0
+        self._accuser = 0
         self.is_in_doubt = False
         return None
 
