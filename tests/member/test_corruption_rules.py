@@ -167,6 +167,17 @@ def test_a_refused_start_advises_replacing_no_member_of_a_majority(second: int, 
     assert ("Stop the members that differ (3)" in str(refusals.told(refused.value)["remedy"])) == is_sound
 
 
+def test_where_peers_heal_only_a_member_of_the_majority_starts_and_it_raises_the_alarm() -> None:
+    compared = Compared(told(7), told(7))
+    compared.by_time = [(40.0, [told(7), told(8)])]
+    run(compared.corruption.check_initially(1.0, peers_heal=True))
+    run(compared.corruption.check_late())
+    assert compared.alarms == [3]
+    for second in (told(8), CallFailed("refused")):
+        with pytest.raises(Inconsistent):
+            run(Compared(second, told(8)).corruption.check_initially(1.0, peers_heal=True))
+
+
 def test_a_late_comparison_that_a_snapshot_aborts_is_made_again() -> None:
     compared = Compared(CallFailed("refused"))
     compared.initially()

@@ -149,6 +149,15 @@ async def a_leader_that_differs_heals(stage: Stage) -> None:
     await healed_alone(stage, leader, old_id)
 
 
+async def a_sound_member_starts_beside_one_that_differs(stage: Stage) -> None:
+    victim, sound = stage.others(await settled(stage))
+    old_id = behind_its_back(victim, garble)
+    sound.stop()
+    await stage.until(lambda: not sound.is_up, "it does not stop")
+    stage.start_again(sound)
+    await healed_alone(stage, victim, old_id)
+
+
 async def a_member_with_a_revision_too_many_heals(stage: Stage) -> None:
     """No other member can hash its revision, and the alarm keeps them from ever reaching it."""
     victim, _ = stage.others(await settled(stage))
@@ -409,6 +418,7 @@ SCHEDULES = (
     Schedule(a_majority_without_data_founds_nothing_until_its_marks_are_deleted, settings=PILOTED),
     Schedule(a_false_founder_that_does_not_list_itself_yet_heals, settings=PILOTED),
     Schedule(a_member_whose_flags_name_one_peer_heals, settings=PILOTED),
+    Schedule(a_sound_member_starts_beside_one_that_differs, settings=PILOTED),
     Schedule(a_leader_that_differs_heals, settings=COMPARING),
     Schedule(a_member_with_a_revision_too_many_heals, settings=COMPARING),
     Schedule(the_alarm_corrupt_stays_while_no_majority_agrees, settings=COMPARING),

@@ -598,7 +598,9 @@ class Member:
     async def compare_at_first(self) -> None:
         """Run the initial corruption check before `start`. Raises corruption.Inconsistent."""
         if not self.config.shadow:  # it starts anyway, to report the difference
-            await self.corruption.check_initially(self.config.initial_check_timeout_seconds)
+            await self.corruption.check_initially(
+                self.config.initial_check_timeout_seconds, self.config.autopilot
+            )
 
     def start(self) -> None:
         """Connect to the peers, and start the ticks and the background tasks."""

@@ -48,6 +48,7 @@ _HEADINGS: Final[dict[type[Exception], str]] = {  # the first match wins
     OSError: UNFORESEEN,
 }
 REFUSALS: Final = tuple(_HEADINGS)
+_COMPARE: Final = "If members are down, first make sure with etcdutl hashkv that this one is in the minority."
 _DISK_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS)
 
 
@@ -64,6 +65,8 @@ def told(error: BaseException) -> dict[str, object]:
     if isinstance(error, PeersInconsistent):
         ids = ", ".join(f"{id:x}" for id in error.ids)
         fields["remedy"] = f"Stop the members that differ ({ids}), start this one again, then replace them."
-    elif isinstance(error, WalCorrupt | DatabaseCorrupt | Inconsistent):
+    elif isinstance(error, Inconsistent):
+        fields["remedy"] = f"{_COMPARE} {REPLACE}"
+    elif isinstance(error, WalCorrupt | DatabaseCorrupt):
         fields["remedy"] = REPLACE
     return fields

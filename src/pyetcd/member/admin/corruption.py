@@ -113,7 +113,7 @@ class Corruption:
         self._raise_alarm = raise_alarm
         self._timeout_seconds = timeout_seconds
         self._checked = 0  # the latest compaction that all members agree on
-        self._is_late = False  # this member has started without having been compared
+        self._is_late = False  # this member has started without having passed the initial check
 
     @property
     def _id(self) -> str:
@@ -121,8 +121,11 @@ class Corruption:
 
     # Before the start
 
-    async def check_initially(self, timeout_seconds: float) -> None:
-        """Raise Inconsistent if a peer has different data. Peers that time out are skipped."""
+    async def check_initially(self, timeout_seconds: float, peers_heal: bool = False) -> None:
+        """Raise Inconsistent if a peer has different data. Peers that time out are skipped.
+
+        With `peers_heal`, a member of the majority starts, and its late check raises the alarm for the rest.
+        """
         if not self._others():
             return
         _log.info(
@@ -135,8 +138,10 @@ class Corruption:
             raise self._refusal(f"failed to fetch hash ({error})") from error
         if suspects:
             is_sound = suspects != [0] and self._cluster.local_id not in suspects
-            raise self._refusal("found data inconsistency with peers", suspects if is_sound else ())
-        if suspects is not None:
+            if not (is_sound and peers_heal):
+                raise self._refusal("found data inconsistency with peers", suspects if is_sound else ())
+            self._is_late = True
+        elif suspects is not None:
             _log.info("initial corruption checking passed; no corruption", {"local-member-id": self._id})
         else:
             self._is_late = True
@@ -144,7 +149,7 @@ class Corruption:
             _log.warn(reason, {"local-member-id": self._id})
 
     async def check_late(self) -> None:
-        """Retry an initial check that found no peer. Each mismatch raises the alarm, which may get lost."""
+        """Retry an initial check that did not pass. Each mismatch raises the alarm, which may get lost."""
         while self._is_late:
             await asyncio.sleep(LATE_SECONDS)
             try:
