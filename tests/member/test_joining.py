@@ -58,6 +58,7 @@ class Running:
         self.cluster_id = f"{CLUSTER_ID:x}"
         self.version = '{"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"}'
         self.downgrading = "false"
+        self.revision = 1
         self.down: set[str] = {URLS["a"]}
 
     def wire(self) -> Wire:
@@ -70,6 +71,8 @@ class Running:
             return Answer(200, (), self.version.encode())
         if request.target == "/downgrade/enabled":
             return Answer(200, (), self.downgrading.encode())
+        if request.target == "/members/hashkv":
+            return Answer(200, (), b'{"header":{"revision":%d}}' % self.revision)
         assert request.target == "/members"
         body = b"[" + b",".join(map(to_json, self.members)) + b"]\n"
         return Answer(200, (("x-etcd-cluster-id", self.cluster_id),), body)
@@ -106,11 +109,29 @@ def test_a_founder_that_was_removed_does_not_take_itself_for_new(tmp_path: Path)
     behind.members[0] = new_member("a", [URLS["a"]], "etcd-cluster")
     del running.members[0]
     wire = Wire(lambda url, request: (behind if url.text == URLS["b"] else running)._answer(url, request))
-    for cluster_id, is_unanswered in ((founded.cluster.id, True), (CLUSTER_ID, False)):
-        behind.cluster_id = running.cluster_id = f"{cluster_id:x}"
-        found = find(config(tmp_path), wire)
-        assert found is not None
-        assert found.is_unanswered == is_unanswered
+    behind.cluster_id = running.cluster_id = f"{founded.cluster.id:x}"
+    with pytest.raises(BadCluster, match="has data and the same --initial-cluster-token"):
+        find(config(tmp_path), wire)
+
+
+def test_a_founder_joins_a_cluster_that_serves_unless_its_token_is_another(tmp_path: Path) -> None:
+    running = Running()
+    running.members[0] = new_member("a", [URLS["a"]], "etcd-cluster")
+    found = find(config(tmp_path), running.wire())
+    assert found is not None
+    assert (found.cluster.id, found.local_id, found.is_new) == (CLUSTER_ID, running.members[0].id, False)
+    found = find(config(tmp_path, initial_cluster_token="other"), running.wire())
+    assert found is not None
+    assert found.is_new
+
+
+@pytest.mark.parametrize("revision", [1, 7])
+def test_a_founder_joins_a_restored_go_member_that_has_not_served(tmp_path: Path, revision: int) -> None:
+    cluster, running = new_cluster({name: [url] for name, url in URLS.items()}, "etcd-cluster"), Running()
+    running.members, running.cluster_id, running.revision = list(cluster.members), f"{cluster.id:x}", revision
+    found = find(config(tmp_path), running.wire())
+    assert found is not None
+    assert found.is_new == (revision == 1)
 
 
 def test_a_first_answer_that_is_none_is_passed_over(tmp_path: Path) -> None:

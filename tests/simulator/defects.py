@@ -174,11 +174,7 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "a member that has lost its disk votes",
-        (
-            "member/bootstrap/joining.py",
-            "await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS, founded)",
-            "False",
-        ),
+        ("peer/calls.py", "if any(member.id == id and member.client_urls for", "if any(False for"),
         schedule="member_without_its_disk",
     ),
     _defect(
@@ -478,22 +474,22 @@ IMAGINED = (
     ),
     _defect(
         "the autopilot moves data aside before the removal",
-        ("autopilot/rejoining.py", " and await _has_successor(wire, claimant, lists):", ":"),
+        ("autopilot/rejoining.py", "if not (is_awaited and self._has", "if not (self._has"),
         schedule="healing_waits_for_a_quorum",
     ),
     _defect(
         "the autopilot forgets that its member has begun to join",
-        (
-            "autopilot/rejoining.py",
-            "if start is not Start.AS_FLAGGED:\n            self._f",
-            "if start is Start.ASK:\n            self._f",
-        ),
+        ("autopilot/rejoining.py", "not is_noted or (", "not is_noted or claimant.lost_id or ("),
         schedule="a_member_that_has_begun_to_join_founds_nothing",
     ),
     _defect(
         "the autopilot founds a cluster beside the one that it has seen",
-        ("autopilot/rejoining.py", "Start.ASK if start is Start.AS_FLAGGED else start", "start"),
-        schedule="a_member_that_waits_behind_a_learner_founds_nothing",
+        (
+            "autopilot/rejoining.py",
+            "(not running and await pleas.are_empty(self._wire, silent))",
+            "not running",
+        ),
+        schedule="a_majority_without_data_founds_nothing_until_its_marks_are_deleted",
     ),
     _defect(
         "the autopilot clears the alarm CORRUPT while members differ",

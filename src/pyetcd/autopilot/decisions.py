@@ -1,25 +1,39 @@
 """What the autopilot does, as pure functions of what it has observed. Nothing here reads a clock or a file.
 
-Healing rests on these rules:
+A cluster is never worse off with the autopilot. In doubt it does what etcd does, or waits and says why.
 
-* Only the leader changes the membership, for one member at a time, and only for a member that asks for it.
-* A voter is removed only if the healthy voters without it are a quorum of the present list. They then are one
-  of the shorter list too. A member that has lost its data does not acknowledge the removal, so its commit
-  proves that a quorum of the others has every earlier entry.
-* A healthy voter has the leader's hash. So a leader that is wrong cannot make a majority of its copies.
-* A member moves its data aside only once the others list a successor, and so have committed its removal.
-* It never runs under an ID that has served. It joins as a learner, on which no quorum depends.
+1. The same cluster, proved (`own_lists`, `stranger`). A member with data, even damaged, rejoins only the
+   cluster whose ID is in that data. One without data needs peers that name one cluster, and the leader's
+   token. With another token and the state `new`, it founds a cluster as etcd does.
+2. A person's decisions stand (`unwanted`, `conflict`). A member that an operator has removed stays out while
+   it has its old directory. A restored or forced directory is never given up for the cluster that it left.
+3. Nobody founds beside a cluster that serves (`empty_start`, and `joining` without the flag). Members that
+   began empty never displace a sound copy with history that they lack (`conflict`, `cluster.incarnation`).
+4. Check before you cut. A member confirms its plea only after it has written and synced in its directories
+   (`rejoining`). The healthy voters without it must be a quorum with equal hashes (`objection`). It moves its
+   data aside only once they list a successor (`successor`), and never runs under an ID that has served.
+5. What it begins, it finishes or takes back. A successor's ID says whether it is meant to vote, so the
+   learner can promote itself (`cluster.heirs`). One that never starts is removed (`is_abandoned`).
+6. Waiting is not being stuck. A waiting member looks at its directory again, and tells the others that it is
+   empty, or its hash. A sound majority always starts.
+7. A member that has lost its files stops acknowledging, with or without the flag.
+8. Refuse writes last: first compact and defragment. Blame only a prefix with a large share of the file.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Hashable, Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from enum import Enum, auto
 from typing import NamedTuple
 
+from pyetcd.cluster.claim import Claimant
+from pyetcd.cluster.heirs import descends, heirs_of, is_heir
+from pyetcd.cluster.identity import Identity
+from pyetcd.cluster.incarnation import UNKNOWN
 from pyetcd.cluster.members import Member
+from pyetcd.member.admin.corruption import differs_alone as differs_alone  # it was defined here
 from pyetcd.peer.calls import ClusterInfo
 
 # Space. A level is a share of the quota.
@@ -89,19 +103,61 @@ def is_throttled(level: float, written_bytes: int) -> bool:
     return level >= THROTTLING_LEVEL and written_bytes >= THROTTLED_BYTES
 
 
-# Healing: the side of the member that needs it
+# Healing
+
+ABANDONED_SECONDS = 30.0
+NOBODY = "no member with data answers; start them, or check --initial-cluster and the peers' certificates"
 
 
-class Claimant(NamedTuple):
-    """A member without usable data. `lost_id` is the ID that it ran under, or 0 if it cannot tell."""
+def own_lists(claimant: Claimant, lists: Sequence[ClusterInfo], founded: int = 0) -> list[ClusterInfo]:
+    """Return the lists of the claimant's cluster that have history. Its flags would found `founded`."""
+    if claimant.lost_id:
+        return [info for info in lists if info.has_history and info.id == claimant.cluster_id]
+    return [
+        info for info in lists if info.has_history and (info.id == founded or info.has_token(claimant.token))
+    ]
 
-    name: str
-    peer_urls: tuple[str, ...]
-    lost_id: int = 0
 
-    def among(self, members: Sequence[Member]) -> Member | None:
-        """Return the member that has one of its peer URLs."""
-        return next((each for each in members if set(each.peer_urls or ()) & set(self.peer_urls)), None)
+def doubt(claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
+    """Return why the peers' lists do not prove which cluster is the claimant's, or an empty string."""
+    ids = ", ".join(sorted({f"{info.id:x}" for info in lists}))
+    if not any(info.has_history for info in lists):
+        return NOBODY
+    if not own_lists(claimant, lists):
+        other = f"it belongs to {claimant.cluster_id:x}" if claimant.lost_id else "its token is another"
+        return (
+            f"the peers that answer are in cluster {ids}, but {other}; check --initial-cluster and its token"
+        )
+    if not claimant.lost_id and "," in ids:
+        return f"the peers are in different clusters ({ids}); correct --initial-cluster"
+    return ""
+
+
+def conflict(data: Identity, lists: Sequence[ClusterInfo], is_sound: bool) -> str:
+    """Return why this data may hold a history that the cluster of these lists lacks, or an empty string."""
+    if all(any(map(info.member, data.forced_out)) for info in lists):
+        return "it was started with --force-new-cluster, but the members that it left behind still run"
+    own = data.incarnation
+    if any(info.incarnation == own for info in lists) or (own == UNKNOWN and not is_sound):
+        return ""
+    theirs = lists[0].incarnation.description
+    return f"its cluster was {own.description}, but the running one with the same ID was {theirs}"
+
+
+def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = frozenset()) -> str:
+    """Return why healing the claimant would undo what a person has done, or an empty string."""
+    old = claimant.among(members)
+    if old is None and any(each.name == claimant.name or each.id == claimant.lost_id for each in members):
+        return f"a member named {claimant.name} has other peer URLs; correct them with etcdctl member update"
+    if old is not None and claimant.lost_id and descends(old.id, claimant.lost_id):
+        return ""
+    if old is None and claimant.given_up and not heirs_of(claimant.given_up) & removed:
+        return ""
+    if claimant.has_data and (old is None or claimant.lost_id):
+        return "it has been removed from the cluster; to bring it back, move its data directory aside"
+    if old is not None and old.client_urls and old.name != claimant.name:
+        return f"its peer URL belongs to the member {old.name}; remove that member, or correct the flags"
+    return ""
 
 
 def successor(claimant: Claimant, lists: Sequence[ClusterInfo], has_data: bool) -> ClusterInfo | None:
@@ -114,23 +170,12 @@ def successor(claimant: Claimant, lists: Sequence[ClusterInfo], has_data: bool) 
     served = {member.id for info in lists for member in info.members if member.client_urls}
     for info in lists:
         own = claimant.among(info.members)
-        if own is None or own.id in served or own.id == claimant.lost_id:
+        if own is None or own.id in served or own.id in (claimant.lost_id, claimant.given_up):
             continue
         witnesses = sum(own in other.members for other in lists)
         if not has_data or (own.is_learner and witnesses >= _quorum(info.members)):
             return info
     return None
-
-
-def is_replaced(claimant: Claimant, lists: Sequence[ClusterInfo]) -> bool:
-    """Whether a removed member's URL is listed under another ID. If not, the removal was meant to last."""
-    found = [claimant.among(info.members) for info in lists]
-    return None not in found and any(member and member.id != claimant.lost_id for member in found)
-
-
-def serving(lists: Sequence[ClusterInfo]) -> list[ClusterInfo]:
-    """Return the lists of clusters that have got beyond their founding."""
-    return [info for info in lists if any(member.client_urls for member in info.members)]
 
 
 class Start(Enum):
@@ -141,37 +186,36 @@ class Start(Enum):
 
 def empty_start(claimant: Claimant, lists: Sequence[ClusterInfo], founding: ClusterInfo | None) -> Start:
     """How a member without data starts. `founding` is the cluster that its flags would found, if any."""
-    running = serving(lists)
-    if not running:
-        return Start.AS_FLAGGED if lists or founding is not None else Start.ASK
+    running = own_lists(claimant, lists, 0 if founding is None else founding.id)
     awaiting = successor(claimant, running, has_data=False)
-    if awaiting is None:
-        # An operator may have added it under another spelling of its URL.
-        is_unlisted = all(claimant.among(info.members) is None for info in running)
-        is_expected = any(not member.is_started for info in running for member in info.members)
-        return Start.AS_FLAGGED if founding is None and is_unlisted and is_expected else Start.ASK
-    own = claimant.among(awaiting.members)
-    founders = () if founding is None or founding.id != awaiting.id else founding.members
-    return Start.AS_FLAGGED if own is not None and own.id in {each.id for each in founders} else Start.JOIN
+    if founding is not None:
+        own = None if awaiting is None else claimant.among(awaiting.members)
+        if not running or (own is not None and founding.member(own.id)):
+            return Start.AS_FLAGGED
+    if awaiting is not None and not doubt(claimant, lists):
+        return Start.JOIN
+    # An operator may have added it, perhaps under another spelling of its URL. etcd's own checks tell.
+    is_expected = any(not member.client_urls for info in lists for member in info.members)
+    return Start.AS_FLAGGED if founding is None and is_expected and not claimant.lost_id else Start.ASK
 
 
-def differs_alone(own_id: int, hashes: Mapping[int, Hashable], members: Sequence[Member]) -> bool:
-    """Whether a quorum of the other voters has one hash, and this member has another."""
-    counts = Counter(hashes[each.id] for each in members if each.id in hashes and not each.is_learner)
-    return any(hash != hashes[own_id] and count >= _quorum(members) for hash, count in counts.items())
-
-
-# Healing: the leader's side
+def stranger(claimant: Claimant, cluster_id: int, token: str) -> str:
+    """Return why a leader with this cluster and token does not know the claimant, or an empty string."""
+    if claimant.cluster_id != cluster_id:
+        return "its plea does not name this cluster; upgrade that member, or run etcdctl member replace"
+    return (
+        ""
+        if claimant.lost_id or claimant.token == token
+        else "the leader has another --initial-cluster-token"
+    )
 
 
 def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], learners_max: int) -> str:
     """Return why the claimant may not be given a new ID now, or an empty string if it may."""
     old = claimant.among(members)
     others = [member for member in members if member is not old]
-    if old is not None and old.is_learner and not old.client_urls and old.id != claimant.lost_id:
+    if old and old.is_learner and not old.client_urls and old.id not in (claimant.lost_id, claimant.given_up):
         return f"it has been added as the learner {old.hex_id}, and has yet to join"
-    if old is None and any(member.name == claimant.name for member in members):
-        return f"a member named {claimant.name} has other peer URLs; correct them with etcdctl member update"
     count = sum(member.id in healthy and not member.is_learner for member in others)
     if count < _quorum(members):
         return f"only {count} of the other voters are healthy and agree, and a quorum is {_quorum(members)}"
@@ -182,6 +226,12 @@ def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], 
     if len(learners) >= learners_max:
         return "there is no room for another learner; remove the shadow, or raise --max-learners"
     return ""
+
+
+def is_abandoned(member: Member, silent_seconds: float) -> bool:
+    """Whether the autopilot has added this learner in vain."""
+    is_unstarted = member.is_learner and not member.client_urls
+    return is_unstarted and is_heir(member.id) and silent_seconds >= ABANDONED_SECONDS
 
 
 def _quorum(members: Sequence[Member]) -> int:

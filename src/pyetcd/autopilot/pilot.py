@@ -49,8 +49,8 @@ class Autopilot:
         of_gate = Action.REFUSE, Action.THROTTLE
         self.logbook.export(registry, of_gate if self.rejoining is None else tuple(Action))
 
-    def start(self, member: Member, wire: PeerWire, renew: Renew, end: Callable[[], None]) -> None:
-        """Start the work beside a member. It ends with the member, which `end` stops."""
+    def start(self, member: Member, wire: PeerWire, renew: Renew) -> None:
+        """Start the work beside a member. It ends with the member."""
         logbook, clock = self.logbook, self._loop.time
         gate = Gate(member, logbook, clock, self._chance)
         member.quota.admit = gate.admit
@@ -59,7 +59,7 @@ class Autopilot:
             self._replacing = Replacing(member, wire, logbook, clock, self._unix)
             chores += Space(member, logbook, clock).chores()
             chores += self._replacing.chores()
-            chores += self.rejoining.chores(member, wire, end)
+            chores += self.rejoining.chores(member)
             chores += clear_alarms(member, logbook), leave_slow_disks(member, logbook)
             chores.append(self._renew_for_ever(renew))
         for chore in chores:
@@ -80,13 +80,13 @@ class Autopilot:
             return pleas.text(pleas.OFF if self.rejoining is None else 503, "the autopilot does not run")
         if request.target == pleas.CONFIRM:
             return await self.rejoining.confirm(request, meta)
+        if self.rejoining.is_troubled:
+            return pleas.text(pleas.OFF, "this member needs healing too")
         if request.method == "GET":
             return pleas.text(pleas.OK, "the autopilot runs")
         plea = Plea.decoded(request.body) if request.target == pleas.PLEA else None
         if plea is None:
             return pleas.text(400, "that is no plea")
-        if self.rejoining.is_troubled:
-            return pleas.text(pleas.NOT_LEADER, "another member needs healing too")
         return await self._replacing.answer(plea)
 
     async def _renew_for_ever(self, renew: Renew) -> None:

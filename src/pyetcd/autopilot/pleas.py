@@ -1,6 +1,6 @@
 """The peer requests by which a member asks the leader for a new ID.
 
-    GET  /pyetcd/autopilot/          200 if the member runs the autopilot
+    GET  /pyetcd/autopilot/          200 if the member can heal others, and 410 if it waits without data
     POST /pyetcd/autopilot/plea      from the claimant. The leader says what it is doing or waiting for.
     POST /pyetcd/autopilot/confirm   from the leader, to the claimant's peer URL, with the plea's secret
 
@@ -12,14 +12,14 @@ removes a member that is well.
 from __future__ import annotations
 
 import asyncio
-import hmac
 import json
 import shlex
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Iterable
+from contextlib import suppress
 from typing import Final, NamedTuple
 
-from pyetcd.autopilot.decisions import Claimant
-from pyetcd.net.urls import UrlError, parse_url, parse_urls
+from pyetcd.cluster.claim import Claimant, claimant_of
+from pyetcd.net.urls import UrlError, parse_url
 from pyetcd.peer.calls import AUTOPILOT, Requests
 from pyetcd.peer.port import Response
 from pyetcd.peer.replies import TEXT
@@ -33,8 +33,10 @@ ANSWER_BYTES_MAX: Final = 1000
 
 OK: Final = 200
 NOT_LEADER: Final = 409
+EMPTY: Final = 410
 OFF: Final = 412
 WITHOUT_AUTOPILOT: Final = (OFF, 404)  # the second is Go's answer
+CONFIRMED: Final = (OK, "confirmed")
 
 
 class Plea(NamedTuple):
@@ -42,48 +44,39 @@ class Plea(NamedTuple):
     secret: str
 
     def encoded(self) -> bytes:
-        name, urls, lost_id = self.claimant
-        return json.dumps({"name": name, "peerURLs": urls, "lostID": lost_id, "secret": self.secret}).encode()
+        return json.dumps({**self.claimant.fields(), "secret": self.secret}).encode()
 
     @staticmethod
     def decoded(body: bytes) -> Plea | None:
         """Return None if the body is no plea."""
-        try:
-            match json.loads(body):
-                case {"name": str(name), "peerURLs": list(urls), "lostID": int(id), "secret": str(secret)}:
-                    if urls and all(isinstance(url, str) for url in urls) and secret.isascii():
-                        return Plea(Claimant(name, tuple(url.text for url in parse_urls(urls)), id), secret)
-        except (ValueError, RecursionError, UrlError):
-            pass
+        with suppress(ValueError, RecursionError):
+            match fields := json.loads(body):
+                case {"secret": str(secret)} if secret.isascii() and (claimant := claimant_of(fields)):
+                    return Plea(claimant, secret)
         return None
 
     async def send(self, requests: Requests, urls: Iterable[str]) -> str:
-        """Send it to all these peers, and return the most telling answer."""
-        answers = await asyncio.gather(*(ask(requests, url, "POST", PLEA, self.encoded()) for url in urls))
-        by_status = dict(answers)
-        if told := by_status.get(OK) or by_status.get(NOT_LEADER):
-            return told
-        if any(status in by_status for status in WITHOUT_AUTOPILOT):
-            command = shlex.join(("etcdctl", "member", "replace", self.claimant.name))
-            return f"no member that answers runs the autopilot; run {command}"
-        return "no other member answers; start them, or check --initial-cluster and the peers' certificates"
-
-    async def confirmation(self, body: bytes, commit: Callable[[], Awaitable[object]]) -> Response:
-        """Answer the leader's question whether this plea stands. `commit` runs before a yes."""
-        if not hmac.compare_digest(body, self.secret.encode()):
-            return text(412, "that is not this member's plea")
-        await commit()
-        return text(OK, "confirmed")
+        """Return the most telling answer. Peers are asked in turn, so that only one takes the lead."""
+        answers: dict[int, str] = {}
+        for url in urls:
+            status, answers[status] = await ask(requests, url, "POST", PLEA, self.encoded())
+            if status == OK:
+                break
+        command = shlex.join(("etcdctl", "member", "replace", self.claimant.name))
+        unable = f"no member that answers runs the autopilot; run {command}"
+        return answers.get(OK) or answers.get(NOT_LEADER) or unable
 
 
 async def is_confirmed(requests: Requests, urls: Iterable[str], plea: Plea) -> bool:
     for url in urls:
-        if await ask(requests, url, "POST", CONFIRM, plea.secret.encode(), CONFIRM_SECONDS) == (
-            OK,
-            "confirmed",
-        ):
+        if await ask(requests, url, "POST", CONFIRM, plea.secret.encode(), CONFIRM_SECONDS) == CONFIRMED:
             return True
     return False
+
+
+async def are_empty(requests: Requests, urls: Iterable[str]) -> bool:
+    answers = await asyncio.gather(*(ask(requests, url, "GET", AUTOPILOT) for url in urls))
+    return all(status == EMPTY for status, _ in answers)
 
 
 async def ask(

@@ -1,25 +1,30 @@
 """The leader's side of healing: it gives a new ID to a member that asks, and promotes it.
 
-A replacement has these steps, and `decisions.objection` is asked before each that changes anything:
+A replacement has these steps, and `decisions` is asked before each that changes anything:
 
 1. A linearizable read shows that this member leads a quorum.
 2. The other voters compute their hashes.
 3. The claimant confirms its plea, and durably gives up its old ID.
 4. The old ID is removed.
-5. A learner is added with the same peer URLs.
+5. A learner is added with the same peer URLs. Its ID (`cluster.heirs`) says whether it is meant to vote.
 
 Nothing is remembered between the steps but the member list. If the leader dies, the claimant asks the next.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterator, Set
+from contextlib import suppress
 
-from pyetcd.autopilot import pleas
-from pyetcd.autopilot.decisions import Claimant, objection
+from pyetcd.autopilot import decisions, pleas
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.autopilot.pleas import Plea
+from pyetcd.cluster.claim import Claimant
+from pyetcd.cluster.heirs import heir_of, heirs_of, is_meant_to_vote
+from pyetcd.cluster.members import Member as Listed
+from pyetcd.cluster.members import member_id
 from pyetcd.member.admin.auto_promote import promote_learners
 from pyetcd.member.admin.corruption import UNREADABLE
 from pyetcd.member.admin.reconfigure import HEALTH_SECONDS
@@ -30,7 +35,7 @@ from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 
 REST_SECONDS = 1.0  # after a failed attempt, and three times its duration, because hashing is work
-LEADING_SECONDS = 30.0  # between two attempts to take the leadership
+LEADING_SECONDS = 10.0  # between two attempts to take the leadership
 ADDITIONS_MAX = 3  # for one claimant within ADDITIONS_SECONDS
 ADDITIONS_SECONDS = 600.0
 WORKING = "the leader is checking the other members"
@@ -63,42 +68,39 @@ class Replacing:
         self._trouble = WORKING  # of the last attempt
         self._additions: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=100)
         self._committed = 0  # at the last look for learners
+        self._promotes_all = member.config.autopilot_may("auto-promote-learners")
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
-        if self._member.config.autopilot_may("auto-promote-learners"):
-            yield promote_learners(self._ready_learners, self._promote)
+        yield promote_learners(self._ready_learners, self._promote)
+        yield self._remove_abandoned()
 
     async def answer(self, plea: Plea) -> Response:
         """Say what the claimant waits for, and start its replacement if nothing speaks against it."""
         why = self._objection(plea.claimant, self._connected())
         if not self._node.is_leader:
-            if not why:
-                await self._lead_if_needed()
+            if not why and await self._lead_if_needed():
+                return pleas.text(pleas.OK, "a member that can heal it is taking the leadership")
             return pleas.text(pleas.NOT_LEADER, why or "no member that runs the autopilot leads")
         if not why and not self._is_busy and self._clock() >= self._resting_until:
             self._is_busy = True
             self._member.background.spawn(self._attempt(plea))
         return pleas.text(pleas.OK, why or self._trouble)
 
-    async def _lead_if_needed(self) -> None:
-        """Take the leadership from a member that cannot heal, such as Go's."""
+    async def _lead_if_needed(self) -> bool:
+        """Return whether the leader cannot heal, as Go's or a damaged one. If so, take the leadership."""
         member, node = self._member, self._node
         leader = self._cluster.members.get(node.lead)
-        if leader is None or not leader.peer_urls or member.is_learner or self._clock() < self._may_lead_at:
-            return
+        if leader is None or not leader.peer_urls or member.is_learner:
+            return False
         status, _ = await pleas.ask(self._requests, leader.peer_urls[0], "GET", AUTOPILOT)
-        if (
-            status in pleas.WITHOUT_AUTOPILOT
-            and node.lead == leader.id
-            and self._clock() >= self._may_lead_at
-        ):
+        is_needed = status in pleas.WITHOUT_AUTOPILOT and node.lead == leader.id
+        if is_needed and self._clock() >= self._may_lead_at:
             self._may_lead_at = self._clock() + LEADING_SECONDS
             node.transfer_leader(member.id)
             member.turn.soon()
-            sentence = (
-                f"asked {leader.hex_id} for the leadership, because it cannot heal a member that needs it"
-            )
+            sentence = f"asked {leader.hex_id} for the leadership, because it cannot heal a member"
             self._logbook.note(Action.MOVE_LEADER, sentence)
+        return is_needed
 
     # Observations
 
@@ -126,7 +128,12 @@ class Replacing:
         since = self._clock() - ADDITIONS_SECONDS
         if sum(at > since and urls == claimant.peer_urls for at, urls in self._additions) >= ADDITIONS_MAX:
             return f"it has been healed {ADDITIONS_MAX} times within {ADDITIONS_SECONDS / 60:.0f} minutes"
-        return objection(claimant, self._cluster.list(), healthy, self._member.config.max_learners)
+        cluster, config = self._cluster, self._member.config
+        return (
+            decisions.stranger(claimant, cluster.cluster_id, config.initial_cluster_token)
+            or decisions.unwanted(claimant, cluster.list(), cluster.removed)
+            or decisions.objection(claimant, cluster.list(), healthy, config.max_learners)
+        )
 
     # Replacing
 
@@ -162,19 +169,41 @@ class Replacing:
             await changes.remove(old.id)
             sentence = f"removed member {old.hex_id} ({claimant.name}), because it has no usable data"
             self._logbook.note(Action.REMOVE, sentence)
+            claimant = claimant.giving_up(old)
         check(None)
-        new, _ = await changes.add(urls, True, int(self._unix()))
+        await changes.add_member(new := Listed(self._new_id(claimant), urls, is_learner=True))
         self._additions.append((self._clock(), claimant.peer_urls))
         self._logbook.note(
             Action.ADD, f"added {claimant.name} as learner {new.hex_id}, because it asked to join"
         )
+
+    def _new_id(self, claimant: Claimant) -> int:
+        former = claimant.given_up or member_id(claimant.peer_urls, "", int(self._unix()))
+        while heirs_of(former) & {*self._cluster.removed, *self._cluster.members}:
+            former = heir_of(former, False)
+        return heir_of(former, claimant.was_voter or self._promotes_all)
+
+    async def _remove_abandoned(self) -> None:
+        heard: dict[int, float] = {}  # when each learner that is away was last connected
+        while True:
+            await asyncio.sleep(REST_SECONDS)
+            now, active_since = self._clock(), self._member.transport.active_since
+            away = [each for each in self._cluster.learners() if active_since(each.id) is None]
+            heard = {each.id: heard.get(each.id, now) for each in away}
+            for each in (each for each in away if decisions.is_abandoned(each, now - heard[each.id])):
+                with suppress(EtcdError):  # tried again
+                    if not await self._lead_if_needed() and self._node.is_leader:
+                        await self._member.reconfiguration.remove(each.id)
+                        sentence = f"removed the learner {each.hex_id}, because it has never started"
+                        self._logbook.note(Action.REMOVE, sentence)
 
     # Promoting
 
     def _ready_learners(self) -> list[int]:
         """The learners that have all that was committed at the last look."""
         index, self._committed = self._committed, self._node.committed_index
-        return [id for id in self._member.reconfiguration.ready_learners() if id in self._having(index)]
+        ready = [id for id in self._member.reconfiguration.ready_learners() if id in self._having(index)]
+        return [id for id in ready if self._promotes_all or is_meant_to_vote(id)]
 
     async def _promote(self, id: int) -> None:
         """A quorum that answers now, and a learner that does, are a quorum afterwards."""

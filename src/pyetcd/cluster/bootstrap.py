@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from pyetcd.cluster import changes
+from pyetcd.cluster.incarnation import UNKNOWN, Incarnation
 from pyetcd.cluster.members import Member, cluster_id, new_member
 from pyetcd.cluster.versions import Version
 from pyetcd.proto.membership_pb2 import (
@@ -25,6 +26,10 @@ BOOTSTRAP_TERM = 1
 
 class BadCluster(ValueError):
     """The initial cluster contradicts itself."""
+
+
+class AlreadyFounded(BadCluster):
+    """The flags would found a cluster beside one that has data."""
 
 
 class NewCluster(NamedTuple):
@@ -65,7 +70,7 @@ class Beginning(NamedTuple):
     If `is_new` is set, each member writes the same first entries itself. Otherwise the member starts empty
     and gets everything from the running cluster's leader. `remotes` is then the member list that a peer
     reported; it is used for dialling until the log supplies the membership. `is_unanswered` is set if no peer
-    could be asked whether this member has served before.
+    could be asked whether this member has served before. `incarnation` is that of the peer.
     """
 
     cluster: NewCluster
@@ -73,6 +78,7 @@ class Beginning(NamedTuple):
     is_new: bool = True
     remotes: Sequence[Member] = ()
     is_unanswered: bool = False
+    incarnation: Incarnation = UNKNOWN
 
 
 def metadata(member_id: int, cluster_id: int) -> bytes:

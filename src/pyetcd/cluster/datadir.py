@@ -3,12 +3,13 @@
     <data-dir>/member/snap/db              the database
     <data-dir>/member/snap/*.snap, .snap.db  raft snapshots, databases received with them
     <data-dir>/member/wal/*.wal            the log (elsewhere with --wal-dir)
+    <data-dir>/member/identity             whose data this is; see `identity`
     <data-dir>/member/unanswered           exists until a peer confirms that this member is new
     <data-dir>/member/doubted              if present, a leader's term and its claim that entries are lost
     <data-dir>/member/forgotten            if present, the reason why this member must not rejoin its cluster
     <data-dir>/member/restored-from        if present, the archive's timeline that the data came from
     <data-dir>/member.aside-<time>/        what `member` held before the autopilot healed this member
-    <data-dir>/seen-cluster                if present, the autopilot founds no cluster here
+    <data-dir>/seen-cluster                the autopilot's notes while this member is being healed
 
 The log records the member's identity and the newest snapshot marker. The database records the last applied
 index. A log without a database can be replayed only if it reaches back to the first entry. A database without
@@ -25,11 +26,12 @@ from pyetcd import logs
 from pyetcd.logs.gotext import os_error
 from pyetcd.storage import wal
 from pyetcd.storage.files import DIRECTORY_MODE, Files
-from pyetcd.storage.wal.segments import ASIDE
+from pyetcd.storage.wal.segments import ASIDE, SEGMENT_BYTES
 
 _log = logs.get("cluster")
 
 SEEN_CLUSTER = "seen-cluster"
+_PROBE = ".touch.tmp"  # a log is still created beside a leftover with this ending
 _RECEIVED = re.compile(r"([0-9a-f]{16})\.snap\.db")
 _FORMER_ADVICE = ". Remove it from the cluster"  # earlier versions wrote this behind the reason
 
@@ -44,6 +46,28 @@ class Forgotten(DataDirError):
 
 class Incomplete(DataDirError):
     """The log or the database is missing, or they do not fit together."""
+
+
+class FalseFounding(DataDirError):
+    """The member has founded a cluster although the others had one. `why` says how that shows."""
+
+    def __init__(self, why: str, place: DataDir) -> None:
+        super().__init__(
+            f"this member has founded a cluster while no peer answered, but {why}. "
+            f"{place.path} holds no data yet: move it aside, and start the member again"
+        )
+
+
+class OtherIncarnation(DataDirError):
+    """The other members have another cluster with the same ID. `why` says how that shows."""
+
+    def __init__(self, why: str, place: DataDir) -> None:
+        super().__init__(
+            f"{why}. Their data must not be mixed. To finish a restore, stop the other members and restore "
+            f"the same snapshot there. To keep the other members' data, move {place.path} aside and add this "
+            "member to their cluster. To keep only this member's data, stop the others and start it once "
+            "with --force-new-cluster"
+        )
 
 
 class DataDir(NamedTuple):
@@ -67,6 +91,10 @@ class DataDir(NamedTuple):
     @property
     def wal(self) -> str:
         return self.wal_dir.rstrip("/") or f"{self.path}/member/wal"
+
+    @property
+    def identity(self) -> str:
+        return f"{self.path}/member/identity"
 
     @property
     def unanswered(self) -> str:
@@ -108,23 +136,71 @@ def prepare(files: Files, place: DataDir) -> Found:
     _touch(files, place.path, "data directory")
     _touch(files, place.member, "member directory")
     _touch(files, place.snap, "snapshot directory")
+    log_directory = _log_directory(files, place)
+    found = find_files(files, place)
+    if found.has_log:
+        _touch(files, place.wal, "WAL directory")
+    elif place.wal_dir:
+        _check_room_for_log(files, log_directory)
+    return found
+
+
+def find_files(files: Files, place: DataDir) -> Found:
+    """Report which files exist. Raise Incomplete if the database has no log."""
+    has_database = files.exists(place.database) and files.file_size(place.database) > 0
+    found = Found(wal.exists(files, place.wal), has_database)
+    if found.has_database and not found.has_log:
+        raise Incomplete(
+            f"the database {place.database} is there, but its write-ahead log {place.wal} is missing: "
+            "refusing to start a new cluster with old data. Put the log back, or restore a snapshot elsewhere"
+        )
+    return found
+
+
+def check_reachable(files: Files, place: DataDir) -> list[str]:
+    """Raise DataDirError unless a member could write its files. Return the directories that were tried.
+
+    Unlike `prepare`, this leaves an empty data directory empty, so that a snapshot can be restored there.
+    """
+    _touch(files, place.path, "data directory")
+    inner = [path for path in (place.member, place.snap, place.wal) if files.exists(path)]
+    outer = [_log_directory(files, place)] if place.wal_dir else []
+    for path in inner:
+        _touch(files, path, "member directory")
+    for path in outer:
+        _check_room_for_log(files, path)
+    return [place.path, *inner, *outer]
+
+
+def check_durable(files: Files, place: DataDir) -> None:
+    """Write and sync a file as large as a log segment in each directory. Raises DataDirError or OSError."""
+    for directory in dict.fromkeys(check_reachable(files, place)):
+        fd = files.open(probe := f"{directory}/{_PROBE}", create=True)
+        try:
+            files.preallocate(fd, SEGMENT_BYTES)
+            files.pwrite(fd, b"probe", 0)
+            files.fsync(fd)
+        finally:
+            files.close(fd)
+            files.unlink(probe)
+        files.fsync_dir(directory)
+
+
+def overview(files: Files, place: DataDir) -> object:
+    """Return something that changes when the member's files are removed, replaced or mounted."""
+    names = [files.listdir(path) if files.is_dir(path) else [] for path in (place.snap, place.wal)]
+    sizes = [files.exists(path) and files.file_size(path) for path in (place.database, place.identity)]
+    return [name for each in names for name in each if name != _PROBE], sizes
+
+
+def _log_directory(files: Files, place: DataDir) -> str:
+    """Return the log's directory if that exists, and otherwise the one above it, which is made if missing."""
     above = place.wal.rpartition("/")[0]
     if above and not files.exists(above):
         _touch(files, above, "directory of the WAL directory")
     if files.exists(place.wal) and not files.is_dir(place.wal):
         raise DataDirError(f"cannot access WAL directory: {_why_no_directory(files, place.wal)}")
-    has_database = files.exists(place.database) and files.file_size(place.database) > 0
-    found = Found(wal.exists(files, place.wal), has_database)
-    if found.has_log:
-        _touch(files, place.wal, "WAL directory")
-    elif found.has_database:
-        raise Incomplete(
-            f"the database {place.database} is there, but its write-ahead log {place.wal} is missing: "
-            "refusing to start a new cluster with old data. Put the log back, or restore a snapshot elsewhere"
-        )
-    elif place.wal_dir:
-        _check_room_for_log(files, place.wal if files.exists(place.wal) else above or ".")
-    return found
+    return place.wal if files.exists(place.wal) else above or "."
 
 
 def check_memory(files: Files, place: DataDir) -> None:
@@ -175,24 +251,35 @@ def clear_notes(files: Files, place: DataDir) -> None:
 def clear_note(files: Files, place: DataDir, path: str) -> None:
     if files.exists(path):
         files.unlink(path)
-        files.fsync_dir(place.member)
+        files.fsync_dir(path.rpartition("/")[0])
 
 
 def note(files: Files, place: DataDir, path: str, text: str) -> None:
     """Durably write a marker file of `place`, such as `forgotten`."""
+    _write(files, path, text)
+    files.fsync_dir(path.rpartition("/")[0])
+
+
+def note_whole(files: Files, path: str, text: str) -> None:
+    """Durably write a small file. A crash leaves the old text or the new one."""
+    _write(files, path + ".tmp", text)
+    files.rename(path + ".tmp", path)
+    files.fsync_dir(path.rpartition("/")[0])
+
+
+def note_seen_cluster(files: Files, place: DataDir, text: str = "") -> None:
+    """Write `seen_cluster`, perhaps as the first file. Raises DataDirError and OSError."""
+    _touch(files, place.path, "data directory")
+    note_whole(files, place.seen_cluster, text)
+
+
+def _write(files: Files, path: str, text: str) -> None:
     fd = files.open(path, create=True, truncate=True)
     try:
         files.pwrite(fd, f"{text}\n".encode(), 0)
         files.fsync(fd)
     finally:
         files.close(fd)
-    files.fsync_dir(path.rpartition("/")[0])
-
-
-def note_seen_cluster(files: Files, place: DataDir) -> None:
-    """Write `seen_cluster`, perhaps as the first file. Raises DataDirError and OSError."""
-    _touch(files, place.path, "data directory")
-    note(files, place, place.seen_cluster, "While this file exists, the autopilot founds no cluster here.")
 
 
 def check_database(
@@ -286,7 +373,7 @@ def _touch(files: Files, path: str, what: str) -> None:
         if not files.exists(path):
             make_directory(files, path.rstrip("/"))
         elif not files.is_dir(path):
-            raise DataDirError(f"cannot access {what}: mkdir {path}: not a directory")
+            raise DataDirError(f"cannot access {what}: {_why_no_directory(files, path)}")
         elif files.mode(path) != DIRECTORY_MODE:
             _log.warn("check file permission", {"error": _permission_text(path, files.mode(path))})
         _probe(files, path)
@@ -314,7 +401,7 @@ def _check_room_for_log(files: Files, path: str) -> None:
 
 
 def _probe(files: Files, directory: str) -> None:
-    probe = f"{directory}/.touch.tmp"  # a log is still created beside a leftover with this ending
+    probe = f"{directory}/{_PROBE}"
     files.close(files.open(probe, create=True))
     files.unlink(probe)
 

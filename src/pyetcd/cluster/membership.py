@@ -115,6 +115,11 @@ class Membership:
         local = self.members.get(self.local_id)
         return local is not None and local.is_learner
 
+    @property
+    def has_served(self) -> bool:
+        """Whether any member has published itself, or may have."""
+        return bool(self.removed) or any(member.client_urls for member in self.members.values())
+
     def by_name(self, name: str) -> Member | None:
         return next((member for member in self.list() if member.name == name), None)
 

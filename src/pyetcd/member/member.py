@@ -19,6 +19,7 @@ from pyetcd.auth.tokens import Tokens
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.member.admin.auto_promote import finish_healing
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.transfer import Transfer
@@ -53,6 +54,7 @@ from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.replication import configuration
 from pyetcd.member.replication.consensus import Consensus
+from pyetcd.member.replication.incarnation_guard import IncarnationGuard
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.pause_guard import PauseGuard
 from pyetcd.member.replication.peers import Peers
@@ -125,7 +127,11 @@ class Member:
             configuration.check(opened.node.config.conf_state(), opened.cluster, opened.position.index)
             if config.shadow and any(voter.id == self.id for voter in opened.cluster.voters()):
                 raise CannotOpen(f"{config.data_dir} belongs to a voter, and --shadow is only for a learner")
+        self.incarnation_guard = IncarnationGuard(
+            opened, wire, loop.time, self.background.spawn, self._reconnect, on_failure
+        )
         self._build_state(config, opened, tokens)
+        self.incarnation_guard.begin(self.store.revision)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)
         self._build_requests(config, opened)
@@ -135,7 +141,9 @@ class Member:
         clock = self._loop.time
         if tokens is None:
             tokens = SimpleTokens(clock, random.SystemRandom(), config.auth_token_ttl_seconds)
-        state = self.state = ReplicatedState(opened, tokens, config, clock, self.background.start_job)
+        state = self.state = ReplicatedState(
+            opened, tokens, config, clock, self.background.start_job, self.incarnation_guard.first_published
+        )
         self.backend, self.store, self.cluster = state.backend, state.store, state.cluster
         self.alarms, self.auth, self.checks = state.alarms, state.auth, state.checks
         self._position = state.position
@@ -163,6 +171,7 @@ class Member:
             self._on_failure,
             opened.amnesia,
             config.peer_answer_seconds,
+            config.initial_cluster_token,
         )
         timeouts = Timeouts(config.raft_read_timeout_seconds, config.raft_write_timeout_seconds)
         self.transport = Transport(self.id, self.cluster_id, advertised, wire, self.peers, loop, timeouts)
@@ -491,6 +500,9 @@ class Member:
         """Called in a worker thread. Appends to a new log segment count as durable once it has its name."""
         self._loop.call_soon_threadsafe(self.turn.run)
 
+    def _reconnect(self, id: int) -> None:
+        self.peers.reconnect(id)
+
     def _forward(self, message: Message) -> None:
         self.writes.forward(message)
 
@@ -625,8 +637,13 @@ class Member:
             self._loop.time,
         ):
             self.background.spawn(chore)
+        self.background.spawn(self.incarnation_guard.learn_birth())
         if self.config.shadow:
             self.background.spawn(self.trial.run())
+        else:
+            self.background.spawn(
+                finish_healing(self.cluster, self.current, self.reconfiguration.promote_self)
+            )
         if self.archive is not None:
             self.retention.is_needed = self.archive.needs_log
             self.background.spawn(self.archive.run())

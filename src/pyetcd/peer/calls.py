@@ -14,6 +14,7 @@ Rules that hold here:
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -22,9 +23,11 @@ from typing import Final, NamedTuple, Protocol, TypeVar
 from google.protobuf.message import DecodeError
 
 from pyetcd import logs
-from pyetcd.cluster.members import BadMember, Member, from_fields
+from pyetcd.cluster.incarnation import UNKNOWN, Incarnation, parse_incarnation
+from pyetcd.cluster.members import BadMember, Member, from_fields, member_id
 from pyetcd.net.urls import Url, UrlError, parse_url
 from pyetcd.peer.defrag import DEFRAG_STATE, DefragState
+from pyetcd.peer.headers import header
 from pyetcd.peer.lease_batch import LEASE_BATCH, decode_numbers, encode_numbers
 from pyetcd.peer.place_release import PLACE_RELEASE, Release, encode_release
 from pyetcd.peer.wire import Unreachable
@@ -46,6 +49,8 @@ LEASES_INTERNAL: Final = "/leases/internal"
 DOWNGRADE_ENABLED: Final = "/downgrade/enabled"
 AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilot.pleas`
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
+INCARNATION: Final = "X-Pyetcd-Incarnation"
+TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
 
 ANSWER_BYTES_MAX: Final = 4 << 20
 SHORT_ANSWER_BYTES_MAX: Final = 64 << 10
@@ -134,10 +139,41 @@ class Versions(NamedTuple):
 
 
 class ClusterInfo(NamedTuple):
-    """A cluster as one of its members describes it."""
+    """A cluster as one of its members describes it. Go etcd tells neither its incarnation nor its token."""
 
     id: int
     members: Sequence[Member]
+    incarnation: Incarnation = UNKNOWN
+    token_hash: str = ""  # of that member's --initial-cluster-token
+
+    @property
+    def has_history(self) -> bool:
+        """Whether it holds more than a founder's first entries."""
+        return self.incarnation.is_restored or any(member.client_urls for member in self.members)
+
+    def has_token(self, token: str) -> bool:
+        """Whether that member was started with this token, or a listed member was founded with it."""
+        is_founder = (member.id == member_id(member.peer_urls or (), token) for member in self.members)
+        return self.token_hash == token_hash(token) or any(is_founder)
+
+    def member(self, id: int) -> Member | None:
+        return next((member for member in self.members if member.id == id), None)
+
+
+def token_hash(token: str) -> str:
+    return hashlib.sha256(token.encode("utf-8", "replace")).hexdigest()[:16]
+
+
+def has_served(lists: Sequence[ClusterInfo], id: int, founded: int | None = None) -> bool | None:
+    """Return whether any list shows that the member `id` has served clients, or None if none can tell.
+
+    `founded` is the ID of the cluster that started with this member. If that cluster has served and no
+    longer lists the member, it cannot tell.
+    """
+    if any(member.id == id and member.client_urls for info in lists for member in info.members):
+        return True
+    is_removed = any(info.id == founded and info.has_history and not info.member(id) for info in lists)
+    return None if not lists or is_removed else False
 
 
 class PeerHash(NamedTuple):
@@ -162,32 +198,35 @@ class Calls:
         """Fetch the cluster ID and the member list, which may still be empty. Raises CallFailed."""
         response = await self._ask(url, "GET", MEMBERS, timeout_seconds=timeout_seconds)
         members = _members(_json(response.body, ANSWER_BYTES_MAX))
-        return ClusterInfo(_cluster_id(response), members)
+        incarnation = parse_incarnation(header(response.headers, INCARNATION.lower()))
+        token = header(response.headers, TOKEN_HASH.lower())
+        return ClusterInfo(_cluster_id(response), members, incarnation, token)
+
+    async def lists_by_url(self, urls: Iterable[str], timeout_seconds: float) -> dict[str, ClusterInfo]:
+        """Ask all URLs at once, and return the member list of each that answers."""
+
+        async def ask(url: str) -> tuple[str, ClusterInfo | None]:
+            try:
+                return url, await self.members(parse_url(url), timeout_seconds)
+            except (CallFailed, UrlError):
+                return url, None
+
+        return {url: info for url, info in await asyncio.gather(*map(ask, urls)) if info is not None}
+
+    async def lists_of(self, members: Iterable[Member], timeout_seconds: float) -> dict[str, ClusterInfo]:
+        """Like `lists_by_url`, but return at most one list from each member."""
+        urls = sorted({member.peer_urls or () for member in members})
+        answers = await asyncio.gather(*(self.lists_by_url(each, timeout_seconds) for each in urls))
+        return dict(next(iter(each.items())) for each in answers if each)
+
+    async def lists(self, urls: Iterable[str], timeout_seconds: float) -> list[ClusterInfo]:
+        return list((await self.lists_by_url(urls, timeout_seconds)).values())
 
     async def is_known(
         self, urls: Iterable[Url], member_id: int, timeout_seconds: float, founded: int | None = None
     ) -> bool | None:
-        """Ask all URLs at once whether `member_id` has ever served clients. Return True if any says so, and
-        None if none responds.
-
-        `founded` is the ID of the cluster that started with this member. If that cluster has served and no
-        longer lists the member, it cannot tell, and the result is None too.
-        """
-
-        async def ask(url: Url) -> ClusterInfo | None:
-            try:
-                return await self.members(url, timeout_seconds)
-            except CallFailed:
-                return None
-
-        def has_removed_it(told: ClusterInfo) -> bool:
-            has_served = any(member.client_urls for member in told.members)
-            return told.id == founded and has_served and all(each.id != member_id for each in told.members)
-
-        answers = [told for told in await asyncio.gather(*map(ask, urls)) if told is not None]
-        if any(member.id == member_id and member.client_urls for told in answers for member in told.members):
-            return True
-        return None if not answers or any(map(has_removed_it, answers)) else False
+        """Ask all URLs at once whether `member_id` has ever served clients. See `has_served`."""
+        return has_served(await self.lists((url.text for url in urls), timeout_seconds), member_id, founded)
 
     async def version(self, url: Url, timeout_seconds: float) -> Versions:
         """Fetch a member's versions. Raises CallFailed."""

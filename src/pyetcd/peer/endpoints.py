@@ -135,10 +135,11 @@ class Serving(Protocol):
 
 
 class PeerHandlers:
-    """Answers requests of other members for a `Serving`."""
+    """Answers requests of other members for a `Serving`. `about` gives more headers for the member list."""
 
-    def __init__(self, serving: Serving) -> None:
+    def __init__(self, serving: Serving, about: Callable[[], Sequence[tuple[str, str]]] = tuple) -> None:
         self._serving = serving
+        self._about = about
         self._paths: Mapping[str, Callable[[HttpRequest, Meta], Awaitable[Response]]] = {
             MEMBERS: self.members,
             HASH_KV: self.hash_kv,
@@ -170,7 +171,7 @@ class PeerHandlers:
         # A member that lost its data asks whether we know it. After a restart we must apply the log to tell.
         if not await self._has_caught_up():
             return _error(503, MEMBERS_BEHIND)
-        return 200, (self._cluster(), _JSON), _members_json(self._serving.members())
+        return 200, (self._cluster(), _JSON, *self._about()), _members_json(self._serving.members())
 
     async def version(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "GET":

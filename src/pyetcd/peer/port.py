@@ -39,7 +39,7 @@ class PeerPort:
     def __init__(
         self,
         wire: PeerWire,
-        transport: Transport,
+        transport: Transport | None,
         handlers: Mapping[str, Handler],
         prefixes: Mapping[str, Handler],
         guard: Guard = lambda path, request, meta: None,
@@ -71,7 +71,7 @@ class PeerPort:
         if refusal is not None:
             self._wire.server.http_reply(call, *refusal)
             return
-        if self._transport.handle(call, request, meta):
+        if self._transport is not None and self._transport.handle(call, request, meta):
             return
         handler = self._handler_of(path)
         if handler is None:

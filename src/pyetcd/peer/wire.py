@@ -110,6 +110,7 @@ class PeerWire:
         self._failures = 0
         self._closed = False
         self.internal_errors = 0  # unexpected exceptions and panics while serving peers
+        self.headers: Sequence[tuple[str, str]] = ()  # added to every request
         self.on_request: OnRequest = self._not_ready
         self.run_turn: Callable[[Callable[[], None]], None] = lambda handle_events: handle_events()
 
@@ -176,7 +177,7 @@ class PeerWire:
                 target_of(url),
                 method,
                 path,
-                headers,
+                (*headers, *self.headers),
                 body,
                 tls=self._tls if url.is_secure else None,
                 stream=stream,

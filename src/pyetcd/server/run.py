@@ -8,7 +8,7 @@ import random
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, closing, suppress
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -27,6 +27,7 @@ from pyetcd.auth.provider import make_tokens
 from pyetcd.cluster.datadir import DataDirError
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease.lease import BadLease
+from pyetcd.member.admin.corruption import Undecided
 from pyetcd.member.bootstrap.initial import Initial
 from pyetcd.member.bootstrap.joining import Interrupted, find_cluster, find_initial
 from pyetcd.member.bootstrap.opening import CannotOpen, open_member
@@ -62,11 +63,13 @@ if TYPE_CHECKING:
     from pyetcd.api.telemetry.tracing import Tracing
     from pyetcd.api.tls.expiry import Expiry
     from pyetcd.autopilot.pilot import Autopilot
+    from pyetcd.autopilot.rejoining import Rejoining
 
 _log = logs.get("etcd")
 
 FAILED = 1
 PAGE_THREADS = 16  # disks are quickest when they have several reads to choose from
+UNDECIDED_SECONDS = 2.0  # between two comparisons with the peers
 REMOVED_SECONDS = 1.0  # a removed member waits this long before exiting, to send its last responses
 REMOVED = "the member has been permanently removed from the cluster"
 KEEP_REMOVED = "Move the directory aside, and keep it until the other members are known to be healthy."
@@ -278,13 +281,14 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     try:
         unix_ms = int(time.time() * 1000)
         member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, removed, tokens)
-        endpoints = PeerHandlers(PeerService(member))
-        guard = partial(peer_refusal, member.identity, member.cluster_id)
+        service = PeerService(member)
+        endpoints = PeerHandlers(service, service.about)
+        guard = partial(_peer_refusal, member)
         prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
         peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard)
         peer_port.listen(outside.entrances.peers)
         if initial is None and config.feature("InitialCorruptCheck") and not config.force_new_cluster:
-            await _compare(member, peer_wire, peer_port)
+            await _compare(member, peer_wire, peer_port, rejoining)
         registry = Registry()
         if archive is not None:
             member.archive = Archiver(member, opened, archive, registry, time.time)
@@ -316,6 +320,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
             connected = {"clients": server.certificates, "peers": peer_wire.server.certificates}
             expiry = Expiry(config, certificates.in_use, connected, time.time)
             expiry.export(registry)
+        member.incarnation_guard.record()
         server.listen(outside.entrances)
         peer_wire.run_turn = member.turn.run
     except (BadLease, DecodeError, ValueError) as error:
@@ -349,7 +354,7 @@ async def _serve(
     member.start()
     if outside.pilot is not None:
         renew = partial(loop.run_in_executor, executor, renewer(outside.files, config, time.time))
-        outside.pilot.start(member, peer_wire, renew, lambda: ending.end(0))
+        outside.pilot.start(member, peer_wire, renew)
     certificates.start(loop, executor)
     if expiry is not None:
         expiry.start(loop)
@@ -390,10 +395,16 @@ async def _serve(
     return FAILED if ending.has_failed else code
 
 
-async def _compare(member: Member, wire: PeerWire, port: PeerPort) -> None:
+def _peer_refusal(member: Member, path: str, request: HttpRequest, meta: Meta) -> Response | None:
+    refusal = peer_refusal(member.identity, member.cluster_id, path, request, meta)
+    return refusal or member.incarnation_guard.refusal(request)
+
+
+async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Rejoining | None) -> None:
     """Run the initial corruption check before the member joins raft.
 
     Its peers may be starting too, so it answers their hash requests meanwhile. Raft requests get a 503.
+    With the autopilot it goes on until a majority has decided who differs.
     """
     serve = wire.on_request
 
@@ -405,12 +416,21 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort) -> None:
 
     wire.on_request = serve_all_but_raft
     try:
-        await member.compare_at_first()
+        await (member.compare_at_first() if rejoining is None else _until_decided(member, rejoining))
     except BaseException:
         await port.close()
         raise
     finally:
         wire.on_request = serve
+
+
+async def _until_decided(member: Member, rejoining: Rejoining) -> None:
+    while rejoining.stop_code is None:
+        with suppress(Undecided):
+            return await member.compare_at_first()
+        _log.warn("waiting for more members, because this one differs from a peer and neither has a majority")
+        await asyncio.sleep(UNDECIDED_SECONDS)
+    raise Interrupted
 
 
 async def _without_autopilot(request: HttpRequest, meta: Meta) -> Response:

@@ -1,4 +1,8 @@
-"""`--auto-promote-learners`: the leader promotes a learner as soon as a client's request would succeed."""
+"""Promotes learners without a client's request.
+
+With `--auto-promote-learners`, the leader promotes a learner as soon as such a request would succeed. A
+learner that has replaced a voter promotes itself if no leader does, whatever the flags are.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +10,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
 from pyetcd import logs
+from pyetcd.cluster.heirs import is_meant_to_vote
+from pyetcd.cluster.membership import Membership
 from pyetcd.proto.errors import EtcdError
 
 PROMOTE_CHECK_SECONDS = 1.0
+LEADER_FIRST_SECONDS = 5.0
 
 _log = logs.get("member")
 
@@ -27,3 +34,24 @@ async def promote_learners(
                 _log.warn("failed to auto-promote a learner", {**fields, "error": error.message})
             else:
                 _log.info("auto-promoted a learner that is in sync", fields)
+
+
+async def finish_healing(
+    cluster: Membership, current: Callable[[], Awaitable[object]], promote: Callable[[], Awaitable[object]]
+) -> None:
+    """Make this member a voter if the autopilot has meant it to be one. `current` is a linearizable read.
+
+    The read shows that a quorum answers and that this member has caught up, so they are a quorum afterwards.
+    """
+    id, had_published = cluster.local_id, False
+    while is_meant_to_vote(id) and not any(voter.id == id for voter in cluster.voters()):
+        try:
+            if had_published:
+                await current()
+                if cluster.is_local_learner:
+                    await promote()
+                    _log.info("promoted this member, which has caught up", {"member-id": f"{id:x}"})
+        except EtcdError as error:  # tried again
+            _log.warn("failed to promote this member", {"member-id": f"{id:x}", "error": error.message})
+        had_published = id in cluster.members and cluster.members[id].is_started
+        await asyncio.sleep(LEADER_FIRST_SECONDS if had_published else PROMOTE_CHECK_SECONDS)

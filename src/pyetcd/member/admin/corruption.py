@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -44,6 +44,8 @@ AGAIN_SECONDS = 1.0  # delay before a mismatch is checked again
 REFUSAL_SECONDS = 0.02  # peers that have not refused by then are hashing, so a starting member does too
 APPLYING_SECONDS = 0.2  # for the others to reach a revision of this member
 HASHING_SECONDS = 60.0  # for a large database
+ALARM_SECONDS = 0.5  # between two looks for the alarm
+ALARMED_SECONDS = 10.0  # between two comparisons during the alarm
 LATE_SECONDS = 30.0  # retry interval if the initial check found no peer to compare with
 
 _log = logs.get("member")
@@ -61,6 +63,10 @@ class PeersInconsistent(Inconsistent):
     def __init__(self, text: str, ids: Sequence[int]) -> None:
         super().__init__(text)
         self.ids = ids
+
+
+class Undecided(Inconsistent):
+    """This member differs from a peer, and no majority has agreed with either."""
 
 
 class PeerAnswer(NamedTuple):
@@ -137,9 +143,8 @@ class Corruption:
         except UNREADABLE as error:
             raise self._refusal(f"failed to fetch hash ({error})") from error
         if suspects:
-            is_sound = suspects != [0] and self._cluster.local_id not in suspects
-            if not (is_sound and peers_heal):
-                raise self._refusal("found data inconsistency with peers", suspects if is_sound else ())
+            if not peers_heal or suspects == [0] or self._cluster.local_id in suspects:
+                raise self._refusal("found data inconsistency with peers", suspects)
             self._is_late = True
         elif suspects is not None:
             _log.info("initial corruption checking passed; no corruption", {"local-member-id": self._id})
@@ -189,11 +194,16 @@ class Corruption:
         }
         if own is None or not hashes:
             return None
-        return _minority({self._cluster.local_id: own.hash, **hashes}, len(answers) + 1)
+        return _minority({self._cluster.local_id: own.hash, **hashes}, self._cluster.list())
 
-    def _refusal(self, reason: str, blamed_peers: Sequence[int] = ()) -> Inconsistent:
+    def _refusal(self, reason: str, suspects: Sequence[int] = ()) -> Inconsistent:
         text = f"{self._id} {reason}"
-        failure = PeersInconsistent(text, blamed_peers) if blamed_peers else Inconsistent(text)
+        if 0 in suspects:
+            failure: Inconsistent = Undecided(text)
+        elif suspects and self._cluster.local_id not in suspects:
+            failure = PeersInconsistent(text, suspects)
+        else:
+            failure = Inconsistent(text)
         _log.error("checkInitialHashKV failed", {"error": failure})
         return failure
 
@@ -410,6 +420,30 @@ class Corruption:
             }
             _log.error("Detected compaction hash mismatch", {**leader, **fields})
 
+    async def report_difference(
+        self, is_alarmed: Callable[[], bool], report: Callable[[Inconsistent], None]
+    ) -> None:
+        """Find out during an alarm whether this member differs from a quorum, whomever the alarm names.
+
+        The alarm stops all writes. So members that stay at different revisions differ too.
+        """
+        id = self._cluster.local_id
+        earlier: dict[int, Holding] = {}
+        while True:
+            await asyncio.sleep(ALARM_SECONDS)
+            if not is_alarmed():
+                earlier = {}
+                continue
+            with suppress(EtcdError, *UNREADABLE):  # tried again
+                members, now = self._cluster.list(), await self.holdings_of(self._cluster.members)
+                is_level = len({each.position for each in now.values()}) == 1
+                is_settled, earlier = is_level or now == earlier, now
+                if is_settled and differs_alone(id, now, members):
+                    return report(Inconsistent("its data differs from that of the majority"))
+                if differs_alone(id, await self.compaction_hashes(), members):
+                    return report(Inconsistent("its compacted history differed from that of the majority"))
+            await asyncio.sleep(ALARMED_SECONDS)
+
     # For the autopilot. Each result has this member's value too. They raise EtcdError, or one of UNREADABLE.
 
     async def hashes_of(self, ids: Collection[int]) -> dict[int, int]:
@@ -489,10 +523,18 @@ class Corruption:
         }
 
 
-def _minority(hashes: dict[int, int], members: int) -> list[int]:
-    [(commonest, count)] = Counter(hashes.values()).most_common(1)
-    others = [id for id, hash in hashes.items() if hash != commonest]
-    return [0] if others and count <= members // 2 else others
+def differs_alone(own_id: int, hashes: Mapping[int, Hashable], members: Sequence[Member]) -> bool:
+    """Whether a quorum of the other voters has one hash, and this member has another."""
+    return own_id in _minority(hashes, members)
+
+
+def _minority(hashes: Mapping[int, Hashable], members: Sequence[Member]) -> list[int]:
+    """Return the members that differ from a quorum of the voters, or the ID 0 if no quorum agrees."""
+    voters = [member.id for member in members if not member.is_learner]
+    for commonest, count in Counter(hashes[id] for id in voters if id in hashes).items():
+        if count > len(voters) // 2:
+            return [id for id, hash in hashes.items() if hash != commonest]
+    return [0] if len(set(hashes.values())) > 1 else []
 
 
 def _text_of(error: Exception) -> str:

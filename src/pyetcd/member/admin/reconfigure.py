@@ -89,8 +89,11 @@ class Reconfiguration:
             raise errors.MEMBER_BAD_URLS from None
         while (member := new_member("", urls, "", unix_seconds, is_learner)).id in self._cluster.removed:
             unix_seconds += 1  # the same URLs were added and removed within this second
+        return member, await self.add_member(member)
+
+    async def add_member(self, member: Member) -> Sequence[Member]:
         self._check_add(member)
-        return member, await self._change(changes.add(self._next_id(), member, self._config.max_learners))
+        return await self._change(changes.add(self._next_id(), member, self._config.max_learners))
 
     async def remove(self, id: int) -> Sequence[Member]:
         self._check_remove(id)
@@ -117,6 +120,10 @@ class Reconfiguration:
             raise
         self.promotions += 1
         return members
+
+    async def promote_self(self) -> Sequence[Member]:
+        """Promote this member by a proposal, which any leader takes. The caller checks that it is current."""
+        return await self._change(changes.promote(self._next_id(), self._cluster.local_id))
 
     def ready_learners(self) -> Sequence[int]:
         """Return the learners that `promote_here` would accept now, apart from shadows."""

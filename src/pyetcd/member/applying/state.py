@@ -84,6 +84,7 @@ CHECKPOINTS_SINCE: Final = Version(3, 6)  # from this cluster version on, all me
 NOTHING: Final[tuple[bytes, ...]] = ()
 PUT: Final = InternalRaftRequest.PUT_FIELD_NUMBER
 TXN: Final = InternalRaftRequest.TXN_FIELD_NUMBER
+PUBLISH: Final = InternalRaftRequest.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER
 
 _log = logs.get("member")
 
@@ -165,6 +166,7 @@ class ReplicatedState:
     """Keys, leases, members, alarms, users and the applied position, all stored in one database.
 
     `config`, `clock` and `background` serve the parts' own upkeep: compaction and the expiry of leases.
+    `first_published` is shown the entry that publishes the cluster's first member.
     """
 
     def __init__(
@@ -174,7 +176,9 @@ class ReplicatedState:
         config: ServerConfig,
         clock: Callable[[], float],
         background: Callable[[Job[None]], None],
+        first_published: Callable[[bytes], None] = lambda entry_data: None,
     ) -> None:
+        self._first_published = first_published
         backend = self.backend = opened.backend
         self.position = opened.position
         self.cluster = opened.cluster
@@ -242,7 +246,11 @@ class ReplicatedState:
             return Unfinished(self._once_in_memory(command))
         if isinstance(request, PlainPut):  # compiled, a direct call is cheaper than one through the table
             return self._put(request)
-        return self._handlers.get(command.kind, _unknown)(request)
+        is_first = command.kind == PUBLISH and not self.cluster.has_served
+        outcome = self._handlers.get(command.kind, _unknown)(request)
+        if is_first and self.cluster.has_served:
+            self._first_published(entry.data)
+        return outcome
 
     def _once_in_memory(self, command: LoggedRequest) -> Job[Answer | Job[Answer]]:
         """Apply a request after a thread has fetched the pages that it reads."""

@@ -7,6 +7,9 @@ Rules that hold here:
 * A member whose log has begun asks nobody, because the log has all it needs.
 * A member without a log that the cluster knows to have served clients has lost its data, and is refused (see
   `amnesia`). One that was added but never served is accepted.
+* Nobody founds beside a cluster that has data and the same token. A founder's first entries have the index
+  and the term of a restored member's snapshot, so the leader would take it for current and send it no data.
+  A founder whose ID is still unused there joins with an empty log instead, and any other is refused.
 * Order, checks, log lines and texts are those of etcd's server/etcdserver/{bootstrap,cluster_util}.go.
 """
 
@@ -18,7 +21,7 @@ from concurrent.futures import Executor
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.cluster.bootstrap import BadCluster, Beginning, NewCluster, new_cluster
+from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, NewCluster, new_cluster
 from pyetcd.cluster.changes import check_learners
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member
@@ -43,7 +46,9 @@ from pyetcd.peer.calls import (
     Calls,
     ClusterInfo,
     Requests,
+    Unanswered,
     Versions,
+    has_served,
 )
 from pyetcd.proto.errors import EtcdError
 from pyetcd.raft import Entry
@@ -176,13 +181,29 @@ class _Joining:
         cluster = new_cluster(texts(initial.urls), initial.token)
         local = cluster.named(config.name)
         others = _remote_urls(cluster.members, local)
-        has_served = await self._has_served(local, others, cluster.id)
-        if has_served:
-            raise BadCluster(f"member {local.hex_id} has already been bootstrapped{self._remedy(local)}")
+        lists = await self._calls.lists_by_url(others, BOOTSTRAPPED_SECONDS)
+        if has_served(list(lists.values()), local.id):
+            raise AlreadyFounded(f"member {local.hex_id} has already been bootstrapped{self._remedy(local)}")
+        running = {
+            url: info
+            for url, info in lists.items()
+            if (info.id == cluster.id or info.has_token(initial.token)) and await self._has_data(url, info)
+        }
+        if running:
+            return _beside(running, local)
         if discovers(config):
             urls = await self._discover(local.id, cluster_text(initial.urls))
             cluster = new_cluster(texts(urls), initial.token)
-        return Beginning(cluster, local.id, is_unanswered=bool(others) and has_served is None)
+        return Beginning(cluster, local.id, is_unanswered=bool(others) and not lists)
+
+    async def _has_data(self, url: str, info: ClusterInfo) -> bool:
+        """Only its revision shows that a Go member has been restored, until its cluster has served."""
+        if info.has_history or info.token_hash:
+            return info.has_history
+        try:
+            return (await self._calls.hash_kv(parse_url(url), info.id, 0, BOOTSTRAPPED_SECONDS)).revision > 1
+        except (CallFailed, EtcdError) as error:
+            return isinstance(error, Unanswered)  # it has much to hash
 
     async def _discover(self, member_id: int, own: str) -> Mapping[str, Sequence[Url]]:
         """Run discovery and return the members found. Raises BadCluster."""
@@ -217,12 +238,10 @@ class _Joining:
             raise BadCluster(f"discovery cluster {cluster_text(urls)} has duplicate url")
         return urls
 
-    async def _has_served(
-        self, local: Member, others: Iterable[str], founded: int | None = None
-    ) -> bool | None:
+    async def _has_served(self, local: Member, others: Iterable[str]) -> bool | None:
         """Return whether the peers know that this member has served before, which means that its data is
         lost. Return None if nobody can tell."""
-        return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS, founded)
+        return await self._calls.is_known(map(parse_url, others), local.id, BOOTSTRAPPED_SECONDS)
 
     def _remedy(self, local: Member) -> str:
         return (
@@ -269,7 +288,7 @@ class _Joining:
             raise BadCluster("membership: too many learner members in cluster") from None
         if local.id in published or await self._has_served(local, _remote_urls(members, local)):
             raise BadCluster(f"member {local.hex_id} has served in this cluster before{self._remedy(local)}")
-        return Beginning(cluster, local.id, is_new=False, remotes=sorted(info.members, key=_id))
+        return _joining(cluster, local.id, info)
 
     async def _member_lists(self, urls: Iterable[str]) -> AsyncIterator[ClusterInfo]:
         """Yield the member list of each peer that responds."""
@@ -330,6 +349,24 @@ class _Joining:
     async def _resolve(self, url: Url) -> str:
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._executor, _address_of, url)
+
+
+def _beside(running: Mapping[str, ClusterInfo], local: Member) -> Beginning:
+    """Return how a founder joins the peers at these URLs, which have data. Raises AlreadyFounded."""
+    for url, info in running.items():
+        if info.member(local.id) is None:
+            raise AlreadyFounded(
+                f"cluster {info.id:x} at {url} has data and the same --initial-cluster-token, and does not "
+                f"list member {local.hex_id}. To join it, add this member (etcdctl member add) and start "
+                "with --initial-cluster-state existing. To found another cluster, choose another token"
+            )
+    info = max(running.values(), key=lambda each: each.incarnation)
+    return _joining(NewCluster(info.id, sorted(info.members, key=_id)), local.id, info)
+
+
+def _joining(cluster: NewCluster, id: int, info: ClusterInfo) -> Beginning:
+    remotes = sorted(info.members, key=_id)
+    return Beginning(cluster, id, is_new=False, remotes=remotes, incarnation=info.incarnation)
 
 
 def _address_of(url: Url) -> str:

@@ -11,6 +11,7 @@ Rules that hold here:
   without one. That log is begun again with the same configuration. A member that joins a running cluster
   begins with no entries, because the leader sends them all. If that cluster now names another ID for it, its
   log has promised nothing and is replaced. A peer that lags behind may have named the ID of a removed member.
+* A restored member that has not run yet must hear from a peer that its ID is new, as a founder must.
 * A directory marked as having lost acknowledged entries is refused until `--force-new-cluster` has made
   its member the only one.
 * If the log depends on a database received from a leader that has not been installed yet, that database is
@@ -51,6 +52,8 @@ from pyetcd.cluster.datadir import (
     read_doubt,
     received_databases,
 )
+from pyetcd.cluster.identity import Identity, read_identity
+from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation
 from pyetcd.cluster.members import Member, to_json
 from pyetcd.cluster.membership import MEMBERS, BadMembership, Membership
 from pyetcd.cluster.versions import UnknownStorage, Version, check_storage_version
@@ -94,6 +97,8 @@ MAX_MESSAGE_BYTES = 512 << 10
 MAX_INFLIGHT_MESSAGES = 512
 MAX_INFLIGHT_BYTES = 8 << 20  # for each follower; far below the backlog at which its stream is cut
 
+UNANSWERED = "no other member has answered yet"
+
 _log = logs.get("member")
 
 
@@ -119,6 +124,7 @@ class Opened(NamedTuple):
     peers: Sequence[Member]  # the other members known before any entry is applied
     remotes: Sequence[Member]  # a running cluster's members, dialled until the log adds them
     amnesia: Amnesia
+    identity: Identity = Identity()  # not recorded yet
 
     async def discard(self) -> None:
         """Close everything after a start that was refused late. The database is unchanged, because its
@@ -294,7 +300,7 @@ class _Opening:
     def _begin(self, beginning: Beginning, wal: Wal, backend: Backend) -> Opened:
         local_id, members = beginning.local_id, beginning.cluster.members
         if beginning.is_unanswered:
-            note(self.files, self.place, self.place.unanswered, "no other member has answered yet")
+            note(self.files, self.place, self.place.unanswered, UNANSWERED)
         node = self._node(local_id, 0)
         if beginning.is_new:
             # All members derive the same first entries from the members' IDs and JSON.
@@ -302,7 +308,11 @@ class _Opening:
         cluster = Membership(backend, local_id, beginning.cluster.id, self.config.max_learners)
         fields = {"local-member-id": f"{local_id:x}", "cluster-id": f"{beginning.cluster.id:x}"}
         _log.info("starting local member", fields)
-        return self._opened(wal, node, backend, cluster, Position(backend), members, beginning.remotes)
+        incarnation = Incarnation(FOUNDED) if beginning.is_new else beginning.incarnation
+        identity = Identity(local_id, beginning.cluster.id, incarnation)
+        return self._opened(
+            wal, node, backend, cluster, Position(backend), members, beginning.remotes, identity
+        )
 
     def _continue(self, found: Found, backend: Backend) -> Opened:
         position = Position(backend)
@@ -371,7 +381,24 @@ class _Opening:
             _log.info("forcing restart member", {**_ids(cluster), **fields})
         else:
             _log.info("restarting local member", {**_ids(cluster), "commit-index": commit})
-        return self._opened(wal, node, backend, cluster, position, () if is_forced else cluster.list(), ())
+        identity, peers = self._identity(cluster, replay.marker), () if is_forced else cluster.list()
+        if identity.incarnation.origin == RESTORED and sum(not each.is_learner for each in peers) > 1:
+            note(self.files, self.place, self.place.unanswered, UNANSWERED)
+        return self._opened(wal, node, backend, cluster, position, peers, (), identity)
+
+    def _identity(self, cluster: Membership, marker: Marker) -> Identity:
+        """Return the recorded identity if it fits the log, and otherwise the one that the log shows."""
+        ids = cluster.local_id, cluster.cluster_id
+        identity = read_identity(self.files, self.place)
+        if identity is None or identity[:2] != ids:
+            identity = Identity(*ids)
+        origin, birth = identity.incarnation
+        if self._has_only_begun() and self.storage.last_index() and (birth or not origin):
+            identity = Identity(*ids, Incarnation(RESTORED if marker.index else FOUNDED))
+        if self.config.force_new_cluster:
+            others = {*identity.forced_out, *cluster.members} - {cluster.local_id}
+            identity = identity._replace(forced_out=tuple(sorted(others)))
+        return identity
 
     def _check_owner(self, cluster: Membership, replay: Replay[Entry], applied: int) -> None:
         """Raise CannotOpen if the database does not belong to this log: it lists members, but not this one,
@@ -476,8 +503,9 @@ class _Opening:
         position: Position,
         members: Sequence[Member],
         remotes: Sequence[Member],
+        identity: Identity,
     ) -> Opened:
-        local_id = cluster.local_id
+        local_id, is_restored = cluster.local_id, identity.incarnation.is_restored
         return Opened(
             local_id,
             cluster.cluster_id,
@@ -493,7 +521,8 @@ class _Opening:
             self.executor,
             [member for member in members if member.id != local_id],
             [member for member in remotes if member.id != local_id],
-            Amnesia(self.files, self.place, local_id, self._has_only_begun()),
+            Amnesia(self.files, self.place, local_id, self._has_only_begun(), is_restored),
+            identity,
         )
 
     def _has_only_begun(self) -> bool:

@@ -10,6 +10,8 @@ acknowledged nothing. Rules that hold here:
   asking. It neither sends nor accepts raft messages until it has an answer, and warns meanwhile. It must
   dial for the answer, because nothing that a Go member sends by itself tells. A peer that has removed it
   cannot tell. That peer refuses its streams, and the member then exits as a removed one.
+* A restored member asks the same. If its ID has served, the former cluster still runs. The member then exits
+  and records nothing, so that it starts once the other members have been restored too.
 * A heartbeat's commit index never exceeds what this member has acknowledged to that leader, so an index
   beyond the log indicates a loss. One message is not proof, but from the first one on the member neither
   votes nor campaigns. The loss is certain once the same leader has repeated the claim for `CERTAIN_SECONDS`,
@@ -32,7 +34,10 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.cluster.datadir import (
     DataDir,
+    DataDirError,
+    FalseFounding,
     Forgotten,
+    OtherIncarnation,
     clear_note,
     clear_notes,
     forgotten_remedy,
@@ -54,7 +59,10 @@ class Amnesia:
     """Tracks a suspected loss. `has_only_begun` means that the log has no entry from any leader. A method
     that confirms a loss returns the error that the member must exit with."""
 
-    def __init__(self, files: Files, place: DataDir, local_id: int, has_only_begun: bool) -> None:
+    def __init__(
+        self, files: Files, place: DataDir, local_id: int, has_only_begun: bool, is_restored: bool = False
+    ) -> None:
+        self._is_restored = is_restored
         self._files = files
         self._place = place
         self._local_id = local_id
@@ -76,14 +84,24 @@ class Amnesia:
         is_outdated = message.type is MessageType.MsgHeartbeat and message.term < self._least_term
         return message.to == self._local_id and (is_outdated or message.type in _FILL_THE_LOG)
 
-    def told(self, has_served: bool) -> Forgotten | None:
+    def told(self, has_served: bool) -> DataDirError | None:
         """Handle another member's answer on whether this one has served before."""
+        if has_served and self._is_restored:
+            why = (
+                f"this member was restored, but the cluster in which {self._local_id:x} has served still runs"
+            )
+            return OtherIncarnation(why, self._place)
         if has_served:
             return self._certain("the cluster says that it has run before, but its log is new")
         # Durably, or a power cut would bring the question back, and the answer would then be another.
         clear_notes(self._files, self._place)
         self.is_unknown = self.is_in_doubt = False
         return None
+
+    def founded_beside(self, cluster_id: int) -> FalseFounding | None:
+        """Handle the answer of another cluster that has data and the same token."""
+        why = f"cluster {cluster_id:x} has data and the same --initial-cluster-token"
+        return None if self._is_restored else FalseFounding(why, self._place)
 
     def accused(
         self, heartbeat: Message, last_index: int, now: float, has_leader: bool = True

@@ -28,7 +28,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd import logs
 from pyetcd.cluster import changes
-from pyetcd.cluster.datadir import Forgotten
+from pyetcd.cluster.datadir import DataDirError
 from pyetcd.cluster.members import BadMember, Member
 from pyetcd.cluster.membership import Applied, Membership
 from pyetcd.member.replication.amnesia import Amnesia
@@ -36,7 +36,7 @@ from pyetcd.member.replication.snapshot_in import Incoming
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.thinning import Thinning
 from pyetcd.net.urls import Url, UrlError, parse_urls
-from pyetcd.peer.calls import CallFailed, Calls
+from pyetcd.peer.calls import CallFailed, Calls, has_served
 from pyetcd.peer.seams import PeerRefusal, SnapshotSink
 from pyetcd.proto.raft_pb2 import ConfChange
 from pyetcd.raft import NONE, Entry, EntryType, InvalidMessage, InvariantBroken, Message, MessageType
@@ -96,7 +96,9 @@ class Peers:
         on_failure: Callable[[BaseException], None],
         amnesia: Amnesia,
         ask_seconds: float = INTRODUCTION_SECONDS,
+        token: str = "",
     ) -> None:
+        self._token = token
         self._cluster = cluster
         self._node = node
         self._calls = calls
@@ -143,6 +145,13 @@ class Peers:
             self._transport.remove_peer(id)
         for member in self._cluster.list():
             self._connect(member)
+
+    def reconnect(self, id: int) -> None:
+        """End the streams with a member, and dial anew."""
+        if id in self._connected and id in self._cluster.members:
+            self._connected.discard(id)
+            self._transport.remove_peer(id)
+            self._connect(self._cluster.members[id])
 
     def _connect(self, member: Member) -> None:
         """Add a member to the transport, or update its URLs there."""
@@ -274,7 +283,7 @@ class Peers:
             return False
         return message.term > self._node.term or self._node.lead in (NONE, message.from_)
 
-    def _end_if(self, loss: Forgotten | None) -> None:
+    def _end_if(self, loss: DataDirError | None) -> None:
         if loss is not None:
             self._on_failure(loss)
 
@@ -310,7 +319,17 @@ class Peers:
         while True:
             members = {member.id: member for member in (*first, *self._cluster.list()) if member.id != local}
             urls = [url for member in members.values() for url in _urls(member)]
-            known = await self._calls.is_known(urls, local, self._ask_seconds, self._cluster.cluster_id)
+            lists = await self._calls.lists([url.text for url in urls], self._ask_seconds)
+            known = has_served(lists, local, self._cluster.cluster_id)
+            for info in () if known else lists:
+                is_other = info.id != self._cluster.cluster_id and info.has_history
+                if (
+                    is_other
+                    and info.has_token(self._token)
+                    and (error := self._amnesia.founded_beside(info.id))
+                ):
+                    self._on_failure(error)
+                    return
             if known is not None:
                 self._end_if(self._amnesia.told(known))
                 return

@@ -1,0 +1,108 @@
+"""What a member without usable data says about itself, and keeps in `seen-cluster` while it is healed."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from pyetcd.cluster import datadir
+from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.heirs import descends, is_meant_to_vote
+from pyetcd.cluster.identity import Identity
+from pyetcd.cluster.members import Member
+from pyetcd.net.urls import UrlError, parse_urls
+from pyetcd.storage.files import Files
+
+_FIELDS: Final = ("name", "peerURLs", "lostID", "clusterID", "token", "hasData", "givenUp", "wasVoter")
+
+
+class Claimant(NamedTuple):
+    """A member without usable data. An ID that it cannot tell is 0."""
+
+    name: str
+    peer_urls: tuple[str, ...]
+    lost_id: int = 0  # that it ran under
+    cluster_id: int = 0  # in which it did so
+    token: str = ""
+    has_data: bool = False
+    given_up: int = 0  # the ID whose removal it has confirmed
+    was_voter: bool = False
+
+    def among(self, members: Sequence[Member]) -> Member | None:
+        """Return the member that has one of its peer URLs."""
+        return next((each for each in members if set(each.peer_urls or ()) & set(self.peer_urls)), None)
+
+    def giving_up(self, listed: Member | None) -> Claimant:
+        """Return the claimant once it has agreed to the removal of this member."""
+        if listed is None:
+            return self
+        was_voter = not listed.is_learner or is_meant_to_vote(listed.id)
+        return self._replace(lost_id=self.lost_id or listed.id, given_up=listed.id, was_voter=was_voter)
+
+    def fields(self) -> dict[str, object]:
+        return dict(zip(_FIELDS, self, strict=True))
+
+
+def claimant_of(fields: Mapping[str, object]) -> Claimant | None:
+    """Read `Claimant.fields`, or return None. Earlier versions wrote only the first three."""
+    match {**Claimant("", ()).fields(), **fields}:
+        case {
+            "name": str(name),
+            "peerURLs": [_, *_] as urls,
+            "lostID": int(lost_id),
+            "clusterID": int(cluster_id),
+            "token": str(token),
+            "hasData": bool(has_data),
+            "givenUp": int(given_up),
+            "wasVoter": bool(was_voter),
+        } if 0 <= lost_id < 1 << 64 and 0 <= given_up < 1 << 64:
+            with suppress(UrlError):
+                texts = tuple(url.text for url in parse_urls([str(url) for url in urls]))
+                return Claimant(name, texts, lost_id, cluster_id, token, has_data, given_up, was_voter)
+    return None
+
+
+class ClaimFile:
+    """The file `seen-cluster` of the member whose flags give `own`. The methods block, and raise OSError."""
+
+    def __init__(self, files: Files, place: DataDir, own: Claimant) -> None:
+        self._files = files
+        self._place = place
+        self._own = own
+
+    def read(self) -> Claimant | None:
+        """Return None if there is no file, or if it was written under another token."""
+        if not self._files.exists(self._place.seen_cluster):
+            return None
+        try:
+            noted = claimant_of(json.loads(self._files.read(self._place.seen_cluster))) or self._own
+        except (ValueError, TypeError):  # earlier versions wrote a sentence
+            return self._own
+        is_own = noted.token == self._own.token
+        return noted._replace(name=self._own.name, peer_urls=self._own.peer_urls) if is_own else None
+
+    def claimant(self, data: Identity | None) -> Claimant:
+        """Return what the member claims with this data. The file counts only if it is about that data."""
+        claimant = self.read() or self._own
+        if data is not None and data.member_id and not descends(claimant.given_up, data.member_id):
+            claimant = self._own._replace(lost_id=data.member_id, cluster_id=data.cluster_id)
+        return claimant._replace(has_data=data is not None)
+
+    def write(self, claimant: Claimant) -> None:
+        datadir.note_seen_cluster(self._files, self._place, json.dumps(claimant.fields()))
+
+    def commit(self, claimant: Claimant, why: str) -> None:
+        """Prove that the disk works, then record the claim. With a reason `why`, the data is marked unusable.
+
+        Raises DataDirError too.
+        """
+        files, place = self._files, self._place
+        datadir.check_durable(files, place)
+        if why and files.exists(place.member) and not files.exists(place.forgotten):
+            datadir.note(files, place, place.forgotten, why)
+        self.write(claimant)
+
+    def delete(self) -> None:
+        datadir.clear_note(self._files, self._place, self._place.seen_cluster)

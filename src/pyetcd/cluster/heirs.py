@@ -1,0 +1,50 @@
+"""The member IDs that the autopilot gives out. Each shows that it does, and which member it replaces.
+
+The member list is all that Go members pass on, and it has no room for notes. So the ID itself carries them.
+Its upper half is a hash of the predecessor's upper half. Its lower half is a checksum of the upper one, which
+differs for a learner that is meant to become a voter.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Final
+
+GENERATIONS_MAX: Final = 100  # an older ancestor is not recognized
+
+
+def heir_of(id: int, is_voter: bool) -> int:
+    """Return the ID of the learner that replaces the member `id`."""
+    return _sealed(_hash(b"heir", id >> 32), is_voter)
+
+
+def heirs_of(id: int) -> set[int]:
+    return {heir_of(id, False), heir_of(id, True)}
+
+
+def is_heir(id: int) -> bool:
+    """Whether the autopilot has made this ID."""
+    return id in (_sealed(id >> 32, False), _sealed(id >> 32, True))
+
+
+def is_meant_to_vote(id: int) -> bool:
+    return id == _sealed(id >> 32, True)
+
+
+def descends(id: int, ancestor: int) -> bool:
+    """Whether `id` is `ancestor`, or has taken its place by the autopilot's replacements alone."""
+    if id == ancestor:
+        return True
+    for _ in range(GENERATIONS_MAX):
+        if id in heirs_of(ancestor):
+            return True
+        ancestor = heir_of(ancestor, False)
+    return False
+
+
+def _sealed(upper: int, is_voter: bool) -> int:
+    return upper << 32 | _hash(b"voter" if is_voter else b"learner", upper)
+
+
+def _hash(purpose: bytes, number: int) -> int:
+    return int.from_bytes(hashlib.sha256(purpose + number.to_bytes(4, "big")).digest()[:4], "big")

@@ -1,0 +1,90 @@
+"""Records whose data a directory holds, so that this is known even if its log or its database is damaged.
+
+`member/identity` has one line: a checksum, and JSON. A file that is missing or damaged is written anew from
+the log, with an unknown incarnation.
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from contextlib import suppress
+from typing import NamedTuple
+
+from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM, read_metadata
+from pyetcd.cluster.datadir import DataDir, note_whole
+from pyetcd.cluster.incarnation import FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
+from pyetcd.storage import wal
+from pyetcd.storage.files import Files
+from pyetcd.storage.snap import Snapshots
+from pyetcd.storage.wal.scan import Contents, read_segment
+from pyetcd.storage.wal.segments import list_segments
+
+
+class Identity(NamedTuple):
+    """An ID that cannot be read is 0. `forced_out` has the members that `--force-new-cluster` has removed."""
+
+    member_id: int = 0
+    cluster_id: int = 0
+    incarnation: Incarnation = UNKNOWN
+    forced_out: tuple[int, ...] = ()
+
+
+def write_identity(files: Files, place: DataDir, identity: Identity) -> None:
+    text = json.dumps(
+        {
+            "memberID": identity.member_id,
+            "clusterID": identity.cluster_id,
+            "incarnation": identity.incarnation.text,
+            "forcedOut": identity.forced_out,
+        }
+    )
+    note_whole(files, place.identity, f"{zlib.crc32(text.encode()):08x} {text}")
+
+
+def read_identity(files: Files, place: DataDir) -> Identity | None:
+    if not files.exists(place.identity):
+        return None
+    checksum, _, text = files.read(place.identity).strip().partition(b" ")
+    if not text or checksum != b"%08x" % zlib.crc32(text):
+        return None
+    found = json.loads(text)
+    incarnation = parse_incarnation(found["incarnation"])
+    return Identity(found["memberID"], found["clusterID"], incarnation, tuple(found["forcedOut"]))
+
+
+def salvage_identity(files: Files, place: DataDir) -> Identity:
+    """Return what can be read of the identity of a directory that cannot be opened."""
+    if (recorded := read_identity(files, place)) is not None:
+        return recorded
+    snapshots = Snapshots(files, place.snap).names() if files.is_dir(place.snap) else []
+    is_restored = bool(snapshots) and max(snapshots).startswith(f"{BOOTSTRAP_TERM:016x}-")
+    ids, segment = (0, 0), _last_segment(files, place)
+    if segment is not None and segment.metadata is not None:
+        with suppress(ValueError):
+            ids = read_metadata(segment.metadata)
+    return Identity(*ids, Incarnation(RESTORED) if is_restored else UNKNOWN)
+
+
+def has_only_founded(files: Files, place: DataDir) -> bool:
+    """Whether the directory holds nothing but the first entries of an empty cluster."""
+    recorded = read_identity(files, place)
+    if recorded is None or recorded.incarnation != Incarnation(FOUNDED):
+        return False
+    segment = _last_segment(files, place)
+    if segment is None or segment.segment.sequence or segment.stop.damage:
+        return False
+    terms = (*segment.entries, *(marker.term for marker, _ in segment.markers))
+    return all(term <= BOOTSTRAP_TERM for term in terms)
+
+
+def _last_segment(files: Files, place: DataDir) -> Contents[int] | None:
+    """Read it up to its first fault. Each entry is represented by its term."""
+    if not wal.exists(files, place.wal):
+        return None
+    segment = list_segments(files, place.wal)[-1]
+    fd = files.open(segment.path)
+    try:
+        return read_segment(files, segment, fd, lambda term, index, kind, data, size: term)
+    finally:
+        files.close(fd)

@@ -1,0 +1,59 @@
+"""Tells clusters apart that have the same ID.
+
+A cluster's ID follows from its flags. So a cluster that is restored, or founded again, with the same token
+has the ID and the member IDs of the former one, and its log begins with the same entries. Raft would take
+them for one cluster and mix their data. Each of them is an *incarnation*, which is known by two numbers:
+
+* `origin` says how it began: empty, or from a snapshot with a certain revision.
+* `birth` is the hash of its first entry that publishes a member. That entry's request ID holds the time.
+
+Members of one incarnation can only find the same numbers, so different ones prove a conflict. A number that
+is unknown, as in a directory that Go etcd has begun, is 0 and conflicts with nothing.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from typing import Final, NamedTuple
+
+FOUNDED: Final = 1  # the origin of an empty cluster; a restored one adds the revision of its snapshot
+RESTORED: Final = -1  # stands for that sum until the revision has been read
+
+_TEXT: Final = re.compile(r"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
+
+
+class Incarnation(NamedTuple):
+    origin: int = 0
+    birth: int = 0
+
+    @property
+    def is_restored(self) -> bool:
+        return self.origin not in (0, FOUNDED)
+
+    @property
+    def text(self) -> str:
+        return f"{self.origin:x}-{self.birth:x}"
+
+    @property
+    def description(self) -> str:
+        if self.origin == RESTORED:
+            return "restored"
+        if self.is_restored:
+            return f"restored at revision {self.origin - FOUNDED} ({self.text})"
+        return f"founded empty ({self.text})" if self.origin else "begun by Go etcd or an earlier version"
+
+    def conflicts_with(self, other: Incarnation) -> bool:
+        return any(ours and theirs and ours != theirs for ours, theirs in zip(self, other, strict=True))
+
+    def born_by(self, entry_data: bytes) -> Incarnation:
+        return self._replace(birth=int.from_bytes(hashlib.sha256(entry_data).digest()[:8], "big"))
+
+
+UNKNOWN: Final = Incarnation()
+
+
+def parse_incarnation(text: str) -> Incarnation:
+    """Return UNKNOWN for anything but an `Incarnation.text`."""
+    match = _TEXT.fullmatch(text)
+    return UNKNOWN if match is None else Incarnation(int(match[1], 16), int(match[2], 16))

@@ -1,0 +1,155 @@
+"""Keeps this member apart from the members of another incarnation of its cluster (`cluster.incarnation`).
+
+Without it, a member that missed a restore would return with the higher term, and replicate its old data over
+the restored data. Rules that hold here:
+
+* Each request to a peer names this member's incarnation. A request that names a conflicting one is refused.
+* A member ends if the voters that it has just refused leave it no quorum. It records nothing, so it starts
+  again once the operator has finished a restore on the other machines.
+* A founder whom nobody has answered yet ends at the first such voter, because it has nothing to defend.
+* A member that has missed the birth of its incarnation, because it got a snapshot, learns it from its leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Final
+
+from pyetcd import logs
+from pyetcd.cluster.datadir import FalseFounding, OtherIncarnation
+from pyetcd.cluster.identity import read_identity, write_identity
+from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation, parse_incarnation
+from pyetcd.member.bootstrap.opening import Opened
+from pyetcd.peer.calls import CLUSTER_ID, INCARNATION, Calls
+from pyetcd.peer.headers import header, parse_id
+from pyetcd.peer.port import Response
+from pyetcd.peer.replies import TEXT
+from pyetcd.peer.wire import PeerWire
+
+if TYPE_CHECKING:
+    from pyetcd._native import HttpRequest
+
+RECENT_SECONDS: Final = 1.0  # a running peer dials again ten times a second
+WARN_SECONDS: Final = 10.0
+LEARN_SECONDS: Final = 0.5
+LEARN_SECONDS_MAX: Final = 60.0
+REFUSAL: Final = (
+    b"the cluster has been restored or founded again, and one of these two members has missed that"
+)
+
+_log = logs.get("member")
+
+
+class IncarnationGuard:
+    """Call `begin` once the store is loaded. `reconnect` ends the streams with a peer."""
+
+    def __init__(
+        self,
+        opened: Opened,
+        wire: PeerWire,
+        clock: Callable[[], float],
+        spawn: Callable[[Coroutine[None, None, None]], None],
+        reconnect: Callable[[int], None],
+        on_failure: Callable[[BaseException], None],
+    ) -> None:
+        self._opened = opened
+        self.identity = opened.identity
+        self._wire = wire
+        self._clock = clock
+        self._spawn = spawn
+        self._reconnect = reconnect
+        self._on_failure = on_failure
+        self._heard: dict[int, tuple[Incarnation, float]] = {}  # the latest request of each member
+        self._warned_at = clock() - WARN_SECONDS
+
+    @property
+    def incarnation(self) -> Incarnation:
+        return self.identity.incarnation
+
+    def begin(self, revision: int) -> None:
+        is_unread = self.incarnation.origin == RESTORED
+        self._become(Incarnation(FOUNDED + revision) if is_unread else self.incarnation)
+
+    def record(self) -> None:
+        """Make the identity durable. Raises OSError."""
+        files, place, identity = self._opened.files, self._opened.place, self.identity
+        if read_identity(files, place) != identity:
+            write_identity(files, place, identity)
+
+    def _become(self, incarnation: Incarnation) -> None:
+        self.identity = self.identity._replace(incarnation=incarnation)
+        self._wire.headers = ((INCARNATION, incarnation.text),) if incarnation.origin else ()
+
+    # The birth
+
+    @property
+    def _awaits_birth(self) -> bool:
+        return self.incarnation.origin != 0 and self.incarnation.birth == 0
+
+    def first_published(self, entry_data: bytes) -> None:
+        """Handle the entry that publishes the cluster's first member."""
+        self._born(self.incarnation.born_by(entry_data))
+
+    async def learn_birth(self) -> None:
+        calls, cluster, seconds = Calls(self._wire), self._opened.cluster, LEARN_SECONDS
+        while self._awaits_birth:
+            await asyncio.sleep(seconds)
+            leader = cluster.members.get(self._opened.node.lead)
+            if self._awaits_birth and leader is not None and cluster.has_served:
+                seconds = min(2 * seconds, LEARN_SECONDS_MAX)
+                for info in await calls.lists(leader.peer_urls or (), RECENT_SECONDS):
+                    if info.id == cluster.cluster_id and info.incarnation.birth:
+                        self._born(info.incarnation)
+
+    def _born(self, incarnation: Incarnation) -> None:
+        if not self._awaits_birth:
+            return
+        self._become(incarnation)
+        self._spawn(self._record_aside())
+        for id, (theirs, _) in self._heard.items():
+            if incarnation.conflicts_with(theirs):  # its streams date from before the birth
+                self._reconnect(id)
+
+    async def _record_aside(self) -> None:
+        try:
+            await asyncio.get_running_loop().run_in_executor(self._opened.executor, self.record)
+        except OSError as error:  # the next start learns it again
+            _log.warn("failed to record the cluster's incarnation", {"error": error})
+
+    # Requests of peers
+
+    def refusal(self, request: HttpRequest) -> Response | None:
+        """Return the response that refuses a request, or None if it may be served."""
+        cluster, headers = self._opened.cluster, request.headers
+        theirs = parse_incarnation(header(headers, INCARNATION.lower()))
+        if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
+            return None  # etcd's own check refuses it
+        sender = parse_id(header(headers, "x-server-from")) or 0
+        if sender in cluster.members:
+            self._heard[sender] = theirs, self._clock()
+        if not self.incarnation.conflicts_with(theirs):
+            return None
+        if sender:
+            self._judge(sender, theirs)
+        return 412, TEXT, REFUSAL
+
+    def _judge(self, sender: int, theirs: Incarnation) -> None:
+        own, now, voters = self.incarnation, self._clock(), self._opened.cluster.voters()
+        conflict = (
+            f"this member's cluster was {own.description}, but member {sender:x} belongs to one with the "
+            f"same ID that was {theirs.description}"
+        )
+        refused = {
+            id
+            for id, (each, at) in self._heard.items()
+            if own.conflicts_with(each) and now - at < RECENT_SECONDS
+        }
+        count = sum(voter.id in refused for voter in voters)
+        if count and self._opened.amnesia.is_unknown and not own.is_restored:
+            self._on_failure(FalseFounding(f"theirs was {theirs.description}", self._opened.place))
+        elif count and len(voters) - count <= len(voters) // 2:
+            self._on_failure(OtherIncarnation(conflict, self._opened.place))
+        elif now - self._warned_at >= WARN_SECONDS:
+            self._warned_at = now
+            _log.warn("refusing a member of another incarnation of this cluster", {"error": conflict})
