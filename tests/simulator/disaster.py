@@ -211,10 +211,12 @@ class Disaster:
         machines = self._random.sample(cluster.pool, self._random.choice((1, 3)))
         cluster.begin_anew(machines)
         initial = ",".join(f"{machine.name}={machine.peer_url}" for machine in machines)
+        if cluster.is_piloted:
+            cluster.first_settings = {"initial_cluster_token": "restored"}
         bump = self._random.choice((0, 1000))
         for machine in machines:
             if cluster.is_piloted:  # it heals only a member that knows its peers
-                machine.settings = {"initial_cluster": initial, "initial_cluster_token": "restored"}
+                machine.settings = {"initial_cluster": initial}
             file = machine.disk.root / "snapshot.db"
             file.write_bytes(snapshot)
             wal_dir = machine.wal_dir or f"{machine.data_dir}/member/wal"

@@ -1,7 +1,7 @@
 """All members but one lose their data at once, and run on with the autopilot.
 
 It must wait, because the quorum is lost. Once the operator has forced a new cluster on the last copy, it must
-bring all of them back.
+bring those back that are empty. The forced start has removed the others, which stay out with their old data.
 """
 
 from __future__ import annotations
@@ -12,7 +12,9 @@ from collections.abc import Iterable
 
 from history import Violation
 
+from pyetcd.cluster.datadir import DataDir, move_aside
 from pyetcd.cluster.members import Member
+from pyetcd.storage.files import OsFiles
 from simulator.cluster import Cluster
 from simulator.faults import garbled
 from simulator.healing import Image, check_kept, moved_aside
@@ -63,6 +65,14 @@ class Stranding:
             machine.is_out, machine.settings = False, settings
             cluster.machines.append(machine)
             cluster.start(machine)
+        await asyncio.sleep(self._choice.uniform(0.0, 15.0))
+        for machine, (image, _) in self._left.items():
+            if image:
+                if moved_aside(machine, image) or machine.member is not None:
+                    raise Violation(f"{machine.name} was removed, and has come back with its old directory")
+                machine.lose_power()
+                move_aside(OsFiles(), DataDir(machine.data_dir, machine.wal_dir), 0)
+                cluster.start(machine)
         end = cluster.world.now + RETURN_SECONDS * cluster.slowness * len(self._left)
         while len(member.cluster.voters()) < len(cluster.machines):
             if cluster.world.now > end:

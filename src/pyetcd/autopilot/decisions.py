@@ -154,7 +154,7 @@ def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = 
     if old is None and claimant.given_up and not heirs_of(claimant.given_up) & removed:
         return ""
     if claimant.has_data and (old is None or claimant.lost_id):
-        return "it has been removed from the cluster; to bring it back, move its data directory aside"
+        return "it has been removed from the cluster; to bring it back, move its data and its log aside"
     if old is not None and old.client_urls and old.name != claimant.name:
         return f"its peer URL belongs to the member {old.name}; remove that member, or correct the flags"
     return ""
