@@ -19,6 +19,7 @@ NAMES = [
         HERE / "promises.py",
         HERE / "archiving.py",
         HERE / "piloting.py",
+        HERE / "belonging.py",
     )
     for name in re.findall(r"^async def (\w+)\(stage: Stage\)", file.read_text(), re.MULTILINE)
 ]

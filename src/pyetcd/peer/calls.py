@@ -148,8 +148,8 @@ class ClusterInfo(NamedTuple):
 
     @property
     def has_history(self) -> bool:
-        """Whether it holds more than a founder's first entries."""
-        return self.incarnation.is_restored or any(member.client_urls for member in self.members)
+        """Whether it holds more than a founder's first entries. A member that is joining lists nobody."""
+        return any(self.incarnation.is_restored or member.client_urls for member in self.members)
 
     def has_token(self, token: str) -> bool:
         """Whether that member was started with this token, or a listed member was founded with it."""
