@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from pathlib import Path
 
@@ -21,7 +22,10 @@ from pyetcd.autopilot.decisions import (
     heir,
     objection,
     refused_prefix,
+    unwanted,
 )
+from pyetcd.autopilot.pleas import Plea
+from pyetcd.cluster.heirs import heir_of
 from pyetcd.cluster.members import Member
 from pyetcd.config.checks import ConfigError, prefix_quotas, validate
 from pyetcd.config.server_config import ServerConfig
@@ -51,6 +55,39 @@ def test_a_founder_keeps_its_id_unless_it_has_served() -> None:
     founding, without_it = ClusterInfo(9, THREE), ClusterInfo(9, [*serving[:2], THREE[2]])
     assert empty_start(THIRD, [without_it], founding) is Start.AS_FLAGGED
     assert empty_start(THIRD, [without_it, ClusterInfo(9, serving)], founding) is Start.ASK
+
+
+def test_a_member_with_data_is_wanted_back_only_if_the_autopilot_has_removed_it() -> None:
+    claimant, others = THIRD._replace(lost_id=3, has_data=True), THREE[:2]
+    heir = Member(heir_of(heir_of(3, True), False), THIRD.peer_urls, True)
+    assert unwanted(claimant, THREE) == unwanted(claimant, [*others, heir]) == ""
+    assert unwanted(claimant.giving_up(THREE[2]), others, {3}) == ""
+    assert "removed" in unwanted(claimant, others, {3})
+    assert "removed" in unwanted(claimant, [*others, heir._replace(id=4)], {3})
+    assert "removed" in unwanted(claimant.giving_up(THREE[2]), others, {3, heir_of(3, True)})
+
+
+def test_a_member_without_data_does_not_take_the_place_of_one_with_another_name() -> None:
+    serving = [member._replace(client_urls=("http://m:2",)) for member in THREE]
+    assert unwanted(THIRD, serving) == ""
+    assert "belongs to the member m3" in unwanted(THIRD._replace(name="other"), serving)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"peerURLs": []},
+        {"peerURLs": "u"},
+        {"peerURLs": [7]},
+        {"lostID": -1},
+        {"givenUp": 1 << 64},
+        {"token": 7},
+    ],
+)
+def test_a_malformed_plea_is_none(change: dict[str, object]) -> None:
+    plea = Plea(THIRD._replace(lost_id=3, token="ü", was_voter=True), "secret")
+    assert Plea.decoded(plea.encoded()) == plea
+    assert Plea.decoded(json.dumps(json.loads(plea.encoded()) | change).encode()) is None
 
 
 def test_a_shadow_refuses_the_autopilot() -> None:

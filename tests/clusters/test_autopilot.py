@@ -152,7 +152,14 @@ def test_a_writer_that_creates_keys_without_end_is_refused_alone(cluster: Cluste
 def test_a_plea_that_the_member_does_not_confirm_removes_nobody(cluster: Cluster) -> None:
     follower = cluster.follower()
     ids = {each.ID for each in follower.client.members().members}
-    plea = Plea(Claimant(follower.name, (follower.peer_url,)), "outdated").encoded()
+    claimant = Claimant(follower.name, (follower.peer_url,))
+    assert "upgrade that member" in fetch(
+        cluster.leader().peer_url + PLEA, Plea(claimant, "earlier version").encoded()
+    )
+    cluster_id = follower.client.status().header.cluster_id
+    plea = Plea(
+        claimant._replace(lost_id=cluster.id_of(follower), cluster_id=cluster_id), "outdated"
+    ).encoded()
     until(lambda: "does not reach" in fetch(cluster.leader().peer_url + PLEA, plea), "a refusal", SECONDS)
     assert {each.ID for each in follower.client.members().members} == ids
 

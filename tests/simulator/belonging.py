@@ -153,10 +153,20 @@ async def a_rolling_restore_lasts(stage: Stage) -> None:
 
 
 async def a_member_that_has_missed_a_restore_ends(stage: Stage) -> None:
-    """It has the higher term and the longer log."""
+    await miss_a_restore(stage, knows_its_incarnation=True)
+
+
+async def a_member_of_an_earlier_version_that_has_missed_a_restore_ends(stage: Stage) -> None:
+    await miss_a_restore(stage, knows_its_incarnation=False)
+
+
+async def miss_a_restore(stage: Stage, *, knows_its_incarnation: bool) -> None:
+    """The member has the higher term and the longer log."""
     database = await backup(stage)
     absent, *others = stage.machines
     absent.kill()
+    if not knows_its_incarnation:
+        os.unlink(DataDir(absent.data_dir).identity)
     for machine in others:
         restore(stage, machine, database)
     await stage.serves(*others)
@@ -380,6 +390,7 @@ SCHEDULES = (
     Schedule(machines_that_are_wiped_in_turn_found_again_once_all_are_empty, settings=PILOTED),
     Schedule(a_rolling_restore_lasts, settings=PILOTED),
     Schedule(a_member_that_has_missed_a_restore_ends),
+    Schedule(a_member_of_an_earlier_version_that_has_missed_a_restore_ends),
     Schedule(a_restore_beside_members_of_unknown_incarnation_ends),
     Schedule(a_damaged_restore_is_not_moved_aside, settings=PILOTED),
     Schedule(empty_members_join_one_restored_copy, settings=PILOTED),

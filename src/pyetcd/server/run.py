@@ -287,7 +287,7 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
         prefixes = {"/": endpoints.handle, AUTOPILOT: _without_autopilot if pilot is None else pilot.handle}
         peer_port = PeerPort(peer_wire, member.transport, {}, prefixes, guard)
         peer_port.listen(outside.entrances.peers)
-        if initial is None and config.feature("InitialCorruptCheck") and not config.force_new_cluster:
+        if initial is None and not config.force_new_cluster:
             await _compare(member, peer_wire, peer_port, rejoining)
         registry = Registry()
         if archive is not None:
@@ -401,7 +401,7 @@ def _peer_refusal(member: Member, path: str, request: HttpRequest, meta: Meta) -
 
 
 async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Rejoining | None) -> None:
-    """Run the initial corruption check before the member joins raft.
+    """Compare the incarnation and the data with the peers' before the member joins raft.
 
     Its peers may be starting too, so it answers their hash requests meanwhile. Raft requests get a 503.
     With the autopilot it goes on until a majority has decided who differs.
@@ -416,7 +416,9 @@ async def _compare(member: Member, wire: PeerWire, port: PeerPort, rejoining: Re
 
     wire.on_request = serve_all_but_raft
     try:
-        await (member.compare_at_first() if rejoining is None else _until_decided(member, rejoining))
+        await member.incarnation_guard.check_remembered()
+        if member.config.feature("InitialCorruptCheck"):
+            await (member.compare_at_first() if rejoining is None else _until_decided(member, rejoining))
     except BaseException:
         await port.close()
         raise

@@ -8,6 +8,7 @@ the restored data. Rules that hold here:
   again once the operator has finished a restore on the other machines.
 * A founder whom nobody has answered yet ends at the first such voter, because it has nothing to defend.
 * A member that has missed the birth of its incarnation, because it got a snapshot, learns it from its leader.
+* A member that does not know its incarnation asks its peers at each start instead (`check_remembered`).
 """
 
 from __future__ import annotations
@@ -116,6 +117,22 @@ class IncarnationGuard:
             await asyncio.get_running_loop().run_in_executor(self._opened.executor, self.record)
         except OSError as error:  # the next start learns it again
             _log.warn("failed to record the cluster's incarnation", {"error": error})
+
+    async def check_remembered(self) -> None:
+        """Raise OtherIncarnation if this member has served, and a quorum of its peers has no record of that.
+
+        Any quorum has a member with the committed entry that published this one.
+        """
+        cluster, id = self._opened.cluster, self.identity.member_id
+        if self.incarnation.origin or id not in cluster.members or not cluster.members[id].client_urls:
+            return
+        others = [voter for voter in cluster.voters() if voter.id != id]
+        lists = (await Calls(self._wire).lists_of(others, RECENT_SECONDS)).values()
+        anew = [info for info in lists if info.id == cluster.cluster_id and info.incarnation.origin]
+        count = sum(any(each.id == id and not each.client_urls for each in info.members) for info in anew)
+        if count > len(cluster.voters()) // 2:
+            why = f"member {id:x} has served, but not in its peers' cluster, which has the same ID and was"
+            raise OtherIncarnation(f"{why} {anew[0].incarnation.description}", self._opened.place)
 
     # Requests of peers
 

@@ -1,0 +1,39 @@
+"""The file `member/identity`, and the IDs that the autopilot gives out."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.heirs import descends, heir_of, is_heir, is_meant_to_vote
+from pyetcd.cluster.identity import Identity, read_identity, write_identity
+from pyetcd.cluster.incarnation import FOUNDED, UNKNOWN, Incarnation
+from pyetcd.storage.files import OsFiles
+
+
+def test_a_stored_identity_is_read_back_unless_any_byte_has_changed(tmp_path: Path) -> None:
+    place, identity = DataDir(str(tmp_path)), Identity(3, 4, Incarnation(FOUNDED, 255), (5,))
+    Path(place.member).mkdir()
+    write_identity(OsFiles(), place, identity)
+    stored = (file := Path(place.identity)).read_bytes()
+    assert read_identity(OsFiles(), place) == identity
+    for at in range(len(stored) - 1):
+        file.write_bytes(stored[:at] + bytes([stored[at] ^ 1]) + stored[at + 1 :])
+        assert read_identity(OsFiles(), place) is None
+
+
+def test_only_known_numbers_conflict() -> None:
+    born = Incarnation(FOUNDED, 7)
+    assert not any(born.conflicts_with(other) for other in (born, UNKNOWN, Incarnation(FOUNDED)))
+    assert all(born.conflicts_with(other) for other in (Incarnation(FOUNDED, 8), Incarnation(FOUNDED + 1)))
+
+
+def test_an_heir_shows_its_ancestors_and_its_role() -> None:
+    founder = 0x91BC3C398FB3C146
+    voter = heir_of(founder, True)
+    learner = heir_of(voter, False)
+    assert voter == 0x4D97181FC2C760D  # members of other versions must find the same
+    assert [is_heir(id) for id in (founder, voter, learner)] == [False, True, True]
+    assert [is_meant_to_vote(id) for id in (founder, voter, learner)] == [False, True, False]
+    assert descends(learner, founder)
+    assert not descends(voter, learner)
