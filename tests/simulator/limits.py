@@ -52,6 +52,7 @@ TINY: Sequence[Limits] = (
     | _of("member.replication.fair_queue", LIGHT_BYTES=2000)
     | _of("member.client_requests.writes", LIGHT_BYTES=2000),
     _of("member.admin.corruption", LATE_SECONDS=2.0),
+    _of("member.lost_files", LOOK_SECONDS=0.05),
     _of("member.jobs", MAX_RUNNING=2, MAX_JOBS=50),
     _of("member.response_budget", SHARE=0.001, LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
     | _of("member.jobs", TURN_BYTES=8192),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from functools import partial
 
 from pyetcd import logs
@@ -312,6 +313,19 @@ async def followers_whose_disks_hang(stage: Stage) -> None:
     assert await failure_of(stage.put(leader, b"key", seconds=0.5)), "it is acknowledged without a quorum"
 
 
+async def follower_whose_files_are_deleted(stage: Stage) -> None:
+    """Within seconds, a member that would forget its writes no longer completes a quorum."""
+    leader = await stage.leader()
+    victim, other = stage.others(leader)
+    await stage.put(leader, b"key")
+    other.kill()
+    shutil.rmtree(victim.data_dir)
+    await asyncio.sleep(2.5)
+    assert await failure_of(stage.put(leader, b"key", seconds=0.5)), "it acknowledges"
+    lines = [line for *_, line in stage.cluster.journal.lines if b"was deleted, moved" in line]
+    assert len(lines) == 1
+
+
 async def list_that_is_not_read(stage: Stage) -> None:
     """A list that is sent in pieces outlasts a compaction, but does not hold it up for ever."""
     limits.apply({**LIMITS, "api.services.reply_in_pieces.BACKLOG_BYTES": 1 << 20})
@@ -353,6 +367,7 @@ SCHEDULES = (
     Schedule(list_that_is_not_read, size=1),
     Schedule(read_given_up_without_a_leader),
     Schedule(followers_whose_disks_hang),
+    Schedule(follower_whose_files_are_deleted),
     Schedule(end_that_waits_for_a_disk),
     Schedule(one_leader_in_a_term, size=5),
     Schedule(leader_with_the_whole_log),

@@ -52,6 +52,7 @@ from pyetcd.member.jobs import Jobs
 from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.leasing.renewals import Renewals
+from pyetcd.member.lost_files import FileWatch
 from pyetcd.member.replication import configuration
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
@@ -112,7 +113,8 @@ class Member:
         self._last_leader = 0
         self._opened = opened
         self._loop = loop
-        self._on_failure = on_failure
+        self._file_watch = FileWatch(opened, on_failure)
+        self._on_failure: Callable[[BaseException], None] = self._file_watch.fail
         self._headers = ResponseHeaders(self.cluster_id, self.id)
         self._request_ids = RequestIds(self.id, unix_ms)
         self.inquiries = Inquiries()
@@ -122,7 +124,7 @@ class Member:
         self.responses = ResponseBudget(loop, config.effective_memory_budget_bytes)
         self.jobs = Jobs(loop, self.responses)
         self.jobs.kept = lambda: self.store.kept_bytes
-        self.background = Background(loop, self.jobs, on_failure)
+        self.background = Background(loop, self.jobs, self._on_failure)
         if opened.position.index:  # otherwise raft may count founders whose entries are not applied yet
             configuration.check(opened.node.config.conf_state(), opened.cluster, opened.position.index)
             if config.shadow and any(voter.id == self.id for voter in opened.cluster.voters()):
@@ -623,6 +625,7 @@ class Member:
             self._has_applied.set()
         self.ticker.tick()
         self.background.spawn(self.ticker.advance_election(self.transport))
+        self.background.spawn(self._file_watch.run())
         for chore in chores(
             self.config,
             self.state,

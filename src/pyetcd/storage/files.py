@@ -105,6 +105,9 @@ class Files(Protocol):
 
     def is_dir(self, path: str) -> bool: ...
 
+    def is_at(self, fd: int, path: str) -> bool:
+        """Whether `path` leads to this open file. Raise OSError if that cannot be told."""
+
     def file_size(self, path: str) -> int: ...
 
     def mode(self, path: str) -> int:
@@ -257,6 +260,13 @@ class OsFiles:
 
     def is_dir(self, path: str) -> bool:
         return os.path.isdir(path)
+
+    def is_at(self, fd: int, path: str) -> bool:
+        # Both are asked now, because some file systems keep an inode's number only for a while.
+        try:
+            return os.path.samestat(os.stat(path), os.fstat(fd))
+        except (FileNotFoundError, NotADirectoryError):
+            return False
 
     def file_size(self, path: str) -> int:
         return os.stat(path).st_size

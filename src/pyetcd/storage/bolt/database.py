@@ -136,6 +136,10 @@ class Database:
             raise
 
     @property
+    def fd(self) -> int:
+        return self._fd
+
+    @property
     def size_bytes(self) -> int:
         """The size as etcd reports it: pages up to the high water mark, not the length of the file."""
         return self.state.size_bytes

@@ -369,6 +369,11 @@ class Wal:
 
     # The next segment
 
+    @property
+    def named_segment(self) -> Segment:
+        """The newest segment whose file is known to have its name."""
+        return self._segments[-1] if self._cut is None else self._cut.old
+
     def _begin_cut(self) -> None:
         assert self._next is not None
         tmp, fd = self._next.result()
@@ -514,6 +519,7 @@ class Wal:
             return
         path, fd = upcoming.result()
         try:
-            self._files.unlink(path)
+            if self._files.exists(path):  # the directory may have been taken away
+                self._files.unlink(path)
         finally:
             self._files.close(fd)
