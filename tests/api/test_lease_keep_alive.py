@@ -132,6 +132,7 @@ class Line:
             is_learner=False,
             auth=SimpleNamespace(enabled=False),
         )
+        self.member = member
         member.renewals = Renewals(self.leases, member, config.feature("FastLeaseKeepAlive"))
         outbox = SimpleNamespace(finish=self.finish)
         self.leadership = Leadership(member)
@@ -284,6 +285,66 @@ def test_a_lease_that_has_run_out_is_answered_when_its_revocation_is_applied() -
     assert [each.kind for each in line.proposals] == [REVOKE], "it is revoked at once, out of turn"
     line.apply()
     assert line.answers == [(1, 0), (2, 100)]
+
+
+def uncertain_at_the_last_second(*leases: int) -> tuple[Line, list[tuple[Any, Any]]]:
+    """Return a line whose leases end in a second, and the callbacks of the reads that it will wait for."""
+    line, reads = primary(), []
+    line.grant(*leases)
+    line.loop.advance(TTL - 1)
+    line.member.is_certain, line.member.when_current = False, lambda *callbacks: reads.append(callbacks)
+    return line, reads
+
+
+def test_no_lease_ends_while_a_renewal_that_came_in_time_waits() -> None:
+    line, reads = uncertain_at_the_last_second(1, 2, 3)
+    line.ask(1, 2)
+    line.loop.advance(3)
+    lessor = line.leases.lessor
+    assert (line.proposals, lessor.remaining_seconds(cast(Any, lessor.lookup(1)))) == ([], 0)
+    line.member.is_certain = True
+    reads.pop()[0]()
+    assert line.answers == [(1, TTL), (2, TTL)]
+    line.loop.advance(0)
+    assert [each.request for each in line.proposals] == [LeaseRevokeRequest(ID=3)]
+
+
+def test_a_renewal_that_came_too_late_saves_no_lease_by_waiting() -> None:
+    line, reads = uncertain_at_the_last_second(1)
+    line.loop.now += 1
+    line.ask(1)
+    reads.pop()[0]()
+    line.apply()
+    reads.pop()[0]()
+    assert line.answers == [(1, 0)]
+
+
+@pytest.mark.parametrize("end", ["failure", "cancellation", "silence"])
+def test_leases_end_again_however_the_wait_of_a_renewal_ends(end: str) -> None:
+    line, reads = uncertain_at_the_last_second(1)
+    line.ask(1)
+    line.loop.advance(3)
+    run, fail = reads.pop()
+    if end == "failure":
+        fail(errors.TIMEOUT())
+    elif end == "cancellation":
+        line.stream.on_cancel()
+        run()
+    else:
+        line.leases.tick(line.loop.now + ServerConfig().request_timeout_seconds - 3)
+    line.loop.advance(0)
+    assert [each.kind for each in line.proposals] == [REVOKE]
+
+
+def test_a_lease_does_not_end_while_its_renewal_waits_for_the_log() -> None:
+    line = primary("FastLeaseKeepAlive=false")
+    line.grant(1)
+    line.loop.advance(TTL - 0.1)
+    line.committed_index += 1
+    line.ask(1)
+    line.loop.advance(0.8)
+    line.catch_up()
+    assert (line.answers, line.proposals) == ([(1, TTL)], [])
 
 
 def test_the_wait_for_a_revocation_that_is_never_applied_ends() -> None:

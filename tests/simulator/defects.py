@@ -260,6 +260,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="lease_at_a_cut_off_leader",
     ),
     _defect(
+        "a lease ends while its renewal waits at an uncertain leader",
+        ("lease/lessor.py", "self._held_at = when", "pass"),
+        schedule="renewals_in_time_at_an_uncertain_leader",
+    ),
+    _defect(
         "a renewal takes away the time that a new leader has added to a lease",
         ("lease/lessor.py", "max(expiry, now + lease.ttl_seconds)", "now + lease.ttl_seconds"),
         schedule="renewals_at_two_leaders",

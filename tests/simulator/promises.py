@@ -200,6 +200,34 @@ async def certainty_of_a_leader(stage: Stage) -> None:
     assert member.is_certain
 
 
+async def renewals_in_time_at_an_uncertain_leader(stage: Stage) -> None:
+    """The followers stall across the end of two leases. Their renewals came before it, on one stream."""
+    leader = await stage.leader()
+    member, (one, other) = leader.member, stage.others(leader)
+    assert member is not None
+    assert one.around is not None
+    assert other.around is not None
+    await asyncio.sleep(0.5)  # so that the stall covers none of the spans in which raft counts its quorum
+    term, end = member.consensus.node.term, stage.world.now + TTL
+    leases = [await leased_key(stage, leader) for _ in range(2)]
+    await asyncio.sleep(end - 1.1 - stage.world.now)
+    one.around.suspend()
+    other.around.suspend()
+    await stage.until(lambda: not member.is_certain, "it stays certain")
+    assert stage.world.now < end - 0.05
+    stream = Stream(stage.around, leader.client_address, "/etcdserverpb.Lease/LeaseKeepAlive")
+    for lease in leases:
+        stream.send(LeaseKeepAliveRequest(ID=lease))
+    await asyncio.sleep(end + 0.2 - stage.world.now)
+    one.around.resume()
+    other.around.resume()
+    assert [LeaseKeepAliveResponse.FromString(await stream.receive(1)).TTL for _ in leases] == [TTL] * 2
+    assert await stage.get(leader, b"leased") is not None
+    await asyncio.sleep(TTL + 0.2)
+    assert await stage.get(leader, b"leased") is None
+    assert member.consensus.node.term == term, "an election has extended the leases"
+
+
 async def leases_through_a_distant_follower(stage: Stage) -> None:
     """A follower waits for the leader's answer for as long as the election timeout suggests."""
     leader = await stage.leader()
@@ -376,6 +404,7 @@ SCHEDULES = (
     Schedule(renewals_at_two_leaders),
     Schedule(answers_that_wait_for_a_replaced_leader),
     Schedule(certainty_of_a_leader),
+    Schedule(renewals_in_time_at_an_uncertain_leader),
     Schedule(leases_through_a_distant_follower, settings={"election_timeout_ms": 30_000}),
     Schedule(renewal_past_a_leader_that_hangs, settings=FAR_APART),
     Schedule(founders_that_are_far_apart, settings=FAR_APART),

@@ -17,6 +17,7 @@ Rules that hold here:
 * The replicated state (`_leases`, `_lease_of`, the bucket) never depends on the clock. Only `grant`,
   `revoke`, `checkpoint`, `attach`, `detach` and `replace` change it.
 * An ordinary renewal changes only the lease's expiry. It writes no log entry and does not touch the queue.
+* While a renewal waits, no lease ends that was alive when it arrived (`hold_at`).
 * A key is attached to at most one lease. The store detaches the keys of a revoked lease as it deletes them,
   which may be later. Until then, `_lease_of` names a lease that no longer exists.
 * No step handles all leases or all keys at once. `background` frees large containers.
@@ -115,6 +116,7 @@ class Lessor:
         self._lease_of: Shards[bytes, int] = Shards()
         self._epoch = 0
         self._refreshed_at = 0.0  # the time of the promotion plus its extension
+        self._held_at = math.inf
         self._expiries = Deadlines()
         self._checkpoint_times = Deadlines()
         self._waiting: dict[int, list[Callable[[], object]]] = {}
@@ -327,7 +329,7 @@ class Lessor:
             return NotRenewed.UNKNOWN
         now = self._clock()
         expiry = lease.expiry if lease.epoch == self._epoch else self._expiry(lease)
-        if expiry <= now:
+        if expiry <= now and expiry <= self._held_at:
             return NotRenewed.EXPIRED
         if self._checkpoints and not keep_checkpoint and self._has_checkpoint(lease):
             return NotRenewed.CHECKPOINTED
@@ -337,6 +339,16 @@ class Lessor:
             lease.expiry = max(expiry, now + lease.ttl_seconds)  # so its queue entry can stay
         self.renewed += 1
         return lease.ttl_seconds
+
+    def hold_at(self, when: float) -> None:
+        """End no lease that was alive at this time, until the next call. Infinity ends the hold."""
+        self._held_at = when
+        if (due := self.next_expiry) is not None:
+            self.on_deadline(due)
+
+    def _judged_at(self) -> float:
+        """The time up to which leases have run out."""
+        return min(self._clock(), self._held_at)
 
     def _has_checkpoint(self, lease: Lease) -> bool:
         return (
@@ -375,7 +387,7 @@ class Lessor:
         Their total cost is about `cost_max`: the last lease may exceed it. One call examines at most
         `SCAN_MAX` entries, so more may remain while `next_expiry` is not in the future.
         """
-        now = self._clock()
+        now = self._judged_at()
         taken: list[Lease] = []
         cost = 0
         for _ in range(SCAN_MAX):
@@ -394,7 +406,7 @@ class Lessor:
     def take(self, lease_id: int) -> Lease | None:
         """Like `take_expired` for one lease. Return None if it is gone, alive or already being revoked."""
         lease = self._leases.get(lease_id)
-        if lease is None or lease.revoking or self._expiry(lease) > self._clock():
+        if lease is None or lease.revoking or self._expiry(lease) > self._judged_at():
             return None
         lease.revoking = lease.cost
         return lease
@@ -410,8 +422,9 @@ class Lessor:
 
     @property
     def next_expiry(self) -> float | None:
-        """The loop time at which `take_expired` may next find a lease."""
-        return self._expiries.first
+        """The loop time at which `take_expired` may next find a lease, or None if that is not known."""
+        first = self._expiries.first
+        return None if first is None or first > self._held_at else first
 
     @property
     def next_checkpoint(self) -> float | None:
@@ -443,7 +456,9 @@ class Lessor:
 
     def remaining_seconds(self, lease: Lease) -> float:
         """Return the time until expiry: negative after it, and infinite if this member is not primary."""
-        return self._expiry(lease) - self._clock() if self.is_primary else math.inf
+        expiry = self._expiry(lease)
+        remaining = expiry - self._clock()
+        return max(remaining, 0.0) if expiry > self._held_at else remaining  # -1 would say that it is gone
 
     def ids_by_expiry(self) -> Generator[None, None, list[int]]:
         """Return all lease IDs, earliest expiry first. Up to `SLICE_LEASES` leases take a single step."""

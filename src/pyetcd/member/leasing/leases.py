@@ -10,6 +10,7 @@ waitAppliedIndex.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -95,6 +96,14 @@ class Parked:
             fail(error)
 
 
+class Hold:
+    """A renewal that has been waiting `since` this loop time."""
+
+    def __init__(self, since: float) -> None:
+        self.since = since
+        self.is_over = False
+
+
 class Leases:
     """One member's leases. Use it only on the loop."""
 
@@ -132,6 +141,7 @@ class Leases:
         self._until_primary = Parked(config.request_timeout_seconds, errors.NO_LEADER)
         self._until_applied = Parked(APPLY_TIMEOUT_SECONDS, errors.TIMEOUT_WAIT_APPLIED_INDEX)
         self._until_ended: dict[int, Parked] = {}  # by lease
+        self._holds: deque[Hold] = deque()  # the oldest first
 
     # Member events
 
@@ -161,6 +171,9 @@ class Leases:
     def tick(self, now: float) -> None:
         for parked in self._all_parked():
             parked.expire(now)
+        # A renewal that waits for one thing after another must not keep leases alive for ever.
+        while self._holds and self._holds[0].since + self._config.request_timeout_seconds <= now:
+            self.release(self._holds[0])
 
     def cease(self) -> None:
         """Fail all waiting requests with STOPPED."""
@@ -180,6 +193,19 @@ class Leases:
     def is_applied(self) -> bool:
         """Everything committed is applied."""
         return self._log.committed_index <= self._log.applied_index
+
+    def hold(self) -> Hold:
+        """Let no lease end that is alive now, until `release`, and for the request timeout at most."""
+        hold = Hold(self._loop.time())
+        self._holds.append(hold)
+        self.lessor.hold_at(self._holds[0].since)
+        return hold
+
+    def release(self, hold: Hold) -> None:
+        hold.is_over, holds = True, self._holds
+        while holds and holds[0].is_over:
+            holds.popleft()
+        self.lessor.hold_at(holds[0].since if holds else math.inf)
 
     def when_primary(self, run: Run, fail: Fail) -> None:
         """Call `run` once this member is primary, or `fail` with NO_LEADER when that takes too long."""

@@ -9,6 +9,10 @@ A renewal is a plain call of the lessor, without a task or a log entry. It waits
 | the lease is still unknown | a linearizable read: a cut-off leader lacks its successor's grants |
 | the lease has expired | its revocation, so that its keys are gone when the client learns of it |
 | the lease has a checkpoint | the entry that clears the checkpoint; it fails if that entry does |
+
+A wait must not cost a lease whose renewal came in time, nor those whose renewals queue behind it on a stream.
+So until it is over, no lease ends that was alive when it began. That only delays ends and promises nothing,
+so a leader that has been replaced may do it too.
 """
 
 from __future__ import annotations
@@ -44,6 +48,33 @@ class Certainty(Protocol):
     def when_current(self, run: Callable[[], None], fail: Callable[[Exception], None]) -> None: ...
 
 
+class _Waiting:
+    """A requester whose renewal waits. The hold ends after the outcome, which lets its stream go on."""
+
+    def __init__(self, leases: Leases, requester: Requester) -> None:
+        self._leases = leases
+        self._requester = requester
+        self._hold = leases.hold()
+
+    def may_renew(self, lease_id: int) -> bool:
+        may = self._requester.may_renew(lease_id)
+        if not may:
+            self._leases.release(self._hold)
+        return may
+
+    def renewed(self, lease_id: int, ttl_seconds: int) -> None:
+        self._requester.renewed(lease_id, ttl_seconds)
+        self._leases.release(self._hold)
+
+    def not_primary(self, lease_id: int, retry: Callable[[], None]) -> None:
+        self._requester.not_primary(lease_id, retry)
+        self._leases.release(self._hold)
+
+    def failed(self, error: Exception) -> None:
+        self._requester.failed(error)
+        self._leases.release(self._hold)
+
+
 class Renewals:
     """`is_fast` is the feature gate FastLeaseKeepAlive."""
 
@@ -55,11 +86,15 @@ class Renewals:
     def renew(self, lease_id: int, requester: Requester, caught_up: bool = False) -> None:
         """`caught_up` says that the requester has already waited for the committed entries."""
         if not self._member.is_certain:
+            requester = self._waiting(requester)
             self._member.when_current(partial(self._try, lease_id, requester, caught_up), requester.failed)
         elif self._is_fast or caught_up:
             self._try(lease_id, requester, caught_up)
         else:
-            self._catch_up(lease_id, requester)
+            self._catch_up(lease_id, self._waiting(requester))
+
+    def _waiting(self, requester: Requester) -> Requester:
+        return requester if isinstance(requester, _Waiting) else _Waiting(self._leases, requester)
 
     def _catch_up(self, lease_id: int, requester: Requester) -> None:
         self._leases.when_applied(partial(self._try, lease_id, requester, True), requester.failed)
@@ -72,10 +107,12 @@ class Renewals:
         if not isinstance(ttl, NotRenewed):
             requester.renewed(lease_id, ttl)
             return
-        retry, fail = partial(self._try, lease_id, requester, False), requester.failed
         if ttl is NotRenewed.NOT_PRIMARY:
-            requester.not_primary(lease_id, retry)
-        elif ttl is NotRenewed.EXPIRED:
+            requester.not_primary(lease_id, partial(self._try, lease_id, requester, False))
+            return
+        requester = self._waiting(requester)
+        retry, fail = partial(self._try, lease_id, requester, False), requester.failed
+        if ttl is NotRenewed.EXPIRED:
             leases.when_ended(lease_id, retry, fail)
         elif ttl is NotRenewed.CHECKPOINTED:
             leases.checkpointer.take_back(lease_id, lambda error: retry() if error is None else fail(error))
