@@ -33,6 +33,7 @@ async def for_seconds(seconds: float, *loops: Coroutine[None, None, None]) -> No
 class Database:
     def __init__(self, size: int = 100 * MB, in_use: int = 10 * MB, fails: bool = False) -> None:
         self.size_bytes, self.size_in_use_bytes, self.fails = size, in_use, fails
+        self.packed_bytes = in_use
         self.starts: list[float] = []
         self.auto = AutoDefrag(self, lambda: asyncio.sleep(0), self.defragment)
 
@@ -41,7 +42,7 @@ class Database:
         await asyncio.sleep(10)
         if self.fails:
             raise OSError("no space left on device")
-        self.size_bytes = self.size_in_use_bytes
+        self.size_bytes = self.size_in_use_bytes = self.packed_bytes
 
 
 def defragment(databases: list[Database], leader: int | None, seed: int = 0) -> None:
@@ -117,6 +118,32 @@ def test_a_defragmentation_that_made_no_room_does_not_keep_the_alarm_for_long() 
     database = FullDatabase(in_vain=2)
     run(database.disarm_for(40))
     assert len(database.cleared) == 1
+
+
+def test_the_alarm_is_cleared_if_no_page_is_free_but_all_are_half_empty() -> None:
+    database = FullDatabase()
+    database.size_in_use_bytes, database.packed_bytes = 100 * MB, 50 * MB
+    run(database.disarm_for(15))
+    assert len(database.cleared) == 1
+
+
+@pytest.mark.parametrize(
+    ("size", "in_use", "packed", "count"),
+    [(82, 82, 40, 1), (92, 60, 60, 1), (79, 79, 40, 0), (88, 60, 60, 0), (88, 82, 81, 0), (99, 99, 92, 0)],
+)
+def test_only_a_gain_near_the_quota_is_worth_an_early_defragmentation(
+    size: int, in_use: int, packed: int, count: int
+) -> None:
+    database = FullDatabase()
+    database.size_bytes, database.size_in_use_bytes, database.packed_bytes = (
+        size * MB,
+        in_use * MB,
+        packed * MB,
+    )
+    database.active = lambda kind: []  # type: ignore[method-assign]
+    disarming = Disarming(1, 100 * MB, database, database, database.defragment, None, lambda: 0.0)
+    run(for_seconds(600, disarming.for_ever(early_bytes=80 * MB)))
+    assert len(database.starts) == count
 
 
 def test_each_new_alarm_is_cleared_as_soon_as_the_first() -> None:

@@ -265,6 +265,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="renewals_in_time_at_an_uncertain_leader",
     ),
     _defect(
+        "a defragmentation is expected to gain only the free pages",
+        ("storage/backend.py", "self._database.packed_bytes", "self._database.size_in_use_bytes"),
+        schedule="half_empty_pages_cost_no_write",
+    ),
+    _defect(
         "a renewal takes away the time that a new leader has added to a lease",
         ("lease/lessor.py", "max(expiry, now + lease.ttl_seconds)", "now + lease.ttl_seconds"),
         schedule="renewals_at_two_leaders",

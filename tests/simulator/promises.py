@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from collections.abc import Iterable
 from functools import partial
 
 from pyetcd import logs
@@ -22,6 +23,9 @@ from pyetcd.proto.rpc_pb2 import (
     PutResponse,
     RangeRequest,
     RangeResponse,
+    RequestOp,
+    TxnRequest,
+    TxnResponse,
 )
 from simulator import limits
 from simulator.client import CallFailed, Stream
@@ -30,6 +34,8 @@ from simulator.stage import KV, LIMITS, Schedule, Stage, failure_of
 
 TTL = 5
 FAR_APART = {"election_timeout_ms": 10_000}
+PILOTED = {"autopilot": True}
+QUOTA_BYTES = 2_000_000
 
 
 async def one_leader_in_a_term(stage: Stage) -> None:
@@ -391,7 +397,42 @@ async def read_given_up_without_a_leader(stage: Stage) -> None:
     assert follower.member.store.counts.ranges == before + 1
 
 
+async def put_all(stage: Stage, machine: Machine, keys: Iterable[bytes]) -> str:
+    """Put 400 bytes under each key in one transaction, and pause. Return the refusal, if any."""
+    puts = [RequestOp(request_put=PutRequest(key=key, value=bytes(400))) for key in keys]
+    refusal = await failure_of(stage.ask(machine, KV + "Txn", TxnRequest(success=puts), TxnResponse))
+    await asyncio.sleep(0.2)
+    return refusal
+
+
+async def half_empty_pages_cost_no_write(stage: Stage) -> None:
+    """New keys alternate with updates, whose compaction frees no page."""
+    [machine] = stage.machines
+    for round in range(240):
+        keys = (b"hot/%d" % at if at % 3 else b"new/%d-%d" % (round, at) for at in range(30))
+        assert not await put_all(stage, machine, keys)
+
+
+async def only_a_large_prefix_is_blamed(stage: Stage) -> None:
+    """A small one may grow beside it, though it has all of the newest keys."""
+    [machine] = stage.machines
+    rounds = iter(range(1000))
+
+    async def grow(prefix: bytes) -> str:
+        round = next(rounds)
+        return await put_all(stage, machine, (b"%b%04d%02d" % (prefix, round, at) for at in range(10)))
+
+    while not await grow(b"/app/large/"):
+        continue
+    for _ in range(20):
+        assert not await grow(b"/app/small/")
+    assert any([await grow(b"/app/large/") for _ in range(10)])
+    assert not await grow(b"/app/small/")
+
+
 SCHEDULES = (
+    Schedule(half_empty_pages_cost_no_write, size=1, settings=PILOTED, quotas=[QUOTA_BYTES]),
+    Schedule(only_a_large_prefix_is_blamed, size=1, settings=PILOTED, quotas=[QUOTA_BYTES]),
     Schedule(list_that_is_not_read, size=1),
     Schedule(read_given_up_without_a_leader),
     Schedule(followers_whose_disks_hang),

@@ -93,6 +93,7 @@ class Settling:
         if run.modelled is not None:
             self._ask(run.modelled.finish, "a last look at the model's keys", CATCH_UP_SECONDS)
         if cluster.is_piloted:
+            self._ask(run.operator.expect_need, "a write for which there is room", ROOM_SECONDS)
             self._ask(run.operator.expect_room, "a write after the autopilot's care", ROOM_SECONDS)
             cluster.let_compact(lambda: 0)
         self._ask(run.operator.make_room, "making room", ROOM_SECONDS)

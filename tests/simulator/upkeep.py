@@ -4,11 +4,14 @@ to alarms, and bulk writes and deletions."""
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from functools import cache, partial
 
 from history import Violation
 
+from pyetcd.member.member import Member
+from pyetcd.mvcc.record import key_of
 from pyetcd.proto.rpc_pb2 import (
     NOSPACE,
     AlarmRequest,
@@ -32,12 +35,14 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from pyetcd.storage import schema
 from simulator.availability import KEY as PROBE
 from simulator.client import UNKNOWN, CallFailed, unary
 from simulator.machine import Machine
 from simulator.surroundings import Surroundings
 
 BULK, BULK_END = b"bulk/", b"bulk0"
+FULL_SHARE = 0.35  # of the quota; records can take twice their size in pages, and there are other buckets
 LARGE_BYTES = 12 << 20  # of large values in one run
 PUT = "/etcdserverpb.KV/Put"
 TXN = "/etcdserverpb.KV/Txn"
@@ -48,6 +53,12 @@ MAINTENANCE = "/etcdserverpb.Maintenance/"
 def _bulk_write(first: int, value: bytes) -> TxnRequest:
     puts = [PutRequest(key=BULK + b"%06d" % key, value=value) for key in range(first, first + 12)]
     return TxnRequest(success=[RequestOp(request_put=put) for put in puts])
+
+
+def _is_full_of_live_keys(member: Member) -> bool:
+    records = {key_of(record): len(record) for _, record in member.backend.scan(schema.KEY, b"")}
+    live_bytes = sum(records.get(key, 0) + 40 for key in member.store.keys_from(b"", len(records)))
+    return live_bytes >= FULL_SHARE * (member.quota.limit_bytes or math.inf)
 
 
 class Operator:
@@ -211,10 +222,18 @@ class Operator:
         if max(running, key=lambda each: each.applied_index).cluster.downgrade.enabled:
             raise CallFailed(UNKNOWN, "the downgrade is still enabled")
 
+    async def expect_need(self) -> None:
+        """Do nothing. Unless live keys fill a quota, every member must take a key. Raises CallFailed."""
+        if not any(each.member and _is_full_of_live_keys(each.member) for each in self._members):
+            await self._put_at_all()
+
     async def expect_room(self) -> None:
         """Only delete. The autopilot must do the rest, until every member takes a key. Raises CallFailed."""
         await self._delete(self._random.choice(self._members))
         await asyncio.sleep(1.0)
+        await self._put_at_all()
+
+    async def _put_at_all(self) -> None:
         for each in self._members:
             request = PutRequest(key=BULK + each.name.encode(), value=bytes(2000))
             await unary(self._around, each.client_address, PUT, request, PutResponse, 3.0)

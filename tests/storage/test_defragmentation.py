@@ -357,3 +357,31 @@ def test_a_copy_goes_on_after_a_leaf_that_is_larger_than_a_batch(
         await backend.close()
 
     asyncio.run(defragment())
+
+
+@pytest.mark.parametrize("is_meanwhile", [False, True])
+def test_the_gain_from_half_empty_pages_is_foreseen(tmp_path: Path, is_meanwhile: bool) -> None:
+    """Every second row is deleted after a defragmentation, or behind the back of one."""
+
+    async def work() -> None:
+        backend = opened(tmp_path / "db")
+        defragmentation = Defragmentation(OsFiles(), backend, None)
+        for main in range(4000):
+            backend.append(rev(main), bytes(300))
+        running = asyncio.create_task(defragmentation.run())
+        if is_meanwhile:
+            while not any(copy.stat().st_size > 16 << 20 for copy in tmp_path.glob("db.tmp.?")):
+                await asyncio.sleep(0)
+        else:
+            await running
+            assert backend.packed_bytes == backend.size_in_use_bytes
+        for main in range(0, 4000, 2):
+            backend.delete(KEY, rev(main))
+        await backend.commit()
+        await running
+        foreseen = backend.packed_bytes
+        await defragmentation.run()
+        assert foreseen == pytest.approx(backend.size_bytes, rel=0.2)
+        await backend.close()
+
+    run(work)

@@ -39,12 +39,11 @@ from pyetcd.peer.calls import ClusterInfo
 # Space. A level is a share of the quota.
 
 COMPACTING_LEVEL = 0.7  # from here on, old history is dropped
-CROWDED_LEVEL = 0.8  # recent history too, and a prefix that fills the database may not grow
+CROWDED_LEVEL = 0.8  # recent history and half-empty pages too; if that is not enough, a filler may not grow
 THROTTLING_LEVEL = 0.85  # no key may be rewritten in quick succession
 FULL_LEVEL = 0.9  # hardly anything may grow
-LIVE_SHARE_MIN = 0.4  # of the bytes in use; with less, history fills the database. Pages may be half empty.
-NEWEST_LEVEL = 0.05  # so much of the newest keys shows who is filling the database
-FILLER_SHARE = 0.6  # of those
+NEWER_SHARE, FILLER_SHARE = 0.4, 0.6  # of the newest keys that take 40% of the bytes in use, a filler has 60%
+NEWEST_SHARE, GROWER_SHARE = 0.05, 0.2  # and of those that take 5%, it still has 20%
 SMALL_BYTES = 1024  # a lock, a leader's record, or what a heartbeat adds to its object
 THROTTLED_BYTES = 64 << 10  # for each key and second
 KUBERNETES_VITALS = (b"/registry/leases/", b"/registry/masterleases/", b"compact_rev_key")
@@ -70,19 +69,22 @@ class Write(NamedTuple):
     is_leased: bool
 
 
-def filler(samples: Sequence[Sample], used_bytes: int, quota_bytes: int) -> bytes | None:
-    """Return the longest prefix that has most of the newest keys, if live keys are what takes the space."""
-    if sum(sample.size_bytes for sample in samples) < LIVE_SHARE_MIN * used_bytes:
-        return None
+def filler(samples: Sequence[Sample], used_bytes: int) -> bytes | None:
+    """Return the longest prefix that takes a large share of the database, if it has grown lately."""
+    longest = max(_holders(samples, NEWER_SHARE * used_bytes, FILLER_SHARE), key=len, default=None)
+    return longest if longest in _holders(samples, NEWEST_SHARE * used_bytes, GROWER_SHARE) else None
+
+
+def _holders(samples: Sequence[Sample], newest_bytes: float, share: float) -> list[bytes]:
+    """Return the prefixes that have this share of the newest keys, or none if all live keys take less."""
     sizes: Counter[bytes] = Counter()
     total = 0
     for key, size, _ in sorted(samples, key=lambda sample: -sample.create_revision):
         for boundary in _BOUNDARY.finditer(key, 1, min(len(key) - 1, _PREFIX_BYTES_MAX)):
             sizes[key[: boundary.end()]] += size
-        total += size
-        if total >= NEWEST_LEVEL * quota_bytes:
-            break
-    return max((prefix for prefix in sizes if sizes[prefix] >= FILLER_SHARE * total), key=len, default=None)
+        if (total := total + size) >= newest_bytes:
+            return [prefix for prefix in sizes if sizes[prefix] >= share * total]
+    return []
 
 
 def refused_prefix(write: Write, level: float, fillers: Collection[bytes]) -> bytes | None:

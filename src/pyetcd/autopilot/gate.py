@@ -38,7 +38,6 @@ FREE_PAGES_SHARE = 0.1  # of the quota; more free pages count as used, because t
 SAMPLES = 2048
 RECORD_OVERHEAD_BYTES = 40  # in a page
 STEP_KEYS = 32  # their values may be large
-FILLERS_MAX = 64
 
 Put = PutRequest | PlainPut
 
@@ -68,7 +67,6 @@ class Gate:
         self._quota_bytes = (member.config.autopilot and member.config.quota_limit_bytes) or 0
         self._bounds = [_Bound(*each) for each in prefix_quotas(member.config).items()]
         self._suspect: bytes | None = None  # by the latest survey
-        self._refused: list[bytes] = []  # suspects that have been refused; they stay so until there is room
         self._look = 0  # the number of the present span of LOOK_SECONDS
         self._recent_bytes = [0, 0]  # admitted in the last span and in this one, and perhaps not committed
         self._second = 0
@@ -139,11 +137,15 @@ class Gate:
     def _check_room(self, puts: list[Put]) -> None:
         level = self._level()
         if level >= decisions.CROWDED_LEVEL:
-            fillers = self._refused if self._suspect is None else [*self._refused, self._suspect]
+            # Unless the data itself takes the space, a defragmentation gets until FULL_LEVEL to make room.
+            is_packed = self._backend.packed_bytes >= decisions.CROWDED_LEVEL * self._quota_bytes
+            fillers = (
+                [self._suspect] if self._suspect and (is_packed or level >= decisions.FULL_LEVEL) else []
+            )
             for put in puts:
                 prefix = decisions.refused_prefix(self._write(put), level, fillers)
                 if prefix is not None:
-                    self._refuse(prefix)
+                    self._refuse(prefix, is_packed)
                 if decisions.is_throttled(level, self._written[put.key]):
                     sentence = "throttling keys that are rewritten faster than their history is compacted"
                     self._logbook.note_lasting(Action.THROTTLE, sentence)
@@ -162,15 +164,12 @@ class Gate:
         used = max(backend.size_in_use_bytes, backend.size_bytes - FREE_PAGES_SHARE * self._quota_bytes)
         return (used + sum(self._recent_bytes)) / self._quota_bytes
 
-    def _refuse(self, prefix: bytes) -> None:
-        sentence = "refusing nearly all growth, because the database is nearly full"
+    def _refuse(self, prefix: bytes, is_packed: bool) -> None:
+        why = "nearly all growth, because the database is nearly full"
         if prefix:
-            sentence = (
-                f"refusing growth under the prefix {_shown(prefix)}, because it is filling the database"
-            )
-            if prefix not in self._refused:
-                self._refused = [*self._refused, prefix][-FILLERS_MAX:]
-        self._logbook.note_lasting(Action.REFUSE, f"{sentence}; delete keys, or raise --quota-backend-bytes")
+            why = f"growth under the prefix {_shown(prefix)}, because it is filling the database"
+        cure = "delete keys, or raise --quota-backend-bytes" if is_packed else "defragmenting may make room"
+        self._logbook.note_lasting(Action.REFUSE, f"refusing {why}; {cure}")
         raise errors.NO_SPACE
 
     async def _survey_for_ever(self) -> None:
@@ -179,15 +178,13 @@ class Gate:
             await asyncio.sleep(LOOK_SECONDS)
             used, began = self._backend.size_in_use_bytes, self._clock()
             if used < SURVEYING_LEVEL * quota:
-                self._suspect, self._refused, surveyed = None, [], 0
+                self._suspect, surveyed = None, 0
             elif abs(used - surveyed) >= SURVEY_STEP * quota:
                 try:
                     samples = await self._member.jobs.run(_sample(self._store, self._chance))
                 except EtcdError:  # a snapshot has replaced the database
                     continue
-                self._suspect, surveyed = decisions.filler(samples, used, quota), used
-                if used < decisions.COMPACTING_LEVEL * quota:
-                    self._refused = []
+                self._suspect, surveyed = decisions.filler(samples, used), used
                 await asyncio.sleep(min(REST_FACTOR * (self._clock() - began), 1.0))
 
 

@@ -5,6 +5,7 @@ A flag that the operator has given for one of them overrides this module.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Coroutine, Iterator
 
 from pyetcd.autopilot.decisions import COMPACTING_LEVEL, CROWDED_LEVEL
@@ -33,17 +34,18 @@ class Space:
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
         member, quota = self._member, self._quota_bytes
         config, store = member.config, member.store
-        may_defragment = config.autopilot_may("auto-defrag")
+        may_defragment, may_disarm = config.autopilot_may("auto-defrag"), config.autopilot_may("auto-disarm")
         if may_defragment:
             why = f"{config.auto_defrag_free_percent}% of it or more were free"
             node = member.consensus.node
             yield defragmenting(
                 config, member.state, node, member.upkeep, member.calls, lambda: self._shrunk(why)
             )
-        if quota and config.autopilot_may("auto-disarm"):
+        if quota and (may_defragment or may_disarm):
+            disarm = self._disarm if may_disarm else None
             yield Disarming(
-                member.id, quota, member.alarms, self._backend, self._defragment, self._disarm, self._clock
-            ).for_ever(LOOK_SECONDS, is_early=may_defragment)
+                member.id, quota, member.alarms, self._backend, self._defragment, disarm, self._clock
+            ).for_ever(LOOK_SECONDS, CROWDED_LEVEL * quota if may_defragment else math.inf)
         if quota and not config.chooses_compaction:
             yield Size(
                 lambda: store.revision,

@@ -165,6 +165,11 @@ class Backend:
         return self._database.size_in_use_bytes
 
     @property
+    def packed_bytes(self) -> int:
+        """An estimate of the size after a defragmentation. It is far too low until the first one."""
+        return self._database.packed_bytes
+
+    @property
     def open_read_transactions(self) -> int:
         """Open pins, plus the one that serves reads."""
         return self._database.free.readers + 1

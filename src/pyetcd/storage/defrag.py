@@ -155,6 +155,7 @@ class _Copy:
         self._pin = backend.pin()
         self._place: Place = (b"", b"")
         self._copy: Database | None = None
+        self._removed_bytes = 0  # from the part that was copied already, where they leave gaps
         self._took_the_place = False
         # The last descriptor of the old file. Closing it frees the file's pages, which takes a third of a
         # second per gigabyte, so a thread closes it.
@@ -212,6 +213,7 @@ class _Copy:
         await self._paced(copy, commit, commit.finish())
         await in_thread(self._executor, partial(copy.make_durable, commit))
         copy.install(commit)
+        self._removed_bytes += commit.removed_bytes
 
     def _catch_up(self, commit: Commit, pin: Pinned, changed: Changed) -> Generator[None, None, None]:
         """Recopy the keys that changed before the copy position."""
@@ -295,6 +297,7 @@ class _Copy:
         finally:
             if self._took_the_place:
                 copy.renamed(path)
+                copy.packed_bytes = max(copy.size_in_use_bytes - self._removed_bytes, copy.packed_bytes)
                 self._backend.exchange(copy)
 
 

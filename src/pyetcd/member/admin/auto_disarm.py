@@ -1,15 +1,16 @@
 """`--auto-disarm`: clears the alarm NOSPACE once there is room again.
 
 A NOSPACE alarm normally stays until an operator compacts, defragments and disarms. With `--auto-disarm`,
-every member defragments during the alarm once compactions have freed enough pages, so that it does not raise
-the next alarm. Each member then clears its own alarm, and never that of another. A defragmentation makes no
-room if it fails, or if it overlaps the last writes or their deletion. The next one follows after a pause that
-doubles each time.
+every member defragments during the alarm once compactions have removed enough, so that it does not raise the
+next alarm. That counts free pages and half-empty ones alike. Each member then clears its own alarm, and never
+that of another. A defragmentation makes no room if it fails, or if it overlaps the last writes or their
+deletion. The next one follows after a pause that doubles each time.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
@@ -22,7 +23,7 @@ from pyetcd.storage.bolt import DatabaseError
 
 DISARM_CHECK_SECONDS = 1.0
 ROOM_SHARE = 0.9  # of the quota; above it, the alarm would soon be raised again
-EARLY_FREE_SHARE = 0.05  # of the file
+GAIN_SHARE = 0.05  # of the file; a smaller gain is worth no defragmentation before the alarm
 FIRST_PAUSE_SECONDS = 1.0  # after a defragmentation that made no room
 DEFRAGMENT_SECONDS = 300.0  # the longest such pause, and the pause of `--auto-defrag`
 
@@ -36,6 +37,8 @@ class Sizes(Protocol):
     def size_bytes(self) -> int: ...
     @property
     def size_in_use_bytes(self) -> int: ...
+    @property
+    def packed_bytes(self) -> int: ...
 
 
 class Disarming:
@@ -48,10 +51,10 @@ class Disarming:
         alarms: Alarms,
         backend: Sizes,
         defragment: Callable[[], Awaitable[None]],
-        send: Callable[[AlarmRequest], Awaitable[object]],
+        send: Callable[[AlarmRequest], Awaitable[object]] | None,
         clock: Callable[[], float],
     ) -> None:
-        """`send` puts a request through the log."""
+        """`send` puts a request through the log. Without it, the alarm is left to the operator."""
         self._member_id = member_id
         self._room_bytes = quota_bytes * ROOM_SHARE
         self._alarms = alarms
@@ -62,22 +65,27 @@ class Disarming:
         self._pause_seconds = FIRST_PAUSE_SECONDS
         self._paused_until = clock()
 
-    async def for_ever(self, check_seconds: float = DISARM_CHECK_SECONDS, *, is_early: bool = False) -> None:
-        """With `is_early`, defragment before the alarm too, if that makes enough room."""
+    async def for_ever(
+        self, check_seconds: float = DISARM_CHECK_SECONDS, early_bytes: float = math.inf
+    ) -> None:
+        """With `early_bytes`, defragment before the alarm too, once more is in use or the file is full."""
+        backend = self._backend
         while True:
             await asyncio.sleep(check_seconds)
-            if self._backend.size_bytes <= self._room_bytes:
+            size, used, packed = backend.size_bytes, backend.size_in_use_bytes, backend.packed_bytes
+            is_full = size > self._room_bytes
+            is_pressed = is_full or used > early_bytes
+            if not is_pressed:
                 self._pause_seconds = FIRST_PAUSE_SECONDS
+            # Free pages are reused, so they matter only once the file is about to reach the quota.
+            gain = (size if is_full else used) - packed
+            is_early = early_bytes < math.inf and is_pressed and gain > size * GAIN_SHARE
             alarms = self._alarms.active(NOSPACE)
-            used = self._backend.size_in_use_bytes
-            is_worthwhile = is_early and used < self._backend.size_bytes * (1 - EARLY_FREE_SHARE)
-            if not (alarms or is_worthwhile) or used > self._room_bytes:
-                continue
             try:
-                if self._backend.size_bytes > self._room_bytes:
+                if self._send and not is_full and any(alarm.memberID == self._member_id for alarm in alarms):
+                    await self._disarm(self._send)
+                elif (is_early or (alarms and is_full)) and packed <= self._room_bytes:
                     await self._give_back()
-                elif any(alarm.memberID == self._member_id for alarm in alarms):
-                    await self._disarm()
             except (EtcdError, DatabaseError, BackendFailed, OSError) as error:  # tried again
                 text = error.message if isinstance(error, EtcdError) else str(error)
                 _log.warn("failed to clear or avert the alarm NOSPACE; will try again", {"error": text})
@@ -85,15 +93,18 @@ class Disarming:
     async def _give_back(self) -> None:
         if self._clock() < self._paused_until:
             return
+        before = self._backend.size_bytes
         try:
             await self._defragment()
+            if self._backend.size_bytes < before * (1 - GAIN_SHARE):
+                self._pause_seconds = FIRST_PAUSE_SECONDS
         finally:
             self._paused_until = self._clock() + self._pause_seconds
             self._pause_seconds = min(2 * self._pause_seconds, DEFRAGMENT_SECONDS)
 
-    async def _disarm(self) -> None:
+    async def _disarm(self, send: Callable[[AlarmRequest], Awaitable[object]]) -> None:
         request = AlarmRequest(memberID=self._member_id, action=AlarmRequest.DEACTIVATE, alarm=NOSPACE)
-        await self._send(request)
+        await send(request)
         fields = {
             "member-id": f"{self._member_id:x}",
             "current-db-size-bytes": self._backend.size_bytes,

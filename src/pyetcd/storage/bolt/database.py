@@ -31,6 +31,7 @@ from pyetcd.storage.bolt.rewrite import (
     SPLIT_FILL,
     LeafDraft,
     Steps,
+    items_bytes,
     merge_leaf,
     rewrite_tree,
     write_root,
@@ -92,6 +93,9 @@ class Database:
         self.free = FreePages(walk.used)
         self.checked_sums = known is not None  # whether the pages were compared to sums written with them
         self.size_in_use_bytes = 0
+        # An estimate of the size after a defragmentation. It follows the items, whereas a page stays in use
+        # until it is nearly empty. What the file held when it was opened is unknown, and counts as nothing.
+        self.packed_bytes = 0
         self._bucket_values: dict[bytes, tuple[Bucket, bytes]] = {}
         self._count_size()
         if sums is not None:
@@ -253,6 +257,8 @@ class Database:
         self.state = commit.state
         self.free.committed(commit.state.meta.txid)
         self._count_size()
+        packed = self.packed_bytes + commit.added_bytes - commit.removed_bytes
+        self.packed_bytes = max(0, min(packed, self.size_in_use_bytes))
 
     def _grow_file(self, needed: int) -> None:
         if needed > self._file_size:
@@ -282,6 +288,8 @@ class Commit:
         self.sum_writes: SumWrites | None = None
         self.unwritten_bytes = 0  # of pages built and not taken yet
         self.page_count = 0
+        self.added_bytes = 0  # of items in leaves
+        self.removed_bytes = 0
         self._database = database
         self._free = database.free
         self._sums = sums
@@ -336,6 +344,12 @@ class Commit:
         self.unwritten_bytes -= len(self._new.pop(page_id, b""))
         self._free.take_back(page_id, pages)
 
+    def resized(self, change_bytes: int) -> None:
+        if change_bytes > 0:
+            self.added_bytes += change_bytes
+        else:
+            self.removed_bytes -= change_bytes
+
     # Building
 
     def create_bucket(self, name: bytes) -> None:
@@ -368,7 +382,9 @@ class Commit:
     ) -> Steps:
         bucket = self._buckets[name]
         if bucket.inline is not None:
-            draft = merge_leaf(bucket.inline.keys, bucket.inline.values, None, keys, values)
+            old = bucket.inline
+            draft = merge_leaf(old.keys, old.values, None, keys, values)
+            self.resized(items_bytes(draft.keys, draft.values) - items_bytes(old.keys, old.values))
         else:
             root = yield from rewrite_tree(self, bucket.root, keys, values, fill)
             if not isinstance(root, LeafDraft):

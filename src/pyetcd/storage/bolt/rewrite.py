@@ -44,6 +44,9 @@ class PageSink(Protocol):
     def write(self, page_id: int, data: bytes) -> None: ...
     def free(self, page_id: int, pages: int) -> None: ...
 
+    def resized(self, change_bytes: int) -> None:
+        """Note by how much the items of one leaf have grown, or shrunk."""
+
 
 class LeafDraft:
     """The keys, values and flags of an unwritten leaf."""
@@ -59,6 +62,11 @@ class LeafDraft:
     def item_sizes(self) -> list[int]:
         values = self.values
         return [len(key) + len(values[at]) + page.ELEMENT_SIZE for at, key in enumerate(self.keys)]
+
+
+def items_bytes(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
+    """The space that these items take in leaves."""
+    return sum(map(len, keys)) + sum(map(len, values)) + len(keys) * page.ELEMENT_SIZE
 
 
 class BranchDraft:
@@ -188,6 +196,7 @@ def _rewrite(
         draft = _load(sink, page_id)
         assert isinstance(draft, LeafDraft)
         merged = merge_leaf(draft.keys, draft.values, draft.flags, keys[first:last], values[first:last])
+        sink.resized(items_bytes(merged.keys, merged.values) - items_bytes(draft.keys, draft.values))
         yield
         return merged
     if depth == 0:
