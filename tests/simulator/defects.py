@@ -270,6 +270,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="half_empty_pages_cost_no_write",
     ),
     _defect(
+        "a follower compacts what the leader's retention keeps",
+        ("member/peer_service.py", "self._member.config.chooses_compaction", "False"),
+        schedule="follower_with_a_smaller_quota",
+    ),
+    _defect(
         "a renewal takes away the time that a new leader has added to a lease",
         ("lease/lessor.py", "max(expiry, now + lease.ttl_seconds)", "now + lease.ttl_seconds"),
         schedule="renewals_at_two_leaders",

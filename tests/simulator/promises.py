@@ -19,6 +19,8 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseRevokeResponse,
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
+    MoveLeaderRequest,
+    MoveLeaderResponse,
     PutRequest,
     PutResponse,
     RangeRequest,
@@ -430,7 +432,33 @@ async def only_a_large_prefix_is_blamed(stage: Stage) -> None:
     assert not await grow(b"/app/small/")
 
 
+async def follower_with_a_smaller_quota(stage: Stage) -> None:
+    """It compacts for all, but not while the leader has a retention."""
+    _, keeping, plain = stage.machines
+    keeping.kill()
+    keeping.own_settings["auto_compaction_retention"] = "1h"
+    stage.start_again(keeping)
+    await stage.serves()
+
+    async def lead(heir: Machine) -> None:
+        request, path = MoveLeaderRequest(targetID=heir.member_id), "/etcdserverpb.Maintenance/MoveLeader"
+        await stage.ask(await stage.leader(), path, request, MoveLeaderResponse)
+        await stage.leader()
+
+    stage.cluster.look()
+    await lead(keeping)
+    first = await stage.put(keeping, b"key")
+    for _ in range(32):
+        await stage.put(keeping, b"key", bytes(QUOTA_BYTES // 40))
+    await asyncio.sleep(10.0)
+    assert await stage.get(keeping, b"key", first) is not None
+    await lead(plain)
+    await asyncio.sleep(10.0)
+    assert "has been compacted" in await failure_of(stage.get(keeping, b"key", first))
+
+
 SCHEDULES = (
+    Schedule(follower_with_a_smaller_quota, settings=PILOTED, quotas=[QUOTA_BYTES]),
     Schedule(half_empty_pages_cost_no_write, size=1, settings=PILOTED, quotas=[QUOTA_BYTES]),
     Schedule(only_a_large_prefix_is_blamed, size=1, settings=PILOTED, quotas=[QUOTA_BYTES]),
     Schedule(list_that_is_not_read, size=1),

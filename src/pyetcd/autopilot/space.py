@@ -1,19 +1,19 @@
 """Runs the compactor, the defragmentation and the disarming of `member/admin` so that they work together.
 
-A flag that the operator has given for one of them overrides this module.
+An operator's flag for one of them overrides this module, and so does the leader's retention.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Coroutine, Iterator
+from functools import partial
 
 from pyetcd.autopilot.decisions import COMPACTING_LEVEL, CROWDED_LEVEL
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.logs.gotext import decimal_size
 from pyetcd.member.admin.auto_disarm import Disarming
-from pyetcd.member.admin.compactor import Size
-from pyetcd.member.chores import compact_at, defragmenting
+from pyetcd.member.chores import by_size, compact_at, defragmenting, may_compact
 from pyetcd.member.member import Member
 from pyetcd.proto.rpc_pb2 import AlarmRequest
 
@@ -33,30 +33,20 @@ class Space:
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
         member, quota = self._member, self._quota_bytes
-        config, store = member.config, member.store
+        config, node = member.config, member.consensus.node
         may_defragment, may_disarm = config.autopilot_may("auto-defrag"), config.autopilot_may("auto-disarm")
         if may_defragment:
-            why = f"{config.auto_defrag_free_percent}% of it or more were free"
-            node = member.consensus.node
-            yield defragmenting(
-                config, member.state, node, member.upkeep, member.calls, lambda: self._shrunk(why)
-            )
+            done = partial(self._shrunk, f"{config.auto_defrag_free_percent}% of it or more were free")
+            yield defragmenting(config, member.state, node, member.upkeep, member.calls, done)
         if quota and (may_defragment or may_disarm):
             disarm = self._disarm if may_disarm else None
             yield Disarming(
                 member.id, quota, member.alarms, self._backend, self._defragment, disarm, self._clock
             ).for_ever(LOOK_SECONDS, CROWDED_LEVEL * quota if may_defragment else math.inf)
         if quota and not config.chooses_compaction:
-            yield Size(
-                lambda: store.revision,
-                self._compact,
-                self._is_responsible,
-                int(COMPACTING_LEVEL * quota),
-                lambda: store.compact_revision,
-                member.upkeep.used_bytes,
-                lambda: member.alarms.no_space,
-                urgent_bytes=int(CROWDED_LEVEL * quota),
-            ).run(LOOK_SECONDS)
+            limit, urgent = int(COMPACTING_LEVEL * quota), int(CROWDED_LEVEL * quota)
+            size = by_size(member.state, self._compact, self._is_responsible, self._used_bytes, limit, urgent)
+            yield size.run(LOOK_SECONDS)
 
     def _is_responsible(self) -> bool:
         """Whether to measure the database, which costs a commit."""
@@ -65,13 +55,19 @@ class Space:
         is_able = member.leader != 0 and not member.is_learner and not member.alarms.corrupt
         return is_able and self._backend.size_in_use_bytes > level * self._quota_bytes
 
+    async def _used_bytes(self) -> int:
+        member = self._member
+        used = await member.upkeep.used_bytes()
+        if await may_compact(member.config, member.ask_leader, member.calls):
+            return used
+        self._logbook.note_lasting(Action.WAIT, "not compacting, because the leader may have a retention")
+        return 0
+
     async def _compact(self, revision: int) -> None:
         percent = 100 * self._backend.size_in_use_bytes // self._quota_bytes
         await compact_at(self._member.writes, revision)
-        sentence = (
-            f"compacted the history before revision {revision}, because {percent}% of the quota was in use"
-        )
-        self._logbook.note(Action.COMPACT, sentence)
+        why = f"{percent}% of the quota was in use"
+        self._logbook.note(Action.COMPACT, f"compacted the history before revision {revision}, because {why}")
 
     async def _defragment(self) -> None:
         percent = 100 * self._backend.size_bytes // self._quota_bytes

@@ -5,14 +5,15 @@ The autopilot runs some of them itself.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator, Mapping
+import math
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from functools import partial
 
 from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.auto_disarm import Disarming
 from pyetcd.member.admin.auto_promote import promote_learners
-from pyetcd.member.admin.compactor import ByRevision, Periodic, Size
+from pyetcd.member.admin.compactor import ByRevision, Compact, Periodic, Size
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.upkeep import Upkeep
@@ -20,10 +21,12 @@ from pyetcd.member.admin.version_keeper import VersionKeeper
 from pyetcd.member.applying.state import (
     ReplicatedState,
 )
+from pyetcd.member.client_requests.leader import Leader, WeLead
 from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.replication.retention import Retention
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.defrag import DefragState
+from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import CompactionRequest
 from pyetcd.raft import Node
@@ -80,19 +83,49 @@ async def defragmenting(
     await upkeep.auto_defrag.for_ever(percent, node.id, lambda: node.lead, ask_peers, on_done)
 
 
+async def may_compact(config: ServerConfig, leader: Leader, calls: Calls) -> bool:
+    """Whether this member leads, or the leader says that no flag decides which history is kept."""
+    try:
+        return await leader.ask(lambda url: calls.leaves_compaction(url, config.peer_answer_seconds))
+    except WeLead:
+        return True
+    except EtcdError:
+        return False
+
+
 async def compact_at(writes: Writes, revision: int) -> None:
     request = CompactionRequest(revision=revision)
     await writes.request(InternalRaftRequest.COMPACTION_FIELD_NUMBER, request.SerializeToString(), request)
 
 
+def by_size(
+    state: ReplicatedState,
+    compact: Compact,
+    is_responsible: Callable[[], bool],
+    used_bytes: Callable[[], Awaitable[int]],
+    limit_bytes: int,
+    urgent_bytes: float = math.inf,
+) -> Size:
+    store = state.store
+    return Size(
+        lambda: store.revision,
+        compact,
+        is_responsible,
+        limit_bytes,
+        lambda: store.compact_revision,
+        used_bytes,
+        lambda: state.alarms.no_space,
+        urgent_bytes,
+    )
+
+
 def _compactor(
     config: ServerConfig, state: ReplicatedState, node: Node, writes: Writes, upkeep: Upkeep
 ) -> Periodic | ByRevision | Size:
-    store = state.store
-    arguments = (lambda: store.revision, partial(compact_at, writes), lambda: node.is_leader)
+    compact, is_leader = partial(compact_at, writes), lambda: node.is_leader
     if config.auto_compaction_mode == "size":
-        limit, used = compaction_retention_bytes(config), upkeep.used_bytes
-        return Size(*arguments, limit, lambda: store.compact_revision, used, lambda: state.alarms.no_space)
+        return by_size(state, compact, is_leader, upkeep.used_bytes, compaction_retention_bytes(config))
+    arguments = (lambda: state.store.revision, compact, is_leader)
     kept = compaction_retention_ns(config)
     if config.auto_compaction_mode == "revision":
         return ByRevision(*arguments, kept)

@@ -103,6 +103,9 @@ class PeerService:
     def defrag_state(self) -> DefragState:
         return self._member.upkeep.defrag_state
 
+    def chooses_compaction(self) -> bool:
+        return self._member.config.chooses_compaction
+
 
 class _Renewal:
     """A renewal that a follower has forwarded; fulfils `renewals.Requester`."""

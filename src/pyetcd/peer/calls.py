@@ -48,6 +48,7 @@ LEASES: Final = "/leases"
 LEASES_INTERNAL: Final = "/leases/internal"
 DOWNGRADE_ENABLED: Final = "/downgrade/enabled"
 AUTOPILOT: Final = "/pyetcd/autopilot/"  # and the paths below it: see `autopilot.pleas`
+COMPACTION: Final = "/pyetcd/compaction"
 CLUSTER_ID: Final = "X-Etcd-Cluster-Id"
 INCARNATION: Final = "X-Pyetcd-Incarnation"
 TOKEN_HASH: Final = "X-Pyetcd-Token-Hash"
@@ -413,6 +414,11 @@ class Calls:
         finally:
             for question in questions:
                 question.cancel()
+
+    async def leaves_compaction(self, url: Url, timeout_seconds: float) -> bool:
+        """Whether a member says that no flag sets its compaction. Go etcd cannot. Raises CallFailed."""
+        response = await self._ask(url, "GET", COMPACTION, timeout_seconds=timeout_seconds)
+        return (response.status, response.body) == (200, b"unset")
 
     async def defrag_states(
         self, members: Iterable[Member], timeout_seconds: float

@@ -26,6 +26,7 @@ from pyetcd.cluster.members import Member, to_json
 from pyetcd.former_names import renamed
 from pyetcd.peer.calls import (
     CLUSTER_ID,
+    COMPACTION,
     DOWNGRADE_ENABLED,
     HASH_KV,
     ID_NOT_FOUND,
@@ -133,6 +134,9 @@ class Serving(Protocol):
     def defrag_state(self) -> DefragState:
         """Return whether this member defragments, or waits for its turn."""
 
+    def chooses_compaction(self) -> bool:
+        """Return whether a flag sets this member's automatic compaction, or turns it off."""
+
 
 class PeerHandlers:
     """Answers requests of other members for a `Serving`. `about` gives more headers for the member list."""
@@ -150,6 +154,7 @@ class PeerHandlers:
             PLACE_RELEASE: self.release_place,
             DOWNGRADE_ENABLED: self.downgrade_enabled,
             DEFRAG_STATE: self.defrag_state,
+            COMPACTION: self.compaction,
         }
 
     async def handle(self, request: HttpRequest, meta: Meta) -> Response:
@@ -188,6 +193,11 @@ class PeerHandlers:
         if request.method != "GET":
             return _not_allowed("GET")
         return 200, _TEXT, self._serving.defrag_state().value
+
+    async def compaction(self, request: HttpRequest, meta: Meta) -> Response:
+        if request.method != "GET":
+            return _not_allowed("GET")
+        return 200, _TEXT, b"set" if self._serving.chooses_compaction() else b"unset"
 
     async def promote(self, request: HttpRequest, meta: Meta) -> Response:
         if request.method != "POST":
