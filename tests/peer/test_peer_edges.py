@@ -33,12 +33,12 @@ from pyetcd.raft.codec import read_entry
     ("founded", "has_served", "lists_it", "known"),
     [
         (0xC1, True, False, None),
-        (0xC2, True, False, False),
+        (0xC2, True, False, None),
         (0xC1, False, False, False),
         (0xC1, True, True, False),
     ],
 )
-def test_only_its_own_cluster_that_has_served_and_dropped_a_member_cannot_tell_of_it(
+def test_neither_another_cluster_nor_one_that_has_dropped_a_member_can_tell_of_it(
     founded: int, has_served: bool, lists_it: bool, known: bool | None
 ) -> None:
     member = FakeMember()

@@ -168,13 +168,14 @@ def token_hash(token: str) -> str:
 def has_served(lists: Sequence[ClusterInfo], id: int, founded: int | None = None) -> bool | None:
     """Return whether any list shows that the member `id` has served clients, or None if none can tell.
 
-    `founded` is the ID of the cluster that started with this member. If that cluster has served and no
-    longer lists the member, it cannot tell.
+    `founded` is the ID of the cluster that started with this member. Another cluster cannot tell, nor can
+    that one if it has served and no longer lists the member.
     """
     if any(member.id == id and member.client_urls for info in lists for member in info.members):
         return True
-    is_removed = any(info.id == founded and info.has_history and not info.member(id) for info in lists)
-    return None if not lists or is_removed else False
+    own = [info for info in lists if founded in (None, info.id)]
+    is_removed = founded is not None and any(info.has_history and not info.member(id) for info in own)
+    return None if not own or is_removed else False
 
 
 class PeerHash(NamedTuple):

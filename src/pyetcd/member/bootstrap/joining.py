@@ -182,7 +182,7 @@ class _Joining:
         local = cluster.named(config.name)
         others = _remote_urls(cluster.members, local)
         lists = await self._calls.lists_by_url(others, BOOTSTRAPPED_SECONDS)
-        if has_served(list(lists.values()), local.id):
+        if is_known := has_served(list(lists.values()), local.id, cluster.id):
             raise AlreadyFounded(f"member {local.hex_id} has already been bootstrapped{self._remedy(local)}")
         running = {
             url: info
@@ -194,7 +194,7 @@ class _Joining:
         if discovers(config):
             urls = await self._discover(local.id, cluster_text(initial.urls))
             cluster = new_cluster(texts(urls), initial.token)
-        return Beginning(cluster, local.id, is_unanswered=bool(others) and not lists)
+        return Beginning(cluster, local.id, is_unanswered=bool(others) and is_known is None)
 
     async def _has_data(self, url: str, info: ClusterInfo) -> bool:
         """Only its revision shows that a Go member has been restored, until its cluster has served."""
