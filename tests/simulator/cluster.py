@@ -15,10 +15,12 @@ from typing import Any
 from history import Violation
 
 from pyetcd.cluster.members import Member
+from pyetcd.member.member import Member as Running
 from simulator.archive_store import SimulatedStore
 from simulator.journal import Journal
 from simulator.machine import Machine
 from simulator.network import Network
+from simulator.raft_rules import RaftRules
 from simulator.world import World
 
 MACHINES = 5
@@ -27,6 +29,25 @@ START_SECONDS = 20.0
 RESTART_SECONDS = 1.0
 LOOK_SECONDS = 0.01
 PILOTED_LOSSES_MAX = 2  # of one machine; the autopilot gives it only three new IDs in ten minutes
+
+
+class Watched(Machine):
+    """A machine of a `Cluster`. Its members are checked at every step."""
+
+    def __init__(self, world: World, network: Network, name: str, root: Path, rules: RaftRules) -> None:
+        super().__init__(world, network, name, root)
+        self._rules = rules
+
+    def watch(self, member: Running) -> None:
+        self._rules.watch(member, self.has_lost_data, self._fail)
+
+    def _fail(self, what: str) -> None:
+        """Raise Violation after this turn, because the member would catch it."""
+        self.world.after(0.0, _raise, Violation(f"{self.name} {what}, at {self.world.now:.3f}"))
+
+
+def _raise(violation: Violation) -> None:
+    raise violation
 
 
 class Cluster:
@@ -43,8 +64,9 @@ class Cluster:
         self.first_settings: dict[str, object] = {}  # more of them, until `begin_anew`
         self.archive = SimulatedStore()
         self.journal = Journal(world)
-        self.pool = [
-            Machine(world, self.network, f"10.0.0.{at}", root / f"machine-{at}")
+        self.rules = RaftRules()
+        self.pool: list[Machine] = [
+            Watched(world, self.network, f"10.0.0.{at}", root / f"machine-{at}", self.rules)
             for at in range(1, MACHINES + 1)
         ]
         self.machines = self.pool[:size]
@@ -89,6 +111,7 @@ class Cluster:
 
     def found(self, start: Callable[[Machine], object] | None = None) -> None:
         """Give the founders their flags, and start each at once or by `start`."""
+        self.rules.begin_anew()
         initial = ",".join(f"{machine.name}={machine.peer_url}" for machine in self.machines)
         for machine in self.machines:
             machine.settings = {"initial_cluster": initial}
@@ -139,6 +162,7 @@ class Cluster:
         self.machines[:] = machines
         self.roster, self.removed, self._roster_index, self.lost = (), frozenset(), 0, None
         self._leaders.clear()
+        self.rules.begin_anew()
         self.served, self.expendable = set(), set()
         self.journal.is_damaged = False
         self.first_settings = {}

@@ -41,6 +41,7 @@ from pyetcd.server import run
 from pyetcd.server.healing_host import HealingHost
 from pyetcd.storage import threads
 from simulator import limits
+from simulator.cluster import Watched
 from simulator.surroundings import RUNNING, current
 from simulator.threads import Appender, Threads
 from simulator.wire import Request, Server, Wake
@@ -166,6 +167,8 @@ def _member(*arguments: Any) -> Member:
 
     member.jobs.waits_for_room = noting  # type: ignore[method-assign]
     around.machine.member = member
+    if isinstance(around.machine, Watched):
+        around.machine.watch(member)
     return member
 
 

@@ -275,6 +275,7 @@ async def a_majority_without_data_founds_nothing_until_its_marks_are_deleted(sta
         machine.lose_power()
         stage.start_again(machine)
     await asyncio.sleep(20.0)
+    stage.cluster.rules.begin_anew()
     for machine, mark in zip(emptied, marks, strict=True):
         assert (machine.is_up, machine.member) == (True, None)
         assert any(f"delete {mark} to found".encode() in line for *_, line in stage.cluster.journal.lines)
