@@ -20,6 +20,7 @@ from simulator.archive_store import SimulatedStore
 from simulator.journal import Journal
 from simulator.machine import Machine
 from simulator.network import Network
+from simulator.pin_rules import watch_pins
 from simulator.raft_rules import RaftRules
 from simulator.world import World
 
@@ -40,6 +41,7 @@ class Watched(Machine):
 
     def watch(self, member: Running) -> None:
         self._rules.watch(member, self.has_lost_data, self._fail)
+        watch_pins(member, self._fail)
 
     def _fail(self, what: str) -> None:
         """Raise Violation after this turn, because the member would catch it."""
