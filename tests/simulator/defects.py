@@ -56,6 +56,89 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="answers_that_get_lost",
     ),
     _defect(
+        "learners count for the quorum of a commit",
+        ("raft/tracker.py", "for id in voters.incoming])", "for id in progress])"),
+    ),
+    _defect(
+        "half of an even number of voters commit",
+        ("raft/quorum.py", "indexes[(len(indexes) - 1) // 2]", "indexes[len(indexes) // 2]"),
+    ),
+    _defect(
+        "half of an even number of voters elect",
+        ("raft/quorum.py", "needed = len(voters) // 2 + 1", "needed = (len(voters) + 1) // 2"),
+    ),
+    _defect(
+        "an entry of an earlier term is committed by counting",
+        ("raft/log.py", "and term and self.matches(index, term):", "and term:"),
+    ),
+    _defect("a vote is not synced", ("raft/node.py", "bool(entries) or new_vote,", "bool(entries),")),
+    _defect("a vote is forgotten at a start", ("raft/start.py", "raft.vote = state.vote", "pass")),
+    _defect(
+        "a start falls back by one term",
+        ("raft/start.py", "raft.term = state.term", "raft.term = max(state.term - 1, 1)"),
+    ),
+    _defect(
+        "a start drops the entries that it does not know to be committed",
+        (
+            "member/bootstrap/opening.py",
+            "self.storage.append(replay.entries)",
+            "self.storage.append([entry for entry in replay.entries if entry.index <= commit])",
+        ),
+    ),
+    _defect(
+        "a write to a new segment counts before the segment has its name",
+        ("storage/wal/log.py", "return min(done, cut.head_sequence - 1)", "return done"),
+    ),
+    _defect(
+        "a read index is given before the first commit of the term",
+        ("raft/leader.py", "if not raft.committed_in_term():\n        # Our", "if False:\n        # Our"),
+    ),
+    _defect(
+        "a read index is given without a round of heartbeats",
+        (
+            "raft/leader.py",
+            "if raft.lease_reads or (voters.is_singleton() and raft.id in voters):",
+            "if True:",
+        ),
+    ),
+    _defect(
+        "an old heartbeat confirms a read index",
+        (
+            "raft/reads.py",
+            "append((self.begin_round(), request, commit))",
+            "append((max(self.begin_round() - 1, 1), request, commit))",
+        ),
+    ),
+    _defect(
+        "a read index is the leader's applied index",
+        ("raft/leader.py", "add(message, raft.log.committed)", "add(message, raft.log.applied)"),
+    ),
+    _defect(
+        "a range holds no pin",
+        (
+            "mvcc/ranges.py",
+            'reader.pins.at(whole_main(bound), "a range"):\n            if',
+            'memoryview(b""):\n            if',
+        ),
+    ),
+    _defect(
+        "a deletion that lists its keys holds no pin",
+        (
+            "mvcc/txn.py",
+            'reader.pins.at(whole_main(bound), "a deletion that lists its keys")',
+            'memoryview(b"")',
+        ),
+    ),
+    _defect(
+        "a transaction that only reads holds no pin",
+        ("mvcc/txn.py", 'self._reader.pins.at(revision, "a transaction")', 'memoryview(b"")'),
+    ),
+    _defect(
+        "a list that is sent in pieces holds no pin",
+        ("mvcc/listing.py", "self._pin = reader.pins.at(", "reader.pins.at("),
+    ),
+    _defect("a hash holds no pin", ("mvcc/hash.py", 'reader.pins.at(0, "a hash")', 'memoryview(b"")')),
+    _defect(
         "a transaction that exceeds this member's quota is not applied",
         (
             "member/applying/apply.py",
