@@ -35,6 +35,11 @@ def has_said(stage: Stage, machine: Machine, words: str) -> bool:
     )
 
 
+def fork(stage: Stage) -> None:
+    """Tell the checks that the cluster is about to get a second history."""
+    stage.cluster.is_abandoned, stage.cluster.rules.has_one_history = True, False
+
+
 def wipe(machine: Machine) -> None:
     machine.kill()
     machine.empty()
@@ -57,7 +62,7 @@ async def backup(stage: Stage, /) -> bytes:
     leader = await settled(stage)
     database = Path(DataDir(leader.data_dir).database).read_bytes()
     await stage.put(leader, b"key", b"ruined")
-    stage.cluster.is_abandoned = True
+    fork(stage)
     return database
 
 
@@ -103,7 +108,7 @@ async def a_member_whose_peers_are_in_two_clusters_waits(stage: Stage) -> None:
 
 async def machines_that_are_wiped_in_turn_found_a_cluster_with_their_new_token(stage: Stage) -> None:
     await settled(stage)
-    stage.cluster.is_abandoned = True
+    fork(stage)
     for machine in stage.machines:
         wipe(machine)
         machine.settings = {**machine.settings, "initial_cluster_token": "second"}
@@ -130,7 +135,7 @@ async def the_leader_checks_the_token_too(stage: Stage) -> None:
 async def machines_that_are_wiped_in_turn_found_again_once_all_are_empty(stage: Stage) -> None:
     """The first two have seen the cluster, and wait until the third says that it has no data either."""
     await settled(stage)
-    stage.cluster.is_abandoned = True
+    fork(stage)
     for machine in stage.machines:
         wipe(machine)
         stage.start_again(machine)
@@ -150,6 +155,15 @@ async def a_rolling_restore_lasts(stage: Stage) -> None:
         await asyncio.sleep(20.0)
         restore(stage, machine, database)
     assert [await value_at(stage, machine) for machine in stage.machines] == [b"value"] * 3
+
+
+async def a_restored_member_ends_beside_a_cluster_with_a_replaced_member(stage: Stage) -> None:
+    """It knows that member only by its URL."""
+    victim, leader, _, old_id = await spoiled(stage)
+    stage.start_again(victim)
+    await healed(stage, victim, old_id)
+    restore(stage, leader, await backup(stage))
+    await ends_with(stage, leader, OtherIncarnation)
 
 
 async def a_member_that_has_missed_a_restore_ends(stage: Stage) -> None:
@@ -233,7 +247,7 @@ async def without_the_autopilot_such_a_founder_ends(stage: Stage) -> None:
 async def an_empty_majority_never_displaces_the_last_copy(stage: Stage) -> None:
     """Their cluster has its ID, and gets beyond its revision and its index."""
     survivor = await settled(stage)
-    stage.cluster.is_abandoned = True
+    fork(stage)
     survivor.kill()
     emptied = stage.others(survivor)
     for machine in emptied:
@@ -253,7 +267,7 @@ async def an_empty_majority_never_displaces_the_last_copy(stage: Stage) -> None:
 
 async def a_damaged_forced_directory_is_not_given_up_for_the_old_cluster(stage: Stage) -> None:
     survivor = await settled(stage)
-    stage.cluster.is_abandoned = True
+    fork(stage)
     for machine in stage.machines:
         machine.kill()
     survivor.own_settings = {"force_new_cluster": True}
@@ -389,6 +403,7 @@ SCHEDULES = (
     Schedule(the_leader_checks_the_token_too, settings=PILOTED),
     Schedule(machines_that_are_wiped_in_turn_found_again_once_all_are_empty, settings=PILOTED),
     Schedule(a_rolling_restore_lasts, settings=PILOTED),
+    Schedule(a_restored_member_ends_beside_a_cluster_with_a_replaced_member, settings=PILOTED),
     Schedule(a_member_that_has_missed_a_restore_ends),
     Schedule(a_member_of_an_earlier_version_that_has_missed_a_restore_ends),
     Schedule(a_restore_beside_members_of_unknown_incarnation_ends),

@@ -40,7 +40,8 @@ class Watched(Machine):
         self._rules = rules
 
     def watch(self, member: Running) -> None:
-        self._rules.watch(member, self.has_lost_data, self._fail)
+        if self._rules.has_one_history:
+            self._rules.watch(member, self.has_lost_data, self._fail)
         watch_pins(member, self._fail)
 
     def _fail(self, what: str) -> None:

@@ -74,6 +74,7 @@ class RaftRules:
     """The rules for the members of one `Cluster`."""
 
     def __init__(self) -> None:
+        self.has_one_history = True  # else two clusters have one ID, and further starts are not watched
         self._latest: dict[int, _History] = {}  # by cluster ID
         self._joined: dict[tuple[int, int], _History] = {}  # by cluster ID and member ID
 

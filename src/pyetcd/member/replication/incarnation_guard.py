@@ -143,8 +143,10 @@ class IncarnationGuard:
         if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
-        if sender in cluster.members:
-            self._heard[sender] = theirs, self._clock()
+        urls = set(header(headers, "x-peerurls").split(","))  # the other cluster may have replaced its ID
+        for each in cluster.members.values():
+            if each.id == sender or urls.intersection(each.peer_urls or ()):
+                self._heard[each.id] = theirs, self._clock()
         if not self.incarnation.conflicts_with(theirs):
             return None
         if sender:
