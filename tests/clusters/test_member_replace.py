@@ -39,7 +39,8 @@ def test_a_member_is_replaced_through_refusals_and_interruptions(start: Start) -
     assert "no member is named m9, only m1, m2, m3" in refusal(cluster, "m9")
     victim.kill()
     cluster.leader()
-    assert "belongs to the member m3" in refusal(cluster, f"m2 --peer-urls {three.peer_url}")
+    repeated = f"m2 --peer-urls {three.peer_url} --peer-urls {victim.peer_url}"
+    assert "belongs to the member m3" in refusal(cluster, repeated)
     assert "a running member uses" in refusal(cluster, f"m2 --data-dir {three.data}")
     assert {each.ID for each in one.client.members().members} == ids
 

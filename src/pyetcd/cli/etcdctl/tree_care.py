@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree_parts import later
-from pyetcd.cli.flag import switch, text
+from pyetcd.cli.flag import Flag, switch, text
 
 
 def doctor_command() -> Command:
@@ -38,6 +38,6 @@ voter. After an interruption, run it again.
             text("data-dir", "", "on the member's machine: move the old data in this directory aside"),
             text("wal-dir", "", "with --data-dir: move the old log in this directory aside too"),
             switch("learner", "leave the new member a learner, even if the old one was a voter"),
-            text("peer-urls", "", "the new member's peer URLs, separated by commas (default: the old ones)"),
+            Flag("peer-urls", "strings", [], "the new member's peer URLs (default: the old ones)"),
         ],
     )

@@ -57,7 +57,7 @@ def replace(call: Invocation) -> None:
     if call.text("wal-dir") and not call.text("data-dir"):
         raise Exit(BAD_ARGS, "--wal-dir needs --data-dir, because the log and the database belong together")
     try:
-        given = [url.text for url in parse_urls(text.split(","))] if (text := call.text("peer-urls")) else []
+        given = [url.text for url in parse_urls(texts)] if (texts := call.items("peer-urls")) else []
     except UrlError as error:
         raise Exit(BAD_ARGS, f"--peer-urls: {error}") from None
     with exploring.connected(call) as (client, _):
