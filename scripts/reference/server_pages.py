@@ -21,7 +21,16 @@ A setting comes from a flag, from its environment variable, or from the YAML or 
 - Setting both a flag and its variable is an error, as in etcd.
 - Durations use Go's syntax in flags (`1h30m`, `500ms`), and whole nanoseconds in the file.
 - URLs are one comma-separated string, also in the file. The type *list* is a YAML list there.
-- A bare boolean flag means `true`. If a flag is repeated, the last wins; `--feature-gates` accumulates.
+- A bare boolean flag means `true`. If a flag is repeated, the last wins;
+  `--feature-gates` and `--prefix-quota` accumulate.
+
+The settings that etcd lacks take more forms:
+
+- The type *size* is bytes, or a number with a unit. `kB`, `MB`, `GB`, `TB` and Kubernetes' `k`, `M`, `G`, `T`
+  are powers of 1000. `KiB`, `MiB`, `GiB`, `TiB` and `Ki`, `Mi`, `Gi`, `Ti` are powers of 1024.
+  etcd's own flags, such as `--quota-backend-bytes`, take no unit.
+- The file takes what the flag takes, as in `archive-retention: 168h`.
+  A bare number still counts nanoseconds, and is refused below 10 ms.
 
 [Compatibility](../compatibility.md#flags) shows which flags differ from etcd's.
 """
@@ -51,6 +60,8 @@ KINDS = {
     ValueKind.FEATURES: "gates",
     ValueKind.CHOICE: "choice",
     ValueKind.CHOICES: "choices",
+    ValueKind.SIZE: "size",
+    ValueKind.QUOTAS: "list",
 }
 OFF_FILE = ("config-file", "version")
 TOLD = {  # etcd's help does not list these with the others

@@ -484,6 +484,7 @@ def test_every_flag_has_a_field_of_its_kind() -> None:
         ValueKind.INT: int,
         ValueKind.UINT: int,
         ValueKind.UINT32: int,
+        ValueKind.SIZE: int,
         ValueKind.MILLISECONDS: int,
     }
     leaves = set(_leaves(ServerConfig(), ""))

@@ -7,11 +7,20 @@ follows etcd's embed.Config.Validate, so that both report the same one of severa
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.config.server_config import DEFAULT_NAME, MEMORY_BUDGET_BYTES_MIN, ArchiveConfig, ServerConfig
+from pyetcd.config.quotas import parse_quota
+from pyetcd.config.server_config import (
+    DEFAULT_AUDIT_ROTATION,
+    DEFAULT_NAME,
+    MEMORY_BUDGET_BYTES_MIN,
+    ArchiveConfig,
+    ServerConfig,
+)
+from pyetcd.config.sizes import parse_size
 from pyetcd.config.tls_choice import VERSIONS
 from pyetcd.logs.gotext import GoValueError, parse_duration_ns
 from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
@@ -19,7 +28,7 @@ from pyetcd.net.urls import UrlError, check_bindable, check_has_host, join_urls
 ELECTION_MS_MAX: Final = 50_000
 ARCHIVE_INTERVAL_SECONDS_MIN: Final = 0.01
 ARCHIVE_PENDING_BYTES_MIN: Final = 1024
-_BYTE_UNITS = {"": 1, "b": 1, "kb": 10**3, "mb": 10**6, "gb": 10**9, "kib": 2**10, "mib": 2**20, "gib": 2**30}
+_NOT_A_PATH: Final = r"(?i)(true|false|on|off|yes|no|none|null|stdout|stderr)$|[-~]|s3:(?!//)"
 _RETENTION_BYTES_MIN = 200_000
 _NS_AN_HOUR: Final = 3_600_000_000_000
 
@@ -66,9 +75,14 @@ def validate(config: ServerConfig) -> None:
         )
     _check_tls_versions(config)
     _check_archive(config.archive)
+    _check_paths(config)
+    if config.audit.path:
+        _check_audit_rotation(config.audit.rotation_json)
+    if config.password_cache_ttl_seconds < 0:
+        raise ConfigError("--password-cache-ttl must be a duration such as 5m, or 0s for no cache")
     if (budget := config.effective_memory_budget_bytes) < MEMORY_BUDGET_BYTES_MIN:
         least = MEMORY_BUDGET_BYTES_MIN
-        raise ConfigError(f"--memory-budget-bytes must be at least {least} (set to {budget})")
+        raise ConfigError(f"--memory-budget-bytes must be at least {least} (set to {budget}), such as 256MiB")
 
 
 def check_start(config: ServerConfig) -> None:
@@ -101,7 +115,7 @@ def compaction_retention_bytes(config: ServerConfig) -> int:
     """`--auto-compaction-retention` in `size` mode. It defaults to half the quota. Raises ConfigError."""
     given, quota = config.auto_compaction_retention, config.quota_limit_bytes
     flag = f"--auto-compaction-retention {logs.quote(given)}"
-    size = "50%" if given in ("", "0") else given.lower()
+    size = "50%" if given in ("", "0") else given
     limit = _size_bytes(flag, size, quota)
     if limit < _RETENTION_BYTES_MIN:  # probably hours or revisions, left over from another mode
         raise ConfigError(f"{flag} is {limit} bytes, but size mode needs at least {_RETENTION_BYTES_MIN}")
@@ -115,25 +129,23 @@ def prefix_quotas(config: ServerConfig) -> dict[bytes, int]:
     found: dict[bytes, int] = {}
     for given in filter(None, config.prefix_quota):
         flag = f"--prefix-quota {logs.quote(given)}"
-        text, _, size = given.rpartition("=")
-        prefix = text.encode("utf-8", "surrogateescape")
-        if not prefix:
-            raise ConfigError(f"{flag} is not PREFIX=SIZE, such as /logs/=100MB")
+        try:
+            prefix, size = parse_quota(given)
+        except GoValueError as error:
+            raise ConfigError(f"{flag} {error}") from None
         if prefix in found:
             raise ConfigError(f"{flag} repeats a prefix")
-        found[prefix] = _size_bytes(flag, size.lower(), config.quota_limit_bytes)
+        found[prefix] = _size_bytes(flag, size, config.quota_limit_bytes)
     return found
 
 
 def _size_bytes(flag: str, size: str, quota: int | None) -> int:
-    match = re.fullmatch(r"([0-9]{1,18}(?:\.[0-9]+)?) ?(%|[a-z]*)", size)
-    if match is None or match[2] not in ("%", *_BYTE_UNITS):
-        raise ConfigError(f"{flag} is not a size, such as 500MB, 2GiB or 50% (of the quota)")
-    if match[2] != "%":
-        return int(float(match[1]) * _BYTE_UNITS[match[2]])
-    if quota is None:
+    if quota is None and size.endswith("%"):
         raise ConfigError(f"{flag} must be a size such as 2GiB, because the quota is disabled")
-    return int(float(match[1]) * quota / 100)
+    try:
+        return parse_size(size, whole_bytes=quota)
+    except GoValueError as error:
+        raise ConfigError(f"{flag} is {error}, or a share of the quota, such as 50%") from None
 
 
 def compaction_retention_ns(config: ServerConfig) -> int:
@@ -232,6 +244,34 @@ def _check_archive(archive: ArchiveConfig) -> None:
         raise ConfigError(f"--archive-max-pending-bytes must be at least {ARCHIVE_PENDING_BYTES_MIN}")
     if archive.source not in ("leader", "follower"):
         raise ConfigError(f"--archive-from must be leader or follower (set to {logs.quote(archive.source)})")
+
+
+def _check_paths(config: ServerConfig) -> None:
+    """Refuse what would become a file's name by mistake: a switch's value, the next flag, an unexpanded ~."""
+    for name, path, form in (
+        ("archive", config.archive.place, "a directory or s3://BUCKET/PREFIX"),
+        ("audit-log-path", config.audit.path, "a file"),
+    ):
+        if re.match(_NOT_A_PATH, path):
+            raise ConfigError(
+                f"--{name} must be {form}, or empty for none (set to {logs.quote(path)}). "
+                f"If that is really its name, write ./{path}"
+            )
+
+
+def _check_audit_rotation(text: str) -> None:
+    """Refuse what the decoder of etcd's rotation settings would skip. It reports other mistakes itself."""
+    try:
+        document: object = json.loads(text)
+    except ValueError:
+        return
+    known = json.loads(DEFAULT_AUDIT_ROTATION)
+    for key, value in document.items() if isinstance(document, dict) else ():
+        if key.lower() not in known or isinstance(value, str) or (isinstance(value, int) and value < 0):
+            raise ConfigError(
+                f"--audit-log-rotation-config-json cannot have {json.dumps({key: value})}. "
+                f"Its form is {DEFAULT_AUDIT_ROTATION}, in megabytes, days and files"
+            )
 
 
 def _check_compaction_mode(mode: str) -> None:

@@ -4,6 +4,8 @@ With a file, flags and environment variables are ignored. Values are typed as in
 string, a duration is a whole number of nanoseconds, and a list of URLs is one comma-separated string. Keys
 are case-insensitive, and null means unset. Unknown keys are skipped; those at the top level are logged,
 because they may be typos. Errors have the wording of etcd's JSON decoder, which names the key and Go type.
+
+The settings that etcd lacks also take a string in the form of their flag, such as `256Mi` or `10s`.
 """
 
 from __future__ import annotations
@@ -15,16 +17,20 @@ from dataclasses import replace
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.config import quotas
 from pyetcd.config.assemble import finished, with_fields
 from pyetcd.config.checks import ConfigError
 from pyetcd.config.features import FeatureError, FeatureGates
-from pyetcd.config.flag_table import FLAGS, ValueKind
-from pyetcd.config.flags import UrlKeyError, parse_unique_urls
-from pyetcd.config.go_yaml import NotYaml, load
+from pyetcd.config.flag_table import FLAGS, Flag, ValueKind
+from pyetcd.config.flags import UrlKeyError, parse_unique_urls, read_value
+from pyetcd.config.go_yaml import NotYaml, load, top_level_keys
 from pyetcd.config.server_config import DEFAULT_INITIAL_CLUSTER, ServerConfig
+from pyetcd.logs.gotext import GoValueError
 from pyetcd.net.urls import UrlError, parse_urls
 
 _log = logs.get("embed")
+
+_NANOSECONDS_MIN: Final = 10_000_000  # a smaller number was meant as seconds or milliseconds
 
 _GO_TYPES: Final = {
     ValueKind.STRING: "string",
@@ -155,6 +161,8 @@ def parse_file(data: bytes) -> ServerConfig:
         return ServerConfig()
     table = _Table(document, "", "embed.configYAML")
     fields = _flags_of(table)
+    if "prefix_quota" in fields and [key.lower() for key in top_level_keys(data)].count("prefix-quota") > 1:
+        raise ConfigError("prefix-quota is set twice: write one list, such as [/a/=1MB, /b/=2MB]")
     explicit = set(table.keys)
     _read_security(table, fields, explicit)
     _read_discovery(table, fields)
@@ -196,6 +204,9 @@ def _flags_of(table: _Table) -> dict[str, object]:
         value = table.take(flag.name) if flag.in_file else None
         if value is None:
             continue
+        if flag.is_ours:
+            fields[flag.field] = _read_ours(flag, value)
+            continue
         go_type = _GO_TYPE_OF.get(flag.name, _GO_TYPES[flag.kind])
         owner = (
             "configJSON" if flag.kind in (ValueKind.URLS, ValueKind.ORIGINS, ValueKind.FEATURES) else "Config"
@@ -212,6 +223,25 @@ def _flags_of(table: _Table) -> dict[str, object]:
         elif flag.field:
             fields[flag.field] = typed
     return fields
+
+
+def _read_ours(flag: Flag, value: object) -> object:
+    """Read the value of a setting that etcd lacks. Raise ConfigError with the right form."""
+    if isinstance(value, float) and value.is_integer():
+        value = int(value)
+    text = str(value)
+    try:
+        if flag.kind is ValueKind.QUOTAS:
+            return quotas.from_file(value)
+        if flag.kind is ValueKind.STRING and not isinstance(value, str):
+            raise GoValueError(f"not a string, but YAML's {_json_kind(value)}")
+        if flag.kind is ValueKind.DURATION and type(value) is int:
+            if 0 < value < _NANOSECONDS_MIN:
+                raise GoValueError(f"a number counts nanoseconds, so add a unit, as in {value}s")
+            text += "ns"
+        return read_value(flag, text, None)
+    except GoValueError as error:
+        raise ConfigError(f"invalid value {logs.quote(str(value))} for {flag.name}: {error}") from None
 
 
 def _read_list(name: str, kind: ValueKind, text: str) -> object:

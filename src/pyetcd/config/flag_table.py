@@ -31,6 +31,8 @@ class ValueKind(Enum):
     FEATURES = auto()
     CHOICE = auto()  # one of `choices`
     CHOICES = auto()  # some of `choices`
+    SIZE = auto()  # bytes, with or without a unit; not in etcd
+    QUOTAS = auto()  # comma-separated PREFIX=SIZE, which repeated flags add up; not in etcd
     IGNORED = auto()  # an obsolete flag, accepted without effect
 
 
@@ -50,6 +52,11 @@ class Flag(NamedTuple):
     def is_bool(self) -> bool:
         """Whether the flag may be given without a value."""
         return self.kind in (ValueKind.BOOL, ValueKind.IGNORED)
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether etcd lacks the flag, so that its forms and errors need not be Go's."""
+        return self.name.startswith("archive") or self.help.endswith("Not in etcd.")
 
     @property
     def variable(self) -> str:
@@ -168,7 +175,7 @@ _MEMBER_FLAGS: Final = (
     ),
     (
         "memory-budget-bytes",
-        _U,
+        ValueKind.SIZE,
         "memory_budget_bytes",
         "0",
         "Memory for requests and responses in progress. Beyond it the heaviest connections wait. "
@@ -728,11 +735,11 @@ _FEATURE_FLAGS: Final = (
     ),
     (
         "prefix-quota",
-        ValueKind.STRINGS,
+        ValueKind.QUOTAS,
         "prefix_quota",
         "",
         "Comma-separated PREFIX=SIZE, such as /logs/=100MB: refuse writes that would let the live keys and "
-        "values under the prefix exceed the size. Not in etcd.",
+        "values under the prefix exceed the size. May be repeated. Not in etcd.",
     ),
     (
         "auto-defrag",
@@ -785,7 +792,13 @@ _ARCHIVE_FLAGS: Final = (
     ("archive-interval", _D, "archive.interval_seconds", "10s", "Time between writes to the archive."),
     ("archive-base-interval", _D, "archive.base_interval_seconds", "24h", "Time between full copies."),
     ("archive-retention", _D, "archive.retention_seconds", "168h", "History to keep. 0 keeps all."),
-    ("archive-max-pending-bytes", _U, "archive.max_pending_bytes", "268435456", "Memory for unsent changes."),
+    (
+        "archive-max-pending-bytes",
+        ValueKind.SIZE,
+        "archive.max_pending_bytes",
+        "256MiB",
+        "Memory for unsent changes.",
+    ),
     ("archive-key-file", _S, "archive.key_file", "", "Encrypt with the 256-bit key in this file."),
     ("archive-from", _S, "archive.source", "leader", "Who should write: 'leader' or 'follower'."),
 )

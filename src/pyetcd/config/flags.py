@@ -3,17 +3,22 @@
 The forms are `-a`, `--a`, `--a=b` and `--a b`. A bare boolean is true and takes no separate value. The last
 occurrence of a flag wins. Parsing stops at `--` or at the first argument that is not a flag. Each value is
 parsed immediately, so the first mistake on the line is the one reported.
+
+The flags that etcd lacks also take sizes with units and lists that add up. A refusal shows the right form.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
 from pyetcd import logs
+from pyetcd.config import quotas
 from pyetcd.config.features import FeatureError, FeatureGates
 from pyetcd.config.flag_table import BY_NAME, FLAGS, Flag, ValueKind
+from pyetcd.config.sizes import parse_size
 from pyetcd.logs import quote
 from pyetcd.logs.gotext import (
     GoRangeError,
@@ -28,6 +33,12 @@ from pyetcd.net.urls import Url, UrlError, parse_urls
 Value = str | bool | int | float | tuple[str, ...] | tuple[Url, ...] | FeatureGates
 
 SECRETS: Final = frozenset(("discovery-password", "discovery-user"))
+_FORMS: Final = {
+    ValueKind.BOOL: "true or false",
+    ValueKind.UINT: "a whole number without a unit, such as 50",
+    ValueKind.UINT32: "a whole number below 4294967296 without a unit, such as 50",
+    ValueKind.DURATION: "a duration in ms, s, m or h, such as 30s, 1h30m or 168h",
+}
 
 _log = logs.get("flags")
 
@@ -120,6 +131,23 @@ def _take(argument: str, pending: list[str], settings: Settings) -> None:
 
 def read_value(flag: Flag, text: str, before: Value | None) -> Value | None:
     """Parse a flag's text. `before` is its earlier value. Return None if etcd would keep that value."""
+    return _read_ours(flag, text, before) if flag.is_ours else _read_as_go(flag, text, before)
+
+
+def _read_ours(flag: Flag, text: str, before: Value | None) -> Value | None:
+    if flag.kind is ValueKind.QUOTAS:
+        return quotas.with_flag(list(map(str, before)) if isinstance(before, tuple) else [], text)
+    if flag.kind is ValueKind.SIZE:
+        with suppress(GoValueError):
+            return parse_uint(text)  # like etcd's flags for bytes, which take 0x1000 and 1_000
+        return parse_size(text)
+    try:
+        return _read_as_go(flag, text, before)
+    except GoValueError:
+        raise GoValueError(f"not {_FORMS[flag.kind]}") from None
+
+
+def _read_as_go(flag: Flag, text: str, before: Value | None) -> Value | None:
     kind = flag.kind
     if kind is ValueKind.STRING:
         return text

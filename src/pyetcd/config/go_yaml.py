@@ -92,6 +92,15 @@ def load(data: bytes) -> Any:
         raise NotYaml(f"yaml: {error}") from None
 
 
+def top_level_keys(data: bytes) -> list[str]:
+    """Return the keys of a mapping that `load` has read, with the repeated ones, which `load` drops."""
+    loader = _Loader(data)
+    try:
+        return [str(key.value) for key, _ in loader.get_node().value] if loader.check_node() else []
+    finally:
+        loader.dispose()
+
+
 def _line(error: yaml.MarkedYAMLError) -> str:
     """Return the line prefix of the error message, numbered as go-yaml does."""
     problem, context = error.problem_mark, error.context_mark

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pyetcd.client.blocking.client import Client
     from pyetcd.client.config import Options
 
-Setting = str | int | float | bool | PathLike[str] | None
+Setting = str | int | float | bool | PathLike[str] | list[str] | tuple[str, ...] | None
 
 PORT_TAKEN: Final = "address already in use"  # part of the server's error message
 PORTS_TRIED_MAX: Final = 5
@@ -36,12 +36,14 @@ def anchored(path: str | PathLike[str]) -> str:
 
 
 def _anchored_setting(name: str, value: Setting) -> Setting:
+    if isinstance(value, bool):  # no path, so that `archive=False` is refused
+        return value
     if name.endswith(_PATH_ENDINGS) or (name == "archive" and "://" not in _text(value)):
         return anchored(_text(value))
     if name == "log_outputs":
         outputs = _text(value).split(",")
         return ",".join(output if output in _NAMED_OUTPUTS else anchored(output) for output in outputs)
-    return value
+    return _text(value)
 
 
 class Addressed:
@@ -87,4 +89,6 @@ def command_line(settings: Mapping[str, Setting]) -> list[str]:
 
 
 def _text(value: Setting) -> str:
+    if isinstance(value, list | tuple):
+        return ",".join(map(str, value))
     return str(value).lower() if isinstance(value, bool) else str(value)
