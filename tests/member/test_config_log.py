@@ -31,3 +31,11 @@ def test_who_asks_for_more_is_warned(
     lines = [json.loads(line) for line in capfd.readouterr().err.splitlines()]
     told = {line["msg"]: line.get("recommended-request-size") or line["quota-maximum-size"] for line in lines}
     assert told == warnings
+
+
+def test_prefix_quotas_are_logged_as_they_were_understood(capfd: pytest.CaptureFixture[str]) -> None:
+    logs.setup("info", "json", [DescriptorSink(2)])
+    log_start(ServerConfig(prefix_quota=("/a/ = 1Ki", r'"/b \xff"=50%')), member_initialized=True)
+    lines = [json.loads(line) for line in capfd.readouterr().err.splitlines()]
+    told = {line["prefix"]: line["quota-size-bytes"] for line in lines if "prefix" in line}
+    assert told == {"/a/": 1024, r"/b \xff": 1 << 30}

@@ -1,7 +1,8 @@
 """Logs the member's configuration at every start, in the line `starting an etcd server`.
 
 Tools and people compare configurations by it, so it has etcd's keys in etcd's order. It holds no secrets:
-neither the discovery password nor the options of the token provider are among the keys.
+neither the discovery password nor the options of the token provider are among the keys. Each
+`--prefix-quota` follows in a line of its own, as it was understood.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import os
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.config.checks import compaction_retention_ns
+from pyetcd.config.checks import compaction_retention_ns, prefix_quotas
 from pyetcd.config.server_config import DEFAULT_QUOTA_BYTES, ServerConfig
 from pyetcd.logs import duration, duration_ns
 from pyetcd.logs.gotext import decimal_size
@@ -41,6 +42,14 @@ def log_start(
     fields["local-address"] = local_address or ""
     _log.info("starting an etcd server", fields)
     _warn_of_sizes(config)
+    _log_prefix_quotas(config)
+
+
+def _log_prefix_quotas(config: ServerConfig) -> None:
+    for prefix, size in prefix_quotas(config).items():
+        shown = logs.quote(prefix)[1:-1]
+        fields = {"prefix": shown, "quota-size-bytes": size, "quota-size": decimal_size(size)}
+        _log.info("enabled prefix quota", fields)
 
 
 def _warn_of_sizes(config: ServerConfig) -> None:
