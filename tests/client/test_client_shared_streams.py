@@ -12,11 +12,20 @@ from ports import free_port
 from servers import Etcd
 
 import pyetcd
+from pyetcd.client import unread
 from pyetcd.client.blocking import watch_stream
 
 LONG = 600
 
 with_progress = pytest.mark.parametrize("server", ["pyetcd", "etcd3.7"], indirect=True)
+
+
+def subscription_of(watch):
+    return getattr(watch, "_target", watch)._subscription
+
+
+def held_bytes(watches):
+    return sum(response.size for each in watches for response in [*subscription_of(each).buffer._responses])
 
 
 @pytest.fixture(scope="module")
@@ -72,15 +81,37 @@ def test_a_rate_limit_that_ends_the_stream_fails_no_watch_and_no_lock(rate_limit
 
 
 def test_a_watch_that_is_not_read_holds_back_no_other_and_loses_nothing(client, other, monkeypatch):
-    for kind in ("aio", "blocking"):
-        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.UNREAD_BYTES_MAX", 5000)
+    monkeypatch.setattr(unread, "WATCH_BYTES_MAX", 5000)
     slow, quick = client.watch("k"), client.watch("k")
     for version in range(1, 41):
         other.put("k", "v" * 1000)
         assert next(quick).kv.version == version
-    assert getattr(slow, "_target", slow)._subscription.unread_bytes < 10_000
+    assert held_bytes([slow]) < 5000
     assert [next(slow).kv.version for _ in range(40)] == list(range(1, 41))
     assert slow.next(0) is None
+
+
+@only_pyetcd
+def test_unread_watches_stay_within_the_clients_bound_and_lose_nothing(client, other, monkeypatch):
+    monkeypatch.setattr(unread, "CLIENT_BYTES_MAX", 100_000)
+    watches = [client.watch("k") for _ in range(20)]
+    for _ in range(60):
+        other.put("k", "v" * 1000)
+    until(lambda: all(subscription_of(watch).watch_id is None for watch in watches))
+    assert held_bytes(watches) <= 100_000
+    for watch in watches[:: len(watches) - 1]:
+        assert [next(watch).kv.version for _ in range(60)] == list(range(1, 61))
+
+
+@only_pyetcd
+def test_a_full_watch_resumes_at_the_first_event_that_it_lacks(client, other, monkeypatch):
+    monkeypatch.setattr(unread, "WATCH_BYTES_MAX", 500)
+    watch = client.watch("k")
+    other.put("k", "a" * 1000)
+    other.compact([other.put("busy", text).revision for text in "abc"][-1])
+    other.put("k", "b")
+    until(lambda: subscription_of(watch).watch_id is None)
+    assert [next(watch).text[0] for _ in range(2)] == ["a", "b"]
 
 
 def test_a_watch_that_ends_leaves_the_others_running(client, other):
@@ -125,10 +156,10 @@ def test_progress_that_was_requested_earlier_never_reaches_a_new_watch(connect, 
     first = other.put("k", "v").revision
     client = connect(relay.url)
     asking = client.watch("k")
-    stream = getattr(asking, "_target", asking)._subscription.stream
+    stream = subscription_of(asking).stream
     stream._unanswered_progress += 1  # as if its answer were still on the way
     replaying = client.watch("k", start_revision=first)
-    assert getattr(replaying, "_target", replaying)._subscription.stream is not stream
+    assert subscription_of(replaying).stream is not stream
     assert next(replaying).revision == first
 
 

@@ -144,6 +144,23 @@ class WatchResponse:
     def events(self) -> list[Event]:
         return [_event(self._data, at, end) for at, end in self._events]
 
+    @property
+    def event_count(self) -> int:
+        return len(self._events)
+
+    @property
+    def is_progress(self) -> bool:
+        """Whether it only says that no event up to its revision will follow."""
+        return not (self._events or self.created or self.canceled or self.compact_revision)
+
+    def progress_before(self) -> WatchResponse | None:
+        """Return a notice of progress up to the revision before the first event, if there is one."""
+        if not self._events:
+            return None
+        progress = WatchResponse(b"")
+        progress.revision = _event(self._data, *self._events[0]).revision - 1
+        return progress
+
 
 def _event(data: bytes, start: int, stop: int) -> Event:
     deleted, current, previous = False, b"", None

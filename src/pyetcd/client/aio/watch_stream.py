@@ -1,8 +1,8 @@
 """Carries many watches on one stream, because a member may limit the streams of a connection.
 
 A background pump owns each stream. Readers leave orders for it, and it sorts the responses into their
-subscriptions, so no state needs a lock. The pump never waits for a reader: it ends a subscription that has
-too much unread, and that watch subscribes again when it has caught up. A stream ends with its last watch.
+subscriptions' buffers (`client.unread`). The pump never waits for a reader: it ends a subscription whose
+buffer is full, and that watch subscribes again when it has caught up. A stream ends with its last watch.
 
 A client needs a further stream for each new token or connection, and after an unanswered request for
 progress. That answer names no watch, so a watch that joined later would take it for its own and skip events.
@@ -17,7 +17,7 @@ from collections import deque
 from time import monotonic
 from weakref import WeakValueDictionary
 
-from pyetcd.client import codec, errors, policy
+from pyetcd.client import codec, errors, policy, unread
 from pyetcd.client.aio import runtime
 from pyetcd.client.aio.connection import Connection
 from pyetcd.net.dialing import Deadline
@@ -28,9 +28,6 @@ WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)
 STREAMS_MAX = 8  # of one endpoint
 CREATIONS_MAX = 256  # unanswered ones on a stream
-UNREAD_BYTES_MAX = 16 << 20  # of one subscription
-STREAM_UNREAD_BYTES_MAX = 512 << 20  # which the subscriptions of a stream share equally
-RESPONSE_OVERHEAD_BYTES = 400
 IDLE_SECONDS = 1.0  # how soon a pump notices watches that were garbage-collected
 TOO_LARGE = "message larger than max"
 
@@ -52,21 +49,13 @@ class Subscription:
         self.watch_id: int | None = None  # while the member has it
         self.is_closed = self.wants_progress = False
         self.end: errors.EtcdError | None = None
-        self.progress: codec.WatchResponse | None = None  # only the latest matters
         self.bell = runtime.Bell()
-        self._responses: deque[codec.WatchResponse] = deque()
-        self._put_bytes = self._taken_bytes = 0  # two counters, so that each has one writer
-        self._taken_progress: codec.WatchResponse | None = None
         self.stream = _stream_for(connection, token)
+        self.buffer = unread.Buffer(connection.unread)
         self.stream.order(self)
 
-    @property
-    def unread_bytes(self) -> int:
-        return self._put_bytes - self._taken_bytes
-
     def put(self, response: codec.WatchResponse) -> None:
-        self._put_bytes += response.size + RESPONSE_OVERHEAD_BYTES
-        self._responses.append(response)
+        self.buffer.put(response)
         self.bell.ring()
 
     async def receive(self, seconds: float) -> codec.WatchResponse | errors.EtcdError | None:
@@ -79,15 +68,8 @@ class Subscription:
         return self._take()
 
     def _take(self) -> codec.WatchResponse | errors.EtcdError | None:
-        end, progress = self.end or self.stream.end, self.progress  # read first: they follow all responses
-        if self._responses:
-            response = self._responses.popleft()
-            self._taken_bytes += response.size + RESPONSE_OVERHEAD_BYTES
-            return response
-        if progress is not self._taken_progress:
-            self._taken_progress = progress
-            return progress
-        return end
+        end = MOVED if self.buffer.is_cut else self.end or self.stream.end  # first: it follows all responses
+        return self.buffer.take() or end
 
     def request_progress(self) -> None:
         self.wants_progress = True
@@ -96,6 +78,7 @@ class Subscription:
     def close(self, *, wake: bool = True) -> None:
         """Leave the stream. Without `wake`, this is safe in a finalizer, which may run in any thread."""
         self.is_closed = True
+        self.buffer.close()
         self.stream.order(self, wake=wake)
         if wake:
             self.bell.ring()
@@ -254,12 +237,10 @@ class WatchStream:
         elif response.watch_id == codec.EVERY_WATCH:
             self._share_progress(response)
         elif subscription := self._created.get(response.watch_id):
-            if subscription.unread_bytes > min(UNREAD_BYTES_MAX, STREAM_UNREAD_BYTES_MAX // self.size):
-                self._dismiss(subscription)
-                return
             subscription.put(response)
-            if response.canceled or response.compact_revision:
-                self._cancel(subscription)  # Go keeps a compacted watcher, and then reports no progress
+            # Go keeps a compacted watcher, and then reports no progress.
+            if subscription.buffer.is_cut or response.canceled or response.compact_revision:
+                self._cancel(subscription)
 
     def _acknowledge(self, response: codec.WatchResponse) -> None:
         is_ours = response.watch_id in self._creating
@@ -278,10 +259,10 @@ class WatchStream:
         self._unanswered_progress -= 1
         for subscription in self._created.values():
             if subscription.wants_progress:
-                subscription.wants_progress, subscription.progress = False, response
-                subscription.bell.ring()
+                subscription.wants_progress = False
+                subscription.put(response)
             elif self._progress_is_safe:
-                subscription.progress = response
+                subscription.buffer.put(response)
 
     def _cancel(self, subscription: Subscription) -> None:
         watch_id, subscription.watch_id = subscription.watch_id, None

@@ -18,6 +18,7 @@ from pyetcd.client.blocking import runtime
 from pyetcd.client.blocking.balancer import CHECK_STEPS, NEVER, Balancer, Endpoint
 from pyetcd.client.config import Config
 from pyetcd.client.policy import Probe, Reply, Rpc
+from pyetcd.client.unread import Budget
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
 from pyetcd.proto.errors import (
@@ -76,6 +77,7 @@ class Connection:
         forks.notice()
         self.config = config
         self.balancer = Balancer(config)
+        self.unread = Budget()
         self.closed = self._closing = False
         self._resources: WeakValueDictionary[int, Resource] = WeakValueDictionary()
         self._token = None if config.user else config.token  # None: a login is due
@@ -265,7 +267,7 @@ class Connection:
 
     def _after_fork(self) -> None:
         """Forget the work of the parent's threads. The native channels reconnect by themselves."""
-        self._login = None
+        self._login, self.unread = None, Budget()
         for endpoint in self.balancer.endpoints:
             endpoint.replied_at = endpoint.had_leader_at = NEVER
             endpoint.next_check_at.clear()
