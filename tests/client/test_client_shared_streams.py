@@ -127,12 +127,15 @@ def test_a_watch_that_ends_leaves_the_others_running(client, other):
     assert [next(staying).text for _ in range(3)] == ["a", "b", "c"]
 
 
-def test_a_request_that_breaks_the_stream_fails_only_its_own_watch(client, other):
-    staying = client.watch("k")
+def test_a_request_that_is_too_large_fails_only_its_own_watch(client, other):
+    keys = ["k", "k" * (1 << 20)]
+    staying = [client.watch(key) for key in keys]
+    assert subscription_of(staying[0]).stream is subscription_of(staying[1]).stream
+    other.compact([other.put("busy", text).revision for text in "abc"][-1])
     with pytest.raises(pyetcd.InvalidRequest, match="larger than max"):
         client.watch("k" * (3 << 20))
-    revision = other.put("k", "v").revision
-    assert next(staying).revision == revision
+    for key, watch in zip(keys, staying, strict=True):
+        assert other.put(key, "v").revision == next(watch).revision
 
 
 @with_progress

@@ -66,6 +66,7 @@ class Endpoint:
         self.had_leader_at = NEVER  # the last reply to a call that needs a leader
         self.watch_streams: WeakValueDictionary[int, runtime.Stream] = WeakValueDictionary()
         self.watch_pause_seconds = 0.0  # between the requests on such a stream
+        self.watch_request_bytes = 0  # of the largest request that such a stream has survived
         self.failed_at: dict[Probe, float] = {}
         self.stalled_at: dict[Probe, float] = {}  # the failures at which it was not merely busy
         self.token = ""  # of a waiting call, for asking the member's status

@@ -7,8 +7,8 @@ buffer is full, and that watch subscribes again when it has caught up. A stream 
 A client needs a further stream for each new token or connection, and after an unanswered request for
 progress. That answer names no watch, so a watch that joined later would take it for its own and skip events.
 
-One request can end the stream for all its watches. If it was too large, only its own watch fails. If it has
-exceeded a rate limit, all subscribe again, and from then on the requests keep to half of that rate.
+One request can end the stream for all its watches. So one that may be too large is first tried on a stream of
+its own. If one has exceeded a rate limit, all subscribe again, and from then on keep to half of that rate.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)
 STREAMS_MAX = 8  # of one endpoint
 CREATIONS_MAX = 256  # unanswered ones on a stream
+SAFE_REQUEST_BYTES = 500 << 10  # a member takes 512 KiB more than its --max-request-bytes
+TRIAL_ID = 1 << 40  # takes more bytes than the ID on a shared stream will
 IDLE_SECONDS = 1.0  # how soon a pump notices watches that were garbage-collected
 TOO_LARGE = "message larger than max"
 
@@ -50,7 +52,10 @@ class Subscription:
         self.is_closed = self.wants_progress = False
         self.end: errors.EtcdError | None = None
         self.bell = runtime.Bell()
-        self.stream = _stream_for(connection, token)
+        if len(request) > max(SAFE_REQUEST_BYTES, connection.balancer.current.watch_request_bytes):
+            self.stream = _started(WatchStream(connection, token, is_trial=True))
+        else:
+            self.stream = _stream_for(connection, token)
         self.buffer = unread.Buffer(connection.unread)
         self.stream.order(self)
 
@@ -85,9 +90,9 @@ class Subscription:
 
 
 class WatchStream:
-    """One stream to one member, and its pump."""
+    """One stream to one member, and its pump. A trial only finds out whether its one request is too large."""
 
-    def __init__(self, connection: Connection, token: str) -> None:
+    def __init__(self, connection: Connection, token: str, *, is_trial: bool = False) -> None:
         self.token = token
         self.endpoint = connection.balancer.current
         self.reactor = runtime.current_reactor()
@@ -103,7 +108,9 @@ class WatchStream:
         self._created: dict[int, Subscription] = {}
         self._unsent: deque[bytes] = deque()
         self._pause = Deadline(0)
-        self._last_id = 0  # a server that chooses IDs starts at 0, so it never picks the one that we ask for
+        self._is_trial = is_trial
+        # A server that chooses IDs starts at 0, so it never picks the one that we ask for.
+        self._last_id = TRIAL_ID if is_trial else 0
         # Go's gRPC proxy chooses its own IDs and answers out of order, so it gets one creation at a time.
         self._takes_our_ids = False
         self._was_used = self._wants_progress = self._must_end = False
@@ -195,6 +202,8 @@ class WatchStream:
         elif TOO_LARGE in text and self._creating:
             largest = max(self._creating.values(), key=lambda subscription: len(subscription.request))
             largest.end = errors.from_status(code, text)
+            if not self._is_trial:  # the address now leads to a member with a lower limit
+                self.endpoint.watch_request_bytes = 0
             return MOVED
         elif code != RESOURCE_EXHAUSTED or TOO_LARGE in text:
             return errors.from_status(code, text)
@@ -251,6 +260,12 @@ class WatchStream:
             if not response.canceled:
                 subscription.watch_id = response.watch_id
                 self._created[response.watch_id] = subscription
+            if self._is_trial and not response.canceled:
+                self.endpoint.watch_request_bytes = max(
+                    self.endpoint.watch_request_bytes, len(subscription.request)
+                )
+                self._dismiss(subscription)
+                return
             subscription.put(response)
             if subscription.is_closed:
                 self._cancel(subscription)
@@ -295,9 +310,14 @@ def _stream_for(connection: Connection, token: str) -> WatchStream:
             smallest.evict()
         stream = WatchStream(connection, token)
         _newest[key] = _streams[id(stream)] = stream
-        try:
-            runtime.spawn(stream.pump, "pyetcd-watches")
-        except RuntimeError:  # no thread can start
-            stream.takes_more, stream.end = False, MOVED
-            raise
+        _started(stream)
+    return stream
+
+
+def _started(stream: WatchStream) -> WatchStream:
+    try:
+        runtime.spawn(stream.pump, "pyetcd-watches")
+    except RuntimeError:  # no thread can start
+        stream.takes_more, stream.end = False, MOVED
+        raise
     return stream
