@@ -193,6 +193,44 @@ def test_new_connections_and_tokens_do_not_pile_up_streams(other):
     assert {next(watch).revision for watch in watches} == {revision}
 
 
+@with_progress
+def test_a_quiet_watch_whose_stream_makes_room_survives_an_earlier_compaction(client, other, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.STREAMS_MAX", 1)
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.LEAVING_SECONDS", LONG)
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.PROGRESS_SECONDS", LONG)
+    quiet = client.watch("k")
+    stream = subscription_of(quiet).stream
+    other.compact([other.put("busy", text).revision for text in "abc"][-1])
+    stream.takes_more = False
+    with client.watch("other"):
+        until(lambda: stream.end)
+    assert other.put("k", "v").revision == next(quiet).revision
+
+
+@only_pyetcd
+def test_a_quiet_watch_keeps_up_with_compactions_while_it_is_not_read(connect, relay, other, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.PROGRESS_SECONDS", 0.02)
+    quiet = connect(relay.url).watch("k")
+    revision = [other.put("busy", text).revision for text in "abc"][-1]
+    until(lambda: (progress := subscription_of(quiet).buffer._progress) and progress.revision == revision)
+    other.compact(revision)
+    relay.cut()
+    assert other.put("k", "v").revision == next(quiet).revision
+
+
+@only_pyetcd
+def test_a_new_watch_waits_for_requested_progress_instead_of_opening_a_stream(client, monkeypatch):
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.ANSWER_SECONDS", LONG)
+    first = client.watch("k")
+    for _ in range(50):
+        first.request_progress()
+        with client.watch("k") as watch:
+            assert subscription_of(watch).stream is subscription_of(first).stream
+
+
 @only_pyetcd
 @pytest.mark.timeout(900)  # real etcd may have to be built
 def test_each_watch_gets_its_own_events_through_gos_proxy(server, other, tmp_path):

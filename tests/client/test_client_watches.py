@@ -68,7 +68,7 @@ def test_a_compaction_names_the_revision_to_go_on_from(connect, relay, other):
 @pytest.mark.parametrize("server", ["pyetcd", "etcd3.7"], indirect=True)
 def test_a_quiet_watch_keeps_up_with_compactions(connect, relay, other, monkeypatch):
     for kind in ("aio", "blocking"):
-        monkeypatch.setattr(f"pyetcd.client.{kind}.watch.PROGRESS_SECONDS", 0.02)
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.PROGRESS_SECONDS", 0.02)
     watch = connect(relay.url).watch("quiet")
     revision = [other.put("busy", text).revision for text in "abc"][-1]
     until(lambda: watch.next(0) is None and watch.revision == revision)

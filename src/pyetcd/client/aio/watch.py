@@ -4,9 +4,9 @@ The server sends all events of a revision in one message. The watch remembers th
 not received, and starts each new subscription there. It works only while its reader waits, and keeps all
 state in attributes, so a timeout or a cancellation may interrupt it at any wait.
 
-While its keys are quiet, the watch asks for the server's progress. Otherwise its revision would age, and a
-reconnect after a compaction would fail although no event was missed. A server reports no progress on a stream
-where any watch starts in the future. So such a watch subscribes from now on, and drops the early events.
+While its keys are quiet, its stream asks for the server's progress, which keeps that revision recent. A
+server reports no progress on a stream where any watch starts in the future. So such a watch subscribes from
+now on, and drops the early events.
 """
 
 from __future__ import annotations
@@ -28,7 +28,6 @@ from pyetcd.proto import retries
 from pyetcd.proto.errors import COMPACTED, OUT_OF_RANGE, UNAVAILABLE
 
 RANGE = policy.Rpc("KV/Range", repeatable=True)
-PROGRESS_SECONDS = 5.0
 WAIT_SECONDS = 5.0  # long, because thousands of readers may wait
 COMPACTED_SECONDS = 1.0  # how long after creating a watch a server may take to report it as compacted
 
@@ -61,7 +60,6 @@ class AsyncWatch(runtime.Startable):
         self._events: deque[Event] = deque()
         self._first_revision = 0  # that the subscription must deliver
         self._is_from_now = self._is_served = False
-        self._heard_at = 0.0
         self._reading = runtime.Mutex()
         self._closed = False
         self._error: errors.EtcdError | None = None
@@ -217,9 +215,8 @@ class AsyncWatch(runtime.Startable):
         self, subscription: Subscription, news: codec.WatchResponse | errors.EtcdError | None
     ) -> bool:
         if news is None:
-            if self._is_served and monotonic() - self._heard_at >= PROGRESS_SECONDS:
-                subscription.stream.refresh_progress(PROGRESS_SECONDS)
-        elif isinstance(news, errors.EtcdError):
+            return False
+        if isinstance(news, errors.EtcdError):
             self._ended(subscription, news)
         elif oldest := news.compact_revision:
             raise self._compacted(oldest)
@@ -248,7 +245,6 @@ class AsyncWatch(runtime.Startable):
         self._is_served, self._failures, self._token_is_fresh = True, 0, False
         self._next_revision = self._next_revision or created.revision + 1
         self._cluster_revision = max(self._cluster_revision, created.revision, 1)
-        self._heard_at = monotonic()
 
     def _record(self, response: codec.WatchResponse) -> None:
         events = response.events
@@ -260,8 +256,6 @@ class AsyncWatch(runtime.Startable):
             self._next_revision = events[-1].revision + 1
             self._events += events
         self._cluster_revision = max(self._cluster_revision, response.revision)
-        if events:
-            self._heard_at = monotonic()
 
     def _compacted(self, oldest: int) -> errors.Compacted:
         cause = f"the watch needs revision {self._next_revision}, but can only go on from {oldest}"

@@ -7,6 +7,10 @@ buffer is full, and that watch subscribes again when it has caught up. A stream 
 A client needs a further stream for each new token or connection, and after an unanswered request for
 progress. That answer names no watch, so a watch that joined later would take it for its own and skip events.
 
+A watch that loses its stream resumes from the last revision that it is known to have passed. If that were
+old, a compaction would fail the watch although it has missed nothing. So the pump asks for progress while
+any watch is quiet, whether it is read or not, and once more before it gives up a stream to make room.
+
 One request can end the stream for all its watches. So one that may be too large is first tried on a stream of
 its own. If one has exceeded a rate limit, all subscribe again, and from then on keep to half of that rate.
 """
@@ -14,11 +18,13 @@ its own. If one has exceeded a rate limit, all subscribe again, and from then on
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 from time import monotonic
 from weakref import WeakValueDictionary
 
 from pyetcd.client import codec, errors, policy, unread
 from pyetcd.client.aio import runtime
+from pyetcd.client.aio.balancer import NEVER
 from pyetcd.client.aio.connection import Connection
 from pyetcd.net.dialing import Deadline
 from pyetcd.proto import retries
@@ -30,6 +36,9 @@ STREAMS_MAX = 8  # of one endpoint
 CREATIONS_MAX = 256  # unanswered ones on a stream
 SAFE_REQUEST_BYTES = 500 << 10  # a member takes 512 KiB more than its --max-request-bytes
 TRIAL_ID = 1 << 40  # takes more bytes than the ID on a shared stream will
+PROGRESS_SECONDS = 5.0
+ANSWER_SECONDS = 0.1  # how long a request for progress may delay a new watch
+LEAVING_SECONDS = 1.0  # how long an evicted stream waits for its last progress
 IDLE_SECONDS = 1.0  # how soon a pump notices watches that were garbage-collected
 TOO_LARGE = "message larger than max"
 
@@ -51,6 +60,7 @@ class Subscription:
         self.watch_id: int | None = None  # while the member has it
         self.is_closed = self.wants_progress = False
         self.end: errors.EtcdError | None = None
+        self.heard_at = monotonic()
         self.bell = runtime.Bell()
         if len(request) > max(SAFE_REQUEST_BYTES, connection.balancer.current.watch_request_bytes):
             self.stream = _started(WatchStream(connection, token, is_trial=True))
@@ -113,10 +123,14 @@ class WatchStream:
         self._last_id = TRIAL_ID if is_trial else 0
         # Go's gRPC proxy chooses its own IDs and answers out of order, so it gets one creation at a time.
         self._takes_our_ids = False
-        self._was_used = self._wants_progress = self._must_end = False
+        self._was_used = self._wants_progress = False
         self._unanswered_progress = 0
+        self._answer = Deadline(0)  # to the oldest open request for progress
+        self._leaving: Deadline | None = None
+        self._has_asked_to_leave = False
         self._progress_is_safe: bool | None = None
-        self._opened_at = self._asked_at = monotonic()
+        self._checked_at = NEVER  # when the server's version was asked for
+        self._opened_at = self._refreshed_at = monotonic()
         self.endpoint.watch_streams[id(self)] = self._stream
 
     @property
@@ -129,22 +143,39 @@ class WatchStream:
             self._stream.interrupt()
 
     def evict(self) -> None:
-        """Make all its watches subscribe again."""
-        self.takes_more, self._must_end = False, True
-        self._stream.interrupt()
+        """Bring all its watches up to date, and make them subscribe again."""
+        if self._leaving is None:
+            self.takes_more, self._leaving = False, Deadline(LEAVING_SECONDS)
+            self._stream.interrupt()
 
     def request_progress(self) -> None:
         self._wants_progress = True
         self._stream.interrupt()
 
-    def refresh_progress(self, seconds: float) -> None:
-        """Request progress for all its watches, if that is safe and was last done `seconds` ago."""
-        if monotonic() - self._asked_at >= seconds:
-            self._asked_at = monotonic()
-            if self._progress_is_safe is None:
-                runtime.spawn(self._check_version, "pyetcd-version")
-            elif self._progress_is_safe:
-                self.request_progress()
+    @property
+    def _may_report_progress(self) -> bool:
+        """The gRPC proxies, which choose their own IDs, ignore requests for progress."""
+        return self._takes_our_ids and self._progress_is_safe is not False and bool(self._created)
+
+    def _refresh_progress(self) -> None:
+        """Request progress for all its watches if that is safe, and one is quiet or all must leave."""
+        now, must_leave = monotonic(), self._leaving is not None and not self._has_asked_to_leave
+        if not self._may_report_progress or not (must_leave or now - self._refreshed_at >= PROGRESS_SECONDS):
+            return
+        self._refreshed_at = now
+        if must_leave or any(now - each.heard_at >= PROGRESS_SECONDS for each in self._created.values()):
+            if self._progress_is_safe:
+                self._wants_progress, self._has_asked_to_leave = True, self._leaving is not None
+            elif now - self._checked_at >= PROGRESS_SECONDS:
+                self._checked_at = now
+                with suppress(RuntimeError):  # no thread can start
+                    runtime.spawn(self._check_version, "pyetcd-version")
+
+    def _has_left(self) -> bool:
+        if self._leaving is None:
+            return False
+        is_current = self._has_asked_to_leave and not (self._wants_progress or self._unanswered_progress)
+        return is_current or not self._may_report_progress or self._leaving.passed()
 
     async def _check_version(self) -> None:
         from pyetcd.proto import lite
@@ -154,6 +185,8 @@ class WatchStream:
         if policy.is_healthy(reply):
             version = lite.decode("etcdserverpb.StatusResponse", reply[1] or b"").text("version")
             self._progress_is_safe = reports_progress_in_order(version)
+            self._refreshed_at = NEVER
+            self._stream.interrupt()
 
     async def pump(self) -> None:
         end = MOVED
@@ -177,12 +210,15 @@ class WatchStream:
         balancer, heard_at = self._connection.balancer, self._opened_at
         while True:
             self._take_orders()
+            self._refresh_progress()
             self._send()
-            if self._must_end or (self._was_used and not self.size):
+            if self._has_left() or (self._was_used and not self.size):
                 return MOVED
             seconds = min(balancer.watch_over(self.endpoint, heard_at), IDLE_SECONDS)
             if self._unsent and self.endpoint.watch_pause_seconds:
                 seconds = self._pause.cap(seconds)
+            if self._waiting and self._unanswered_progress and self._has_room_to_create():
+                seconds = self._answer.cap(seconds)
             reply = await self._stream.receive(seconds)
             if reply is None:
                 if max(self.endpoint.failed_at.values(), default=self._opened_at) > self._opened_at:
@@ -220,8 +256,13 @@ class WatchStream:
                 self._waiting.append(subscription)
             self._was_used = True
 
+    def _has_room_to_create(self) -> bool:
+        return len(self._creating) < (CREATIONS_MAX if self._takes_our_ids else 1)
+
     def _send(self) -> None:
-        while self._waiting and len(self._creating) < (CREATIONS_MAX if self._takes_our_ids else 1):
+        while self._waiting and self._has_room_to_create():
+            if self._unanswered_progress and not self._answer.passed():
+                break
             subscription = self._waiting.popleft()
             if self._unanswered_progress:
                 self.takes_more = False
@@ -232,6 +273,8 @@ class WatchStream:
                 self._unsent.append(codec.with_watch_id(subscription.request, self._last_id))
         if self._wants_progress:
             self._wants_progress = False
+            if not self._unanswered_progress:
+                self._answer = Deadline(ANSWER_SECONDS)
             self._unanswered_progress += 1
             self._unsent.append(codec.PROGRESS_REQUEST)
         while self._unsent and self._pause.passed():
@@ -246,6 +289,7 @@ class WatchStream:
         elif response.watch_id == codec.EVERY_WATCH:
             self._share_progress(response)
         elif subscription := self._created.get(response.watch_id):
+            subscription.heard_at = monotonic()
             subscription.put(response)
             # Go keeps a compacted watcher, and then reports no progress.
             if subscription.buffer.is_cut or response.canceled or response.compact_revision:
