@@ -9,7 +9,14 @@ from pathlib import Path
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
 from pyetcd.cluster.datadir import DataDir, DataDirError, FalseFounding, OtherIncarnation
-from pyetcd.proto.rpc_pb2 import MemberRemoveRequest, MemberRemoveResponse
+from pyetcd.cluster.identity import read_identity
+from pyetcd.cluster.incarnation import ADOPTED, Incarnation
+from pyetcd.proto.rpc_pb2 import (
+    MemberAddRequest,
+    MemberAddResponse,
+    MemberRemoveRequest,
+    MemberRemoveResponse,
+)
 from pyetcd.storage.files import OsFiles
 from simulator.faults import garbled
 from simulator.machine import Machine
@@ -203,6 +210,59 @@ async def a_restore_beside_members_of_unknown_incarnation_ends(stage: Stage) -> 
     await ends_with(stage, first, OtherIncarnation)
 
 
+async def adopted(stage: Stage, /) -> None:
+    """Restart the members as after an upgrade, and wait until they know their incarnation."""
+    await settled(stage)
+    for machine in stage.machines:
+        machine.kill()
+        os.unlink(DataDir(machine.data_dir).identity)
+    for machine in stage.machines:
+        stage.start_again(machine)
+    await asyncio.sleep(15.0)
+    assert {each.member.incarnation_guard.incarnation for each in stage.machines} == {Incarnation(ADOPTED)}
+
+
+async def an_upgraded_member_that_was_cut_off_during_a_restore_ends(stage: Stage) -> None:
+    await adopted(stage)
+    database = await backup(stage)
+    absent, *others = stage.machines
+    links = stage.cut_off(absent)
+    for machine in others:
+        restore(stage, machine, database)
+    await stage.serves(*others)
+    stage.heal(absent, links)
+    await ends_with(stage, absent, OtherIncarnation)
+    assert [await value_at(stage, machine) for machine in others] == [b"value"] * 2
+
+
+async def a_member_that_does_not_know_its_incarnation_learns_it(stage: Stage) -> None:
+    """So it is with a Go member that has founded the cluster beside ours."""
+    follower, _ = stage.others(leader := await settled(stage))
+    follower.kill()
+    os.unlink(DataDir(follower.data_dir).identity)
+    stage.start_again(follower)
+    await asyncio.sleep(5.0)
+    ours, theirs = (read_identity(OsFiles(), DataDir(each.data_dir)) for each in (follower, leader))
+    assert ours.incarnation == theirs.incarnation
+    assert ours.incarnation.birth
+
+
+async def a_first_member_that_begins_again_alone_ends(stage: Stage) -> None:
+    """The cluster has grown from it, so its flags name only itself."""
+    [first] = stage.machines
+    for machine in stage.cluster.pool[1:3]:
+        await asyncio.sleep(6.0)
+        request = MemberAddRequest(peerURLs=[machine.peer_url])
+        added = await stage.ask(first, MEMBERS + "Add", request, MemberAddResponse)
+        stage.cluster.look()
+        stage.cluster.join(machine, added.member.ID)
+        await stage.serves()
+    fork(stage)
+    wipe(first)
+    stage.start_again(first)
+    await ends_with(stage, first, OtherIncarnation)
+
+
 async def a_damaged_restore_is_not_moved_aside(stage: Stage) -> None:
     first = stage.machines[0]
     restore(stage, first, await backup(stage))
@@ -244,8 +304,8 @@ async def without_the_autopilot_such_a_founder_ends(stage: Stage) -> None:
     await ends_with(stage, await founder_before_a_restored_copy(stage), FalseFounding)
 
 
-async def an_empty_majority_never_displaces_the_last_copy(stage: Stage) -> None:
-    """Their cluster has its ID, and gets beyond its revision and its index."""
+async def last_copy_beside_an_empty_majority(stage: Stage, /) -> tuple[Machine, list[Machine]]:
+    """Their cluster has its ID, and gets beyond its revision and its index. The last copy is down."""
     survivor = await settled(stage)
     fork(stage)
     survivor.kill()
@@ -257,12 +317,42 @@ async def an_empty_majority_never_displaces_the_last_copy(stage: Stage) -> None:
     await stage.serves(*emptied)
     for _ in range(30):
         await stage.put(emptied[0], b"key", b"other")
+    return survivor, emptied
+
+
+async def a_damaged_last_copy_of_an_earlier_version_is_kept(stage: Stage) -> None:
+    survivor, _ = await last_copy_beside_an_empty_majority(stage)
+    os.unlink(DataDir(survivor.data_dir).identity)
+    damage(survivor)
+    stage.start_again(survivor)
+    await ends_with(stage, survivor, DataDirError)
+    assert not aside(survivor)
+
+
+async def an_empty_majority_never_displaces_the_last_copy(stage: Stage) -> None:
+    survivor, emptied = await last_copy_beside_an_empty_majority(stage)
     stage.start_again(survivor)
     await ends_with(stage, survivor, DataDirError)
     await asyncio.sleep(30.0)
     assert not aside(survivor)
     assert b"value" in Path(DataDir(survivor.data_dir).database).read_bytes()
     assert await value_at(stage, emptied[0]) == b"other"
+
+
+async def a_damaged_member_that_has_missed_a_restore_pleads_only_with_its_own(stage: Stage) -> None:
+    """Another that has missed it keeps running, because it cannot hear the restored ones."""
+    database = await backup(stage)
+    sound, damaged, *restored = stage.machines
+    damage(damaged)
+    pairs = [(sound.name, machine.name) for machine in restored]
+    stage.cluster.network.cut([*pairs, *(pair[::-1] for pair in pairs)])
+    for machine in restored:
+        restore(stage, machine, database)
+    await stage.serves(*restored)
+    before = listed(restored[0])
+    stage.start_again(damaged)
+    await asyncio.sleep(30.0)
+    assert (listed(restored[0]), aside(damaged)) == (before, [])
 
 
 async def a_damaged_forced_directory_is_not_given_up_for_the_old_cluster(stage: Stage) -> None:
@@ -292,6 +382,19 @@ async def a_removed_member_stays_out_with_a_damaged_directory(stage: Stage) -> N
     await ends_with(stage, victim, DataDirError)
     assert "it has been removed" in str(victim.failure)
     assert (len(listed(leader)), aside(victim)) == (2, [])
+
+
+async def a_removed_member_stays_out_if_its_volume_is_late(stage: Stage) -> None:
+    victim, leader, image = await unmounted(stage)
+    await stage.ask(
+        leader, MEMBERS + "Remove", MemberRemoveRequest(ID=victim.member_id), MemberRemoveResponse
+    )
+    stage.start_again(victim)
+    await asyncio.sleep(7.0)
+    victim.disk.empty()
+    victim.disk.put_back(image)
+    await stage.until(lambda: not victim.is_up, "it does not end")
+    assert len(listed(leader)) == 2
 
 
 # Volumes
@@ -325,6 +428,14 @@ async def a_full_disk_costs_no_member(stage: Stage) -> None:
     await asyncio.sleep(30.0)
     assert victim.member_id in listed(leader)
     assert has_said(stage, victim, "until its disk works")
+
+
+async def a_missing_key_file_costs_no_member(stage: Stage) -> None:
+    victim, leader, _ = await unmounted(stage)
+    victim.own_settings = {"auth_token": f"jwt,sign-method=HS256,priv-key={victim.disk.root}/key"}
+    stage.start_again(victim)
+    await asyncio.sleep(30.0)
+    assert victim.member_id in listed(leader)
 
 
 async def a_late_volume_is_noticed(stage: Stage) -> None:
@@ -398,6 +509,13 @@ async def a_sound_majority_starts_after_the_member_that_differs(stage: Stage) ->
 
 
 SCHEDULES = (
+    Schedule(a_damaged_member_that_has_missed_a_restore_pleads_only_with_its_own, 5, PILOTED),
+    Schedule(an_upgraded_member_that_was_cut_off_during_a_restore_ends),
+    Schedule(a_member_that_does_not_know_its_incarnation_learns_it),
+    Schedule(a_first_member_that_begins_again_alone_ends, size=1),
+    Schedule(a_damaged_last_copy_of_an_earlier_version_is_kept, settings=PILOTED),
+    Schedule(a_removed_member_stays_out_if_its_volume_is_late, settings=PILOTED),
+    Schedule(a_missing_key_file_costs_no_member, settings=PILOTED),
     Schedule(a_member_whose_peers_are_in_two_clusters_waits, settings=PILOTED),
     Schedule(machines_that_are_wiped_in_turn_found_a_cluster_with_their_new_token, settings=PILOTED),
     Schedule(the_leader_checks_the_token_too, settings=PILOTED),

@@ -31,7 +31,6 @@ from typing import NamedTuple
 from pyetcd.cluster.claim import Claimant
 from pyetcd.cluster.heirs import descends, heirs_of, is_heir
 from pyetcd.cluster.identity import Identity
-from pyetcd.cluster.incarnation import UNKNOWN
 from pyetcd.cluster.members import Member
 from pyetcd.member.admin.corruption import differs_alone as differs_alone  # it was defined here
 from pyetcd.peer.calls import ClusterInfo
@@ -113,37 +112,43 @@ NOBODY = "no member with data answers; start them, or check --initial-cluster an
 
 def own_lists(claimant: Claimant, lists: Sequence[ClusterInfo], founded: int = 0) -> list[ClusterInfo]:
     """Return the lists of the claimant's cluster that have history. Its flags would found `founded`."""
+    running = [info for info in lists if info.has_history]
     if claimant.lost_id:
-        return [info for info in lists if info.has_history and info.id == claimant.cluster_id]
-    return [
-        info for info in lists if info.has_history and (info.id == founded or info.has_token(claimant.token))
-    ]
+        return [info for info in running if info.id == claimant.cluster_id]
+    return [info for info in running if info.id == founded or info.has_token(claimant.token)]
 
 
 def doubt(claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
     """Return why the peers' lists do not prove which cluster is the claimant's, or an empty string."""
-    ids = ", ".join(sorted({f"{info.id:x}" for info in lists}))
+    ids = sorted({f"{info.id:x}" for info in lists})
     if not any(info.has_history for info in lists):
         return NOBODY
     if not own_lists(claimant, lists):
-        other = f"it belongs to {claimant.cluster_id:x}" if claimant.lost_id else "its token is another"
-        return (
-            f"the peers that answer are in cluster {ids}, but {other}; check --initial-cluster and its token"
-        )
-    if not claimant.lost_id and "," in ids:
-        return f"the peers are in different clusters ({ids}); correct --initial-cluster"
+        own = f"its own is {claimant.cluster_id:x}" if claimant.lost_id else "they do not show its token"
+        return f"the peers are in cluster {ids[0]}, but {own}; check --initial-cluster and its token"
+    if not claimant.lost_id and len(ids) > 1:
+        return f"the peers are in different clusters ({', '.join(ids)}); correct --initial-cluster"
     return ""
 
 
-def conflict(data: Identity, lists: Sequence[ClusterInfo], is_sound: bool) -> str:
+def conflict(data: Identity, lists: Sequence[ClusterInfo]) -> str:
     """Return why this data may hold a history that the cluster of these lists lacks, or an empty string."""
     if all(any(map(info.member, data.forced_out)) for info in lists):
         return "it was started with --force-new-cluster, but the members that it left behind still run"
     own = data.incarnation
-    if any(info.incarnation == own for info in lists) or (own == UNKNOWN and not is_sound):
-        return ""
-    theirs = lists[0].incarnation.description
-    return f"its cluster was {own.description}, but the running one with the same ID was {theirs}"
+    for info in lists:
+        theirs, listed = info.incarnation, info.member(data.member_id)
+        is_new_there = theirs.origin and listed is not None and not listed.client_urls
+        if theirs == own or not (own.is_restored or own.conflicts_with(theirs) or is_new_there):
+            return ""
+    return f"its cluster was {own.description}, and the running one was {theirs.description}"
+
+
+def kin(told: Mapping[str, ClusterInfo], cluster_id: int, data: Identity | None) -> dict[str, ClusterInfo]:
+    """Keep the lists of this cluster. If two of its incarnations answer, keep only the data's."""
+    same = {url: info for url, info in told.items() if info.id == cluster_id and info.has_history}
+    foreign = {url for url in same if data and same[url].incarnation.origin and conflict(data, [same[url]])}
+    return {url: info for url, info in same.items() if url not in foreign} or same
 
 
 def unwanted(claimant: Claimant, members: Sequence[Member], removed: Set[int] = frozenset()) -> str:
@@ -205,11 +210,8 @@ def stranger(claimant: Claimant, cluster_id: int, token: str) -> str:
     """Return why a leader with this cluster and token does not know the claimant, or an empty string."""
     if claimant.cluster_id != cluster_id:
         return "its plea does not name this cluster; upgrade that member, or run etcdctl member replace"
-    return (
-        ""
-        if claimant.lost_id or claimant.token == token
-        else "the leader has another --initial-cluster-token"
-    )
+    is_proved = claimant.lost_id or claimant.token == token
+    return "" if is_proved else "the leader has another --initial-cluster-token"
 
 
 def objection(claimant: Claimant, members: Sequence[Member], healthy: Set[int], learners_max: int) -> str:

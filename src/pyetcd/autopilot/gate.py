@@ -139,9 +139,8 @@ class Gate:
         if level >= decisions.CROWDED_LEVEL:
             # Unless the data itself takes the space, a defragmentation gets until FULL_LEVEL to make room.
             is_packed = self._backend.packed_bytes >= decisions.CROWDED_LEVEL * self._quota_bytes
-            fillers = (
-                [self._suspect] if self._suspect and (is_packed or level >= decisions.FULL_LEVEL) else []
-            )
+            is_blamed = is_packed or level >= decisions.FULL_LEVEL
+            fillers = [self._suspect] if self._suspect and is_blamed else []
             for put in puts:
                 prefix = decisions.refused_prefix(self._write(put), level, fillers)
                 if prefix is not None:

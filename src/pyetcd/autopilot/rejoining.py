@@ -32,6 +32,7 @@ from pyetcd.cluster import datadir
 from pyetcd.cluster.bootstrap import AlreadyFounded, BadCluster, Beginning, new_cluster
 from pyetcd.cluster.claim import Claimant, ClaimFile
 from pyetcd.cluster.datadir import DataDir, DataDirError, FalseFounding, Forgotten, Incomplete
+from pyetcd.cluster.heirs import is_heir
 from pyetcd.cluster.identity import Identity, has_only_founded, salvage_identity
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import Inconsistent
@@ -56,8 +57,7 @@ MOUNT_SECONDS = 10.0  # for missing files to appear
 REFUSED_SECONDS = 10.0  # for an operator who has removed the member to add it again
 KEPT_MAX = 5  # directories that have been moved aside; a disk that spoils more needs a person
 
-_UNREADABLE = (WalCorrupt, DatabaseCorrupt, NotADatabase, Incomplete)
-_DAMAGE = (*_UNREADABLE, Forgotten, FalseFounding, Inconsistent)
+_DAMAGE = (WalCorrupt, DatabaseCorrupt, NotADatabase, Incomplete, Forgotten, FalseFounding, Inconsistent)
 
 
 class _Removed(Exception):
@@ -158,7 +158,7 @@ class Rejoining:
             claimant = self._claims.claimant(data)
             lists = await self._calls.lists(self._peers(initial), LIST_SECONDS)
             why = decisions.doubt(claimant, lists)
-            voters = {} if why else await self._voters(decisions.own_lists(claimant, lists))
+            voters = {} if why else await self._voters(decisions.own_lists(claimant, lists), data)
             if data is not None and voters and await self._makes_way(data, claimant, list(voters.values())):
                 break
             refusal = self._refusal(data, claimant, list(voters.values()))
@@ -168,8 +168,7 @@ class Rejoining:
             if clock() - wanted_at >= REFUSED_SECONDS:
                 raise DataDirError(f"{trouble}. The autopilot does not heal this member: {refusal}")
             is_missing = (trouble is None or isinstance(trouble, Incomplete)) and not claimant.given_up
-            is_listed = any(claimant.among(info.members) for info in voters.values())
-            if is_missing and is_listed and clock() < began + MOUNT_SECONDS:
+            if is_missing and voters and clock() < began + MOUNT_SECONDS:
                 why = f"its volume may yet be mounted within {MOUNT_SECONDS:.0f} seconds"
             await self._plead(claimant, voters, refusal or why)
             await asyncio.sleep(ASK_SECONDS)
@@ -209,28 +208,23 @@ class Rejoining:
             self._logbook.note_lasting(Action.WAIT, f"waiting to join the cluster: {error}")
         return self._beginning is not None
 
-    async def _voters(self, lists: Sequence[ClusterInfo]) -> dict[str, ClusterInfo]:
+    async def _voters(self, lists: Sequence[ClusterInfo], data: Identity | None) -> dict[str, ClusterInfo]:
         """Ask each other voter once. The flags may name fewer of them, or one under several URLs."""
         voters = [each for info in lists for each in info.members if not each.is_learner]
-        told = await self._calls.lists_of(
-            [each for each in voters if not self._own.among([each])], LIST_SECONDS
-        )
-        return {url: info for url, info in told.items() if info.id == lists[0].id and info.has_history}
+        others = [each for each in voters if not self._own.among([each])]
+        return decisions.kin(await self._calls.lists_of(others, LIST_SECONDS), lists[0].id, data)
 
     def _refusal(self, data: Identity | None, claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
         if data is None or not lists:
             return ""
         reasons = [decisions.unwanted(claimant, info.members) for info in lists]  # one list may be stale
-        return self._conflict(data, claimant, lists) or (reasons[0] if all(reasons) else "")
-
-    def _conflict(self, data: Identity, claimant: Claimant, lists: Sequence[ClusterInfo]) -> str:
-        is_sound = not (claimant.given_up or isinstance(self._trouble, _UNREADABLE))
-        return decisions.conflict(data, lists, is_sound)
+        return decisions.conflict(data, lists) or (reasons[0] if all(reasons) else "")
 
     async def _makes_way(self, data: Identity, claimant: Claimant, lists: Sequence[ClusterInfo]) -> bool:
         """Move the data aside if a successor awaits it. An operator's successor does so for unsound data."""
-        judge = self._refusal if isinstance(self._trouble, _Removed) else self._conflict
-        is_awaited = decisions.successor(claimant, lists, has_data=True) and not judge(data, claimant, lists)
+        is_sound = isinstance(self._trouble, _Removed)
+        refusal = self._refusal(data, claimant, lists) if is_sound else decisions.conflict(data, lists)
+        is_awaited = not refusal and decisions.successor(claimant, lists, has_data=True)
         if not (is_awaited and self._has_room_aside() and self._is_unchanged()):
             return False
         self._offer = None
@@ -309,12 +303,15 @@ class Rejoining:
         cluster, has_claim = member.cluster, True
         while not self._goes_on:
             if self._trouble is not None:
-                voters = await self._voters([ClusterInfo(cluster.cluster_id, cluster.list())])
                 data = member.incarnation_guard.identity
+                voters = await self._voters([ClusterInfo(cluster.cluster_id, cluster.list())], data)
                 claimant = await in_thread(self._executor, partial(self._claims.claimant, data))
                 await self._plead(claimant, voters, self._refusal(data, claimant, list(voters.values())))
             elif has_claim and any(each.id == member.id and each.client_urls for each in cluster.list()):
                 with suppress(OSError):  # tried again
+                    claim = await in_thread(self._executor, self._claims.read) or self._own
+                    if claim.was_voter and not is_heir(member.id):  # an earlier version has added it
+                        await member.become_voter()
                     await in_thread(self._executor, self._claims.delete)
                     has_claim = False
             await asyncio.sleep(ASK_SECONDS)

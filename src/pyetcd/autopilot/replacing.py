@@ -173,9 +173,8 @@ class Replacing:
         check(None)
         await changes.add_member(new := Listed(self._new_id(claimant), urls, is_learner=True))
         self._additions.append((self._clock(), claimant.peer_urls))
-        self._logbook.note(
-            Action.ADD, f"added {claimant.name} as learner {new.hex_id}, because it asked to join"
-        )
+        sentence = f"added {claimant.name} as learner {new.hex_id}, because it asked to join"
+        self._logbook.note(Action.ADD, sentence)
 
     def _new_id(self, claimant: Claimant) -> int:
         former = claimant.given_up or member_id(claimant.peer_urls, "", int(self._unix()))

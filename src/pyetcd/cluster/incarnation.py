@@ -8,7 +8,8 @@ them for one cluster and mix their data. Each of them is an *incarnation*, which
 * `birth` is the hash of its first entry that publishes a member. That entry's request ID holds the time.
 
 Members of one incarnation can only find the same numbers, so different ones prove a conflict. A number that
-is unknown, as in a directory that Go etcd has begun, is 0 and conflicts with nothing.
+is unknown, as in a directory that Go etcd has begun, is 0 and conflicts with nothing. Once no member of
+such a cluster runs Go etcd or an earlier version, all take the origin `ADOPTED`, which has no birth.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import Final, NamedTuple
 
 FOUNDED: Final = 1  # the origin of an empty cluster; a restored one adds the revision of its snapshot
 RESTORED: Final = -1  # stands for that sum until the revision has been read
+ADOPTED: Final = (1 << 64) - 1
 
 _TEXT: Final = re.compile(r"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 
@@ -29,7 +31,11 @@ class Incarnation(NamedTuple):
 
     @property
     def is_restored(self) -> bool:
-        return self.origin not in (0, FOUNDED)
+        return self.origin not in (0, FOUNDED, ADOPTED)
+
+    @property
+    def is_complete(self) -> bool:
+        return self.origin == ADOPTED or self.birth != 0
 
     @property
     def text(self) -> str:
@@ -41,7 +47,9 @@ class Incarnation(NamedTuple):
             return "restored"
         if self.is_restored:
             return f"restored at revision {self.origin - FOUNDED} ({self.text})"
-        return f"founded empty ({self.text})" if self.origin else "begun by Go etcd or an earlier version"
+        if self.origin == FOUNDED:
+            return f"founded empty ({self.text})"
+        return "begun by Go etcd or an earlier version"
 
     def conflicts_with(self, other: Incarnation) -> bool:
         return any(ours and theirs and ours != theirs for ours, theirs in zip(self, other, strict=True))

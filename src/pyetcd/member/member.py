@@ -16,6 +16,7 @@ from pyetcd import logs
 from pyetcd.auth.passwords import effective_cost
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.auth.tokens import Tokens
+from pyetcd.cluster.heirs import is_meant_to_vote
 from pyetcd.cluster.members import Member as ClusterMember
 from pyetcd.cluster.membership import Applied
 from pyetcd.config.server_config import ServerConfig
@@ -483,6 +484,10 @@ class Member:
             except WeLead:
                 continue
 
+    async def become_voter(self) -> None:
+        """Return once this member votes. It promotes itself if no leader does."""
+        await finish_healing(self.cluster, self.current, self.reconfiguration.promote_self)
+
     # Events, and the parts that each one concerns
 
     def _tick(self) -> None:
@@ -640,13 +645,10 @@ class Member:
             self._loop.time,
         ):
             self.background.spawn(chore)
-        self.background.spawn(self.incarnation_guard.learn_birth())
         if self.config.shadow:
             self.background.spawn(self.trial.run())
-        else:
-            self.background.spawn(
-                finish_healing(self.cluster, self.current, self.reconfiguration.promote_self)
-            )
+        elif is_meant_to_vote(self.id):
+            self.background.spawn(self.become_voter())
         if self.archive is not None:
             self.retention.is_needed = self.archive.needs_log
             self.background.spawn(self.archive.run())
@@ -662,6 +664,7 @@ class Member:
         await self.writes.publish()
         fields = {"local-member-id": f"{self.id:x}", "cluster-id": f"{self.cluster_id:x}"}
         _log.info("published local member to cluster through raft", fields)
+        self.background.spawn(self.incarnation_guard.learn())
 
     def cease(self) -> None:
         """Stop proposing, applying and reading, and fail all waiting requests."""

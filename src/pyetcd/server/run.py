@@ -251,6 +251,15 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     appender = Appender(wake)
     undo.callback(appender.close)
     chance = random.Random()
+    # Whatever can refuse the start comes before the autopilot may give up the member's ID.
+    tokens = make_tokens(
+        config.auth_token,
+        config.auth_token_ttl_seconds,
+        loop.time,
+        time.time,
+        random.SystemRandom(),
+        files.read,
+    )
     pilot = outside.pilot
     rejoining = None if pilot is None else pilot.rejoining
     if rejoining is None:
@@ -263,14 +272,6 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
             rejoining.removed(member)
         ending.removed()
 
-    tokens = make_tokens(
-        config.auth_token,
-        config.auth_token_ttl_seconds,
-        loop.time,
-        time.time,
-        random.SystemRandom(),
-        files.read,
-    )
     try:
         opened = await once_free(
             lambda: open_member(config, files, executor, appender, chance, cluster=beginning), config.data_dir

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
 from pyetcd import logs
-from pyetcd.cluster.heirs import is_meant_to_vote
 from pyetcd.cluster.membership import Membership
 from pyetcd.proto.errors import EtcdError
 
@@ -39,12 +38,12 @@ async def promote_learners(
 async def finish_healing(
     cluster: Membership, current: Callable[[], Awaitable[object]], promote: Callable[[], Awaitable[object]]
 ) -> None:
-    """Make this member a voter if the autopilot has meant it to be one. `current` is a linearizable read.
+    """Make this member a voter. `current` is a linearizable read.
 
     The read shows that a quorum answers and that this member has caught up, so they are a quorum afterwards.
     """
     id, had_published = cluster.local_id, False
-    while is_meant_to_vote(id) and not any(voter.id == id for voter in cluster.voters()):
+    while not any(voter.id == id for voter in cluster.voters()):
         try:
             if had_published:
                 await current()

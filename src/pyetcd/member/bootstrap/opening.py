@@ -389,12 +389,15 @@ class _Opening:
     def _identity(self, cluster: Membership, marker: Marker) -> Identity:
         """Return the recorded identity if it fits the log, and otherwise the one that the log shows."""
         ids = cluster.local_id, cluster.cluster_id
-        identity = read_identity(self.files, self.place)
-        if identity is None or identity[:2] != ids:
-            identity = Identity(*ids)
-        origin, birth = identity.incarnation
-        if self._has_only_begun() and self.storage.last_index() and (birth or not origin):
-            identity = Identity(*ids, Incarnation(RESTORED if marker.index else FOUNDED))
+        recorded = read_identity(self.files, self.place)
+        identity = recorded if recorded is not None and recorded[:2] == ids else Identity(*ids)
+        if self._has_only_begun() and self.storage.last_index():
+            # The record may date from before a restore. Otherwise it knows better than such a log.
+            own = identity.incarnation
+            if marker.index and (own.is_complete or not own.origin):
+                identity = Identity(*ids, Incarnation(RESTORED))
+            elif identity is not recorded or own.birth:
+                identity = Identity(*ids, Incarnation(FOUNDED))
         if self.config.force_new_cluster:
             others = {*identity.forced_out, *cluster.members} - {cluster.local_id}
             identity = identity._replace(forced_out=tuple(sorted(others)))

@@ -6,9 +6,12 @@ the restored data. Rules that hold here:
 * Each request to a peer names this member's incarnation. A request that names a conflicting one is refused.
 * A member ends if the voters that it has just refused leave it no quorum. It records nothing, so it starts
   again once the operator has finished a restore on the other machines.
+* So does a member whose cluster is smaller than the number of unlisted members that it refuses. It was the
+  first member of their cluster, and has begun again alone.
 * A founder whom nobody has answered yet ends at the first such voter, because it has nothing to defend.
-* A member that has missed the birth of its incarnation, because it got a snapshot, learns it from its leader.
-* A member that does not know its incarnation asks its peers at each start instead (`check_remembered`).
+* A member that has missed the birth, or has data of Go etcd, learns its incarnation from the peers that list
+  it as published. If all peers could know one and none does, it takes the origin `ADOPTED`.
+* Until then, it asks at each start whether its peers remember it (`check_remembered`).
 """
 
 from __future__ import annotations
@@ -20,9 +23,9 @@ from typing import TYPE_CHECKING, Final
 from pyetcd import logs
 from pyetcd.cluster.datadir import FalseFounding, OtherIncarnation
 from pyetcd.cluster.identity import read_identity, write_identity
-from pyetcd.cluster.incarnation import FOUNDED, RESTORED, Incarnation, parse_incarnation
+from pyetcd.cluster.incarnation import ADOPTED, FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
 from pyetcd.member.bootstrap.opening import Opened
-from pyetcd.peer.calls import CLUSTER_ID, INCARNATION, Calls
+from pyetcd.peer.calls import CLUSTER_ID, INCARNATION, Calls, has_served
 from pyetcd.peer.headers import header, parse_id
 from pyetcd.peer.port import Response
 from pyetcd.peer.replies import TEXT
@@ -33,8 +36,9 @@ if TYPE_CHECKING:
 
 RECENT_SECONDS: Final = 1.0  # a running peer dials again ten times a second
 WARN_SECONDS: Final = 10.0
-LEARN_SECONDS: Final = 0.5
-LEARN_SECONDS_MAX: Final = 60.0
+LEARN_SECONDS: Final = 0.25
+LEARN_SECONDS_MAX: Final = 10.0
+HEARD_MAX: Final = 100  # senders
 REFUSAL: Final = (
     b"the cluster has been restored or founded again, and one of these two members has missed that"
 )
@@ -82,34 +86,38 @@ class IncarnationGuard:
         self.identity = self.identity._replace(incarnation=incarnation)
         self._wire.headers = ((INCARNATION, incarnation.text),) if incarnation.origin else ()
 
-    # The birth
-
-    @property
-    def _awaits_birth(self) -> bool:
-        return self.incarnation.origin != 0 and self.incarnation.birth == 0
+    # Completing the incarnation
 
     def first_published(self, entry_data: bytes) -> None:
         """Handle the entry that publishes the cluster's first member."""
-        self._born(self.incarnation.born_by(entry_data))
+        if self.incarnation.origin and not self.incarnation.is_complete:
+            self._complete(self.incarnation.born_by(entry_data))
 
-    async def learn_birth(self) -> None:
-        calls, cluster, seconds = Calls(self._wire), self._opened.cluster, LEARN_SECONDS
-        while self._awaits_birth:
-            await asyncio.sleep(seconds)
+    async def learn(self) -> None:
+        """Ask the peers until the incarnation is complete. Call it once this member has published itself."""
+        cluster, id, seconds = self._opened.cluster, self.identity.member_id, LEARN_SECONDS
+        while not self.incarnation.is_complete:
+            others = [member for member in cluster.list() if member.id != id]
+            told = await Calls(self._wire).lists_of(others, RECENT_SECONDS)
+            lists = [info for info in told.values() if info.id == cluster.cluster_id]
             leader = cluster.members.get(self._opened.node.lead)
-            if self._awaits_birth and leader is not None and cluster.has_served:
-                seconds = min(2 * seconds, LEARN_SECONDS_MAX)
-                for info in await calls.lists(leader.peer_urls or (), RECENT_SECONDS):
-                    if info.id == cluster.cluster_id and info.incarnation.birth:
-                        self._born(info.incarnation)
+            is_led = leader is not None and (leader.id == id or bool(told.keys() & (leader.peer_urls or ())))
+            known = {
+                info.incarnation for info in lists if info.incarnation.is_complete and has_served([info], id)
+            }
+            could_know = [info for info in lists if info.token_hash and info.incarnation == UNKNOWN]
+            if self.incarnation == UNKNOWN and len(could_know) == len(others):
+                self._complete(Incarnation(ADOPTED))
+            elif is_led and len(known) == 1 and not self.incarnation.is_complete:
+                self._complete(known.pop())
+            else:
+                await asyncio.sleep(seconds := min(2 * seconds, LEARN_SECONDS_MAX))
 
-    def _born(self, incarnation: Incarnation) -> None:
-        if not self._awaits_birth:
-            return
+    def _complete(self, incarnation: Incarnation) -> None:
         self._become(incarnation)
         self._spawn(self._record_aside())
         for id, (theirs, _) in self._heard.items():
-            if incarnation.conflicts_with(theirs):  # its streams date from before the birth
+            if incarnation.conflicts_with(theirs):  # its streams date from before
                 self._reconnect(id)
 
     async def _record_aside(self) -> None:
@@ -144,9 +152,13 @@ class IncarnationGuard:
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
         urls = set(header(headers, "x-peerurls").split(","))  # the other cluster may have replaced its ID
-        for each in cluster.members.values():
-            if each.id == sender or urls.intersection(each.peer_urls or ()):
-                self._heard[each.id] = theirs, self._clock()
+        ids = [
+            each.id for each in cluster.list() if each.id == sender or urls.intersection(each.peer_urls or ())
+        ]
+        if len(self._heard) >= HEARD_MAX:
+            self._heard.clear()
+        for id in ids or ([sender] if sender and sender not in cluster.removed else []):
+            self._heard[id] = theirs, self._clock()
         if not self.incarnation.conflicts_with(theirs):
             return None
         if sender:
@@ -165,9 +177,10 @@ class IncarnationGuard:
             if own.conflicts_with(each) and now - at < RECENT_SECONDS
         }
         count = sum(voter.id in refused for voter in voters)
+        is_outnumbered = 0 < len(voters) < len(refused - self._opened.cluster.members.keys())
         if count and self._opened.amnesia.is_unknown and not own.is_restored:
             self._on_failure(FalseFounding(f"theirs was {theirs.description}", self._opened.place))
-        elif count and len(voters) - count <= len(voters) // 2:
+        elif is_outnumbered or (count and len(voters) - count <= len(voters) // 2):
             self._on_failure(OtherIncarnation(conflict, self._opened.place))
         elif now - self._warned_at >= WARN_SECONDS:
             self._warned_at = now
