@@ -136,7 +136,7 @@ async def archive_of_the_time_before_a_restart(stage: Stage) -> None:
         await stage.serves()
         await archived(stage, await write(stage, machine))
         if is_killed:
-            assert "a restart lost the times" in refusal(stage, wish)
+            assert "is unknown" in refusal(stage, wish)
             assert f" and revision {last} at " in refusal(stage, wish)
         else:
             assert store.restore(wish)[0] == last
@@ -279,8 +279,9 @@ async def archive_under_a_jumping_clock(stage: Stage) -> None:
     await write(stage, machine)
     await check(stage, machine)
     assert store.windows()[0].start.revision == 1
-    assert f"at revisions {early} and " in refusal(stage, Wish(unix_ms=early_ms))
-    assert f" and {late};" in refusal(stage, Wish(unix_ms=late_ms))
+    for unix_ms, twice in ((early_ms, f"at revisions {early} and "), (late_ms, f" and {late};")):
+        said = refusal(stage, Wish(unix_ms=unix_ms))
+        assert twice in said or "is unknown" in said  # a jump ahead may look like a pause
 
 
 async def archive_that_expires(stage: Stage) -> None:
@@ -407,6 +408,96 @@ async def archive_whose_writer_dies_while_the_store_is_away(stage: Stage) -> Non
     assert [store.restore(Wish(unix_ms=each))[0] for each in (early_ms, late_ms)] == [early, late]
 
 
+async def _archived_by(stage: Stage, late: Machine, revision: int) -> None:
+    """Let one member archive while the store does not answer the others."""
+    store = stage.cluster.archive
+    store.latency = lambda machine: 0.002 if machine is late else DAY
+    store.is_missing = False
+    await archived(stage, revision, 20.0)
+
+
+async def _is_unknown_after_a_lag(
+    stage: Stage, late: Machine, end_lag: Callable[[], object], /, size: int = 10
+) -> None:
+    """The times within the lag are refused with the revisions around it, and the others are exact."""
+    store, leader = stage.cluster.archive, await stage.leader(*stage.others(late))
+    first = await stage.revision(leader)
+    last = await write(stage, leader, 10, size)
+    await asyncio.sleep(2.0)
+    within_ms = now_ms(stage)
+    end_lag()
+    await stage.serves()
+    await asyncio.sleep(3.0)
+    early, early_ms = await write(stage, await stage.leader()), now_ms(stage)
+    await asyncio.sleep(0.1)
+    await _archived_by(stage, late, await write(stage, await stage.leader()))
+    said = refusal(stage, Wish(unix_ms=within_ms))
+    assert f"are revision {first} at " in said
+    assert f" and revision {last} at " in said
+    assert store.restore(Wish(unix_ms=early_ms))[0] == early
+    await check(stage, late)
+
+
+async def _follower_without_a_store(stage: Stage, /) -> Machine:
+    leader = await stage.leader()
+    await archived(stage, await write(stage, leader))
+    stage.cluster.archive.is_missing = True
+    return stage.others(leader)[0]
+
+
+async def archive_of_a_member_that_was_down(stage: Stage) -> None:
+    """It fetches the entries after its start, and must not give them the time of that."""
+    late = await _follower_without_a_store(stage)
+    late.kill()
+    await _is_unknown_after_a_lag(stage, late, lambda: stage.start_again(late))
+
+
+async def archive_of_a_member_that_was_cut_off(stage: Stage) -> None:
+    """It catches up in several batches, which fill several segments."""
+    late = await _follower_without_a_store(stage)
+    links = stage.cut_off(late)
+    await _is_unknown_after_a_lag(stage, late, lambda: stage.heal(late, links), size=900_000)
+
+
+async def archive_of_a_member_that_was_paused(stage: Stage) -> None:
+    """The entries have waited in its sockets, and look as fresh as any."""
+    late = await _follower_without_a_store(stage)
+    assert late.around is not None
+    late.around.suspend()
+    await _is_unknown_after_a_lag(stage, late, late.around.resume)
+
+
+async def archive_of_a_batch_that_ends_late(stage: Stage) -> None:
+    """A sole member answers a put, and the rest of its batch takes seconds."""
+    [machine] = stage.machines
+    await archived(stage, await write(stage, machine))
+    machine.stall_applying()
+    revision = await stage.put(machine, b"key")
+    await asyncio.sleep(3.0)
+    wish = Wish(unix_ms=now_ms(stage) - 1000)
+    machine.apply_again()
+    await archived(stage, revision)
+    assert f" and revision {revision} at " in refusal(stage, wish)
+
+
+async def archive_of_a_cluster_that_was_stopped(stage: Stage) -> None:
+    """The entries with which members start are late too, but hide no write."""
+    last = await write(stage, await stage.leader())
+    await archived(stage, last)
+    for machine in stage.machines:
+        machine.kill()
+    await asyncio.sleep(10.0)
+    wish = Wish(unix_ms=now_ms(stage) - 5000)
+    stage.cluster.archive.is_missing = True  # so that no round makes a linearizable read before them
+    for machine in stage.machines:
+        stage.start_again(machine)
+    await stage.serves()
+    await asyncio.sleep(1.0)
+    stage.cluster.archive.is_missing = False
+    await archived(stage, await write(stage, await stage.leader()))
+    assert stage.cluster.archive.restore(wish)[0] == last
+
+
 def _schedule(
     steps: Callable[[Stage], Coroutine[Any, Any, None]],
     size: int,
@@ -436,4 +527,9 @@ SCHEDULES = (
     _schedule(archive_that_is_read_back_slowly, 1),
     _schedule(archive_asked_for_bases, 3),
     _schedule(archive_whose_writer_dies_while_the_store_is_away, 3),
+    _schedule(archive_of_a_member_that_was_down, 3),
+    _schedule(archive_of_a_member_that_was_cut_off, 3),
+    _schedule(archive_of_a_member_that_was_paused, 3),
+    _schedule(archive_of_a_batch_that_ends_late, 1),
+    _schedule(archive_of_a_cluster_that_was_stopped, 3),
 )

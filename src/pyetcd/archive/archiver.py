@@ -8,7 +8,7 @@ Safety does not depend on who leads, or on clocks:
   leaves a timeline whose tip contradicts its log. So a restored cluster starts a new one, whatever its ID.
 * A base is completed only after the timeline's log has reached it.
 * A segment claims that nothing else happened up to some time only after a linearizable read.
-* Entries from before a restart have lost their times. They begin a run, and no run covers the time before.
+* Entries that this member may have applied late (see `backlog`) begin a run. No run covers the time before.
 * A member begins no timeline in a place whose other timelines have another key.
 * The writer keeps reading the newest base and the segments after it. If they do not lead to the tip, its next
   segment names no base. That makes every member report it, and calls for a new base.
@@ -25,11 +25,10 @@ import asyncio
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from itertools import takewhile
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
+from pyetcd.archive.backlog import LATE_SECONDS, SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
 from pyetcd.archive.bases import BaseCopy
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.calls import aside
@@ -49,6 +48,7 @@ from pyetcd.proto.errors import EtcdError
 TAKE_OVER_INTERVALS: Final = 2
 GAP_INTERVALS: Final = 4
 QUORUM_SECONDS: Final = 1.0  # without a quorum, applied entries are archived after this wait
+CONFIRM_SECONDS: Final = LATE_SECONDS / 4  # between linearizable reads; the rest is for two of them
 STOP_SECONDS: Final = 5.0
 BASE_RETRY_SECONDS_MAX: Final = 3600.0
 HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
@@ -77,7 +77,7 @@ class Archiver:
         self._tip: Tip | None = None
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
-        self._recorder = Recorder(self._backlog, unix, self._wake.set)
+        self._recorder = Recorder(self._backlog, member.reads, unix, self._wake.set)
         self.applied = self._recorder.applied
         self._has_written = False
         self._is_stopping = False
@@ -116,6 +116,7 @@ class Archiver:
     async def run(self) -> None:
         interval, recorder = self._config.interval_seconds, self._recorder
         early_bytes = min(SEGMENT_BYTES, self._config.max_pending_bytes // 4)
+        self._member.background.spawn(self._keep_confirming())
         while True:
             due = self._clock() + interval
             self._wake.clear()
@@ -180,15 +181,25 @@ class Archiver:
 
     async def _catch_up(self) -> int:
         """Return a time before which all acknowledged writes are applied here, or 0 without a quorum."""
-        now_ms, current_ms = int(self._unix() * 1000), 0
+        now, is_current = self._unix(), False
         if not self._is_stopping:
             with suppress(EtcdError, TimeoutError):
                 async with asyncio.timeout(QUORUM_SECONDS):
                     await self._member.current()
-                current_ms = now_ms
+                is_current = True
         self._backlog.record()
         is_between_batches = self._backlog.recorded == self._member.applied_index
-        return current_ms if is_between_batches else 0
+        if not is_current or not is_between_batches:
+            return 0
+        self._recorder.current_at = now
+        return int(now * 1000)
+
+    async def _keep_confirming(self) -> None:
+        """Only a round trip shows that this member is not behind, and it must precede the entries."""
+        while True:
+            if self._member.leader:
+                await self._catch_up()
+            await asyncio.sleep(CONFIRM_SECONDS)
 
     # Which timeline, and whose turn
 
@@ -267,15 +278,15 @@ class Archiver:
                 return
             start, run = last.end, last.run
             first_ms = batches[0].end.unix_ms if batches else current_ms
-            recovered = list(takewhile(lambda batch: batch.previous < self._backlog.recovered, batches))
             if first_ms < start.unix_ms - SKEW_MS:
                 _log.warn(
                     "this member's clock is behind the archive's newest time; check the clocks",
                     {"milliseconds": start.unix_ms - first_ms},
                 )
                 start, run = start._replace(unix_ms=first_ms), tip.free
-            elif recovered and start.unix_ms < self._started_ms:
-                start, run = start._replace(unix_ms=recovered[-1].end.unix_ms), tip.free
+            if late := [batch.unix_ms for batch in batches if batch.is_late]:
+                # More may be on their way, so the run covers no time unless its end moves on.
+                start, run = start._replace(unix_ms=late[-1] + 1), tip.free
             end = batches[-1].end if batches else start
             if end.entry >= goal:
                 end = end._replace(unix_ms=max(end.unix_ms, current_ms))

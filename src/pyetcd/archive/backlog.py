@@ -2,6 +2,11 @@
 
 Every member with `--archive` has a backlog, so any of them can continue where another stopped. The backlog
 has no holes. Beyond its bound it drops its oldest entries.
+
+An entry carries no time, so it gets the time at which this member applies it. Another member may have
+acknowledged it long before: this one was down, cut off, paused or slow. Even a sole member ends a batch late
+if a long entry follows. So a time counts only if the backlog had all acknowledged writes at most
+`LATE_SECONDS` earlier. Otherwise the batch is *late*.
 """
 
 from __future__ import annotations
@@ -14,9 +19,12 @@ from itertools import accumulate
 from typing import Final
 
 from pyetcd.archive.batches import LENGTH_BYTES, AppliedEntries, Moment, batch_of
+from pyetcd.archive.logins import has_writes
+from pyetcd.member.client_requests.reads import Reads
 from pyetcd.raft import Compacted, Entry, MemoryStorage
 
 BATCH_OVERHEAD_BYTES: Final = 320  # the memory that a batch's objects take
+LATE_SECONDS: Final = 1.0
 RECORD_SECONDS: Final = 0.05
 SEGMENT_BYTES: Final = 4 << 20
 SKEW_MS: Final = 2000  # a clock that is behind by at most this much counts as standing still
@@ -26,12 +34,8 @@ def _size(batch: AppliedEntries) -> int:
     return len(batch.data) + len(batch.lengths) + BATCH_OVERHEAD_BYTES
 
 
-def _last_request(log: MemoryStorage) -> int:
-    for index in range(log.last_index(), log.first_index() - 1, -1):
-        [entry] = log.entries(index, index + 1)
-        if entry.data and not entry.type:
-            return index
-    return 0
+def _at(batch: AppliedEntries, unix_ms: int, is_late: bool) -> AppliedEntries:
+    return AppliedEntries(batch.entry, batch.revision, unix_ms, batch.lengths, batch.data, is_late)
 
 
 def _newest(entries: list[bytes], bytes_max: int) -> list[bytes]:
@@ -49,30 +53,28 @@ class Backlog:
         self._bytes_max = bytes_max
         self._batches: deque[AppliedEntries] = deque()
         self.recorded = self._noted_index = self._archived = self._start = log.first_index() - 1
-        self.recovered = _last_request(log)  # up to this index, the times of the entries are unknown
-        self._noted: list[tuple[int, int, float, list[Entry]]] = []
+        self._noted: list[tuple[int, int, float, list[Entry], bool]] = []
         self._trailing: list[bytes] = []  # entries without a request wait here, because no batch ends in one
 
-    def note(self, index: int, revision: int, unix: float) -> None:
+    def note(self, index: int, revision: int, unix: float, is_late: bool = False) -> None:
         """Hold on to the entries up to `index`, which have just been applied. They count after `record`."""
         if self._noted_index < index <= self._log.last_index():
             try:
                 entries = self._log.entries(self._noted_index + 1, index + 1)
             except Compacted:
                 entries = []
-            self._noted.append((index, revision, unix, entries))
+            self._noted.append((index, revision, unix, entries, is_late))
             self._noted_index = index
 
     def record(self) -> None:
         """Turn the noted entries into batches. This is cheaper for many at once, while the code is cached."""
         noted, self._noted = self._noted, []
-        for index, revision, unix, entries in noted:
-            self._add(
-                index, revision, int(unix * 1000), [b"" if each.type else each.data for each in entries]
-            )
+        for index, revision, unix, entries, is_late in noted:
+            requests = [b"" if each.type else each.data for each in entries]
+            self._add(index, revision, int(unix * 1000), requests, is_late)
             self.recorded = index
 
-    def _add(self, index: int, revision: int, unix_ms: int, entries: list[bytes]) -> None:
+    def _add(self, index: int, revision: int, unix_ms: int, entries: list[bytes], is_late: bool) -> None:
         if not entries:  # a leader's snapshot has replaced them
             self._batches.clear()
             self._trailing, self.size_bytes = [], 0
@@ -83,7 +85,7 @@ class Backlog:
         if self.recorded == self._start:  # the whole log comes at once, and must leave room for new entries
             entries = _newest(entries, self._bytes_max * 3 // 4)
         if entries:
-            batch = batch_of(index - len(self._trailing), revision, unix_ms, entries)
+            batch = batch_of(index - len(self._trailing), revision, unix_ms, entries, is_late)
             self._batches.append(batch)
             self.size_bytes += _size(batch)
             while self.size_bytes > self._bytes_max and len(self._batches) > 1:
@@ -134,39 +136,52 @@ class Backlog:
     def next_segment(self, start: Moment) -> list[AppliedEntries]:
         """Return the batches for one segment after `start`, in order of time.
 
-        A segment ends where the clock was set back, so only its first batch can be older than `start`. The
-        recovered entries stay together, because no time belongs to only some of them.
+        A segment ends where the clock was set back, so only its first batch can be older than `start`. Late
+        batches come only at its beginning. One without writes takes the time of the one before it.
         """
         taken: list[AppliedEntries] = []
         size, latest_ms = 0, start.unix_ms
         for batch in self._batches:
             if batch.entry <= start.entry:
                 continue
-            is_full = size >= SEGMENT_BYTES and batch.previous >= self.recovered
-            if is_full or (taken and batch.unix_ms < latest_ms - SKEW_MS):
+            if size >= SEGMENT_BYTES:
                 break
             if not taken:  # another member's segment may end within this batch
-                batch = batch_of(batch.entry, batch.revision, batch.unix_ms, batch.entries_after(start.entry))
-            if latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
-                batch = AppliedEntries(batch.entry, batch.revision, latest_ms, batch.lengths, batch.data)
+                rest = batch.entries_after(start.entry)
+                batch = batch_of(batch.entry, batch.revision, batch.unix_ms, rest, batch.is_late)
+            if batch.is_late and not has_writes(batch):
+                batch = _at(batch, latest_ms, bool(taken) and taken[-1].is_late)
+            elif latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
+                batch = _at(batch, latest_ms, batch.is_late)
+            if taken and (batch.unix_ms < latest_ms or (batch.is_late and not taken[-1].is_late)):
+                break
             taken.append(batch)
             size, latest_ms = size + _size(batch), batch.unix_ms
         return taken
 
 
 class Recorder:
-    """Feeds a backlog in every turn, and calls `wake` while it holds more than `wake_at_bytes`."""
+    """Feeds a backlog in every turn, and calls `wake` while it holds more than `wake_at_bytes`.
 
-    def __init__(self, backlog: Backlog, unix: Callable[[], float], wake: Callable[[], None]) -> None:
+    The backlog has every write that was acknowledged before `current_at`, in Unix seconds.
+    """
+
+    def __init__(
+        self, backlog: Backlog, reads: Reads, unix: Callable[[], float], wake: Callable[[], None]
+    ) -> None:
         self.wake_at_bytes = 0
+        self.current_at = 0.0
         self._backlog = backlog
+        self._reads = reads
         self._unix_seconds = unix
         self._wake = wake
         self._recorded_at = 0.0
 
     def applied(self, index: int, revision: int) -> None:
         now = self._unix_seconds()
-        self._backlog.note(index, revision, now)
+        self._backlog.note(index, revision, now, abs(now - self.current_at) > LATE_SECONDS)
+        if self._reads.are_current:
+            self.current_at = now
         if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self.wake_at_bytes:
             self._recorded_at = now
             self._backlog.record()

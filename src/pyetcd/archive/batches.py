@@ -18,16 +18,22 @@ class Moment(NamedTuple):
 
 
 class AppliedEntries:
-    """Consecutive entries that were applied together. `lengths` says how `data` divides into them."""
+    """Consecutive entries that were applied together. `lengths` says how `data` divides into them.
 
-    __slots__ = ("data", "entry", "lengths", "previous", "revision", "unix_ms")
+    `is_late` says that they may have been acknowledged long before `unix_ms`. It is not stored.
+    """
 
-    def __init__(self, entry: int, revision: int, unix_ms: int, lengths: bytes, data: bytes) -> None:
+    __slots__ = ("data", "entry", "is_late", "lengths", "previous", "revision", "unix_ms")
+
+    def __init__(
+        self, entry: int, revision: int, unix_ms: int, lengths: bytes, data: bytes, is_late: bool = False
+    ) -> None:
         self.entry = entry
         self.revision = revision
         self.unix_ms = unix_ms
         self.lengths = lengths
         self.data = data
+        self.is_late = is_late
         self.previous = entry - len(lengths) // LENGTH_BYTES  # the index of the entry before the first
 
     @property
@@ -40,9 +46,11 @@ class AppliedEntries:
         return [self.data[start:end] for start, end in pairwise(offsets)]
 
 
-def batch_of(entry: int, revision: int, unix_ms: int, entries: list[bytes]) -> AppliedEntries:
+def batch_of(
+    entry: int, revision: int, unix_ms: int, entries: list[bytes], is_late: bool = False
+) -> AppliedEntries:
     lengths = struct.pack(f"<{len(entries)}I", *[len(each) for each in entries])
-    return AppliedEntries(entry, revision, unix_ms, lengths, b"".join(entries))
+    return AppliedEntries(entry, revision, unix_ms, lengths, b"".join(entries), is_late)
 
 
 Batch = AppliedEntries  # its former name

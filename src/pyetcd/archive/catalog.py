@@ -22,7 +22,10 @@ from pyetcd.former_names import renamed
 
 
 class Run(NamedTuple):
-    """Consecutive segments in which no entry is missing, and time neither goes back nor skips."""
+    """Consecutive segments in which no entry is missing, and time neither goes back nor skips.
+
+    If the times of all its entries are unknown, its start is later than its end.
+    """
 
     numbers: range
     start: Moment
@@ -225,9 +228,9 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
             raise _refusal(windows, wanted, lambda moment: moment.revision - revision)
     elif unix_ms is not None:
         wanted = shown(unix_ms)
+        _refuse_between_runs(windows, unix_ms)  # even if a clock that was set back has passed it again
         targets = [target for window in windows for target in _at_time(window, unix_ms)]
         if not targets:
-            _refuse_between_runs(windows, unix_ms)
             raise _refusal(windows, wanted, lambda moment: moment.unix_ms - unix_ms)
     else:
         wanted = "a newest state"
@@ -287,13 +290,16 @@ def _at_time(window: Window, unix_ms: int) -> list[RestorePoint]:
 
 def _refuse_between_runs(windows: Sequence[Window], unix_ms: int) -> None:
     for window in windows:
-        for before, after in pairwise(window.runs):
-            if before.end.unix_ms < unix_ms < after.start.unix_ms:
+        timed = [run for run in window.runs[:-1] if run.start.unix_ms <= run.end.unix_ms]
+        for before, after in pairwise(timed + window.runs[-1:]):
+            is_between = before.end.unix_ms < unix_ms < after.start.unix_ms
+            if is_between and window.catalog.header(after.numbers[0]).run > before.numbers[-1]:
                 _, batches = window.catalog.segment(after.numbers[0])
                 passed = (batch.end for batch in batches if batch.end.unix_ms <= after.start.unix_ms)
-                resumed = max(passed, default=after.start)
+                resumed = max(passed, default=after.start)._replace(unix_ms=after.start.unix_ms)
                 raise ArchiveError(
-                    f"the state at {shown(unix_ms)} is unknown, because a restart lost the times of changes; "
+                    f"the state at {shown(unix_ms)} is unknown, because the member that archived the next "
+                    "changes had restarted or fallen behind; "
                     f"the nearest moments are {described(before.end)} and {described(resumed)}, "
                     "and every revision between them can be restored"
                 )

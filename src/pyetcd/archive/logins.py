@@ -1,4 +1,4 @@
-"""Keeps logins out of the archive.
+"""Keeps logins out of the archive, and recognises other entries that change nothing for clients.
 
 A login's entry holds the secret of a simple token, with which a reader of the archive could act as that user
 on the running cluster. The entry changes nothing in the database, so it is stored as empty.
@@ -14,17 +14,26 @@ from pyetcd.proto.raft_internal_pb2 import InternalAuthenticateRequest, Internal
 from pyetcd.proto.splice import Malformed, fields
 
 _TAG: Final = InternalRaftRequest(authenticate=InternalAuthenticateRequest()).SerializeToString()[:-1]
+_LOGIN: Final = InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER
+_OF_A_START: Final = {
+    InternalRaftRequest.CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER,
+    InternalRaftRequest.CLUSTER_VERSION_SET_FIELD_NUMBER,
+}
 
 
 def without_logins(batch: AppliedEntries) -> AppliedEntries:
     if _TAG not in batch.data:
         return batch
-    entries = [b"" if _TAG in entry and _is_login(entry) else entry for entry in batch.entries_after(0)]
+    entries = [b"" if _TAG in each and _kinds(each) == {_LOGIN} else each for each in batch.entries_after(0)]
     return batch_of(batch.entry, batch.revision, batch.unix_ms, entries)
 
 
-def _is_login(entry: bytes) -> bool:
+def has_writes(batch: AppliedEntries) -> bool:
+    """Return False for a batch of nothing but logins, and the entries with which members start."""
+    return any(_kinds(each) - _OF_A_START - {_LOGIN} for each in batch.entries_after(0))
+
+
+def _kinds(entry: bytes) -> set[int]:
     with suppress(Malformed):
-        numbers = {number for number, *_ in fields(entry)} - {InternalRaftRequest.HEADER_FIELD_NUMBER}
-        return numbers == {InternalRaftRequest.AUTHENTICATE_FIELD_NUMBER}
-    return False
+        return {number for number, *_ in fields(entry)} - {InternalRaftRequest.HEADER_FIELD_NUMBER}
+    return {0}
