@@ -394,6 +394,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="read_at_a_removed_leader",
     ),
     _defect(
+        "entries that a member fetches late are archived with the time of that",
+        ("archive/archiver.py", "for batch in batches if batch.is_late]", "for batch in batches if False]"),
+        schedule="archive_of_a_member_that_was_down",
+    ),
+    _defect(
         "a new member gives up at the first peer that does not list it",
         ("member/bootstrap/joining.py", "refusals.append(refusal)", "raise refusal"),
         schedule="join_past_a_peer_that_lags",

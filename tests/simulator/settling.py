@@ -21,7 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from simulator import leases
+from simulator import archive_history, leases
 from simulator.client import CallFailed, unary
 from simulator.journal import OF_DISKS
 from simulator.load import PREFIX, Operation
@@ -133,6 +133,7 @@ class Settling:
             if self.world.now > end:
                 raise Violation(f"revision {last} is not archived though all is sound")
             self.world.advance(self.world.now + 1.0)
+        archive_history.check(self._run)
         try:
             for window in store.windows():
                 window.catalog.bases = window.bases[:1]

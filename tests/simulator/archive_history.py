@@ -1,0 +1,57 @@
+"""Checks the archive of a random run against what its clients and watchers have seen."""
+
+from __future__ import annotations
+
+import math
+import random
+import re
+from typing import TYPE_CHECKING
+
+from history import Outcome, Violation
+
+from pyetcd.archive.backlog import LATE_SECONDS
+from pyetcd.archive.catalog import Catalog, find
+from pyetcd.archive.errors import ArchiveError
+from simulator.surroundings import EPOCH
+
+if TYPE_CHECKING:
+    from simulator.run import Run
+
+MOMENTS = 100
+ROUNDING_SECONDS = 0.002  # times are stored in milliseconds
+NEAREST = re.compile(r"the nearest moments are revision (\d+) at \S+ and revision (\d+) at")
+
+
+def check(run: Run) -> None:
+    """Raise Violation unless a restore to any time is exact, or is refused with the revisions around it."""
+    catalogs = run.cluster.archive.catalogs()
+    if any(fault.kind == "clock set" for fault in run.schedule):
+        return  # the members' times are not the clients'
+    answered = [each for client in run.clients for each in client.done if each.outcome is Outcome.OK]
+    known = [(each.returned, each.revision) for each in answered]
+    for watcher in run.watchers:
+        known += [(at, revision) for at, (revision, _) in zip(watcher.told, watcher.seen, strict=True)]
+    if not known:
+        return
+    choice, first, last = random.Random(run.seed), min(known)[0], max(known)[0]
+    for _ in range(MOMENTS):
+        moment = choice.uniform(first, last)
+        before, after = moment - LATE_SECONDS - ROUNDING_SECONDS, moment + ROUNDING_SECONDS
+        least = max((revision for at, revision in known if at < before), default=0)
+        unasked = (each.revision for each in answered if each.changed and each.invoked > after)
+        _check_moment(catalogs, moment, least, min(unasked, default=math.inf) - 1)
+
+
+def _check_moment(catalogs: list[Catalog], moment: float, least: int, most: float) -> None:
+    unix_ms = int((EPOCH + moment) * 1000)
+    try:
+        low = high = find(catalogs, unix_ms=unix_ms).revision
+    except ArchiveError as error:
+        windows = [window for catalog in catalogs for window in catalog.windows()]
+        if not windows[0].start.unix_ms <= unix_ms <= windows[-1].end.unix_ms:
+            return
+        if (nearest := NEAREST.search(str(error))) is None:
+            raise Violation(f"the archive refuses {moment:.3f} without the revisions: {error}") from None
+        low, high = int(nearest[1]), int(nearest[2])
+    if high < least or low > most:
+        raise Violation(f"the archive has revisions {low} to {high} for {moment:.3f}, not {least} to {most}")
