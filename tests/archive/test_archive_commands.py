@@ -242,7 +242,7 @@ def test_a_restored_cluster_with_the_same_id_starts_a_new_timeline(history: Hist
     assert restored_hash(history.place, tmp_path / "again", *chosen) == history.hashes[5]
 
 
-def test_a_cluster_with_a_new_id_records_its_origin_and_reverts_from_it(
+def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
     history: History, tmp_path: Path
 ) -> None:
     old = history.catalog().timeline.name
@@ -261,6 +261,10 @@ def test_a_cluster_with_a_new_id_records_its_origin_and_reverts_from_it(
         archived(etcd.client_url)
         archived(etcd.client_url, etcd.put(b"key1", b"new"))
         assert tool(*etcdctl, "archive", "log").endswith("Z  revision 107  put key1\n")
+        tool(*etcdctl, "archive", "base")
+        new = report(etcd.client_url)["timeline"]
+        tool("etcdutl", "archive", "expire", history.place, "--retention=1ms", "--timeline", new)
+        assert read_catalogs(open_objects(str(history.place)), new)[0].numbers[0] > 1
         revert = [*etcdctl, "revert", "key", "--to-revision=3", "--from", history.place]
         said = tool(*revert)
         assert f"reading its predecessor {old}" in said

@@ -40,6 +40,7 @@ from pyetcd.archive.objects import Objects
 from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip, check_key, find_tips, follow
 from pyetcd.cluster.datadir import restored_from
+from pyetcd.cluster.incarnation import Incarnation
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
@@ -203,6 +204,10 @@ class Archiver:
 
     # Which timeline, and whose turn
 
+    @property
+    def _incarnation(self) -> Incarnation:
+        return self._member.incarnation_guard.incarnation
+
     def _is_ours(self, tip: Tip) -> bool:
         segment = tip.segment
         if self._backlog.reaches(segment.end.entry - 1):
@@ -258,7 +263,8 @@ class Archiver:
             return
         moment, fingerprint = newest._replace(unix_ms=now_ms), self._fingerprint(newest)
         number = before.free if before else 1
-        origin = before.segment.origin if before else str(Origin(fingerprint, now_ms, self._restored_from))
+        new = Origin(fingerprint, now_ms, self._restored_from, moment.revision, self._incarnation)
+        origin = before.segment.origin if before else str(new)
         await self._write(timeline, SegmentHeader(number, origin, number, moment, moment, fingerprint, 0), ())
         fields = {"timeline": timeline.name, "revision": moment.revision}
         if before is None:

@@ -20,6 +20,7 @@ from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.errors import Missing, Unreadable
 from pyetcd.archive.logins import without_logins
 from pyetcd.archive.objects import Objects
+from pyetcd.cluster.incarnation import UNKNOWN, Incarnation
 from pyetcd.former_names import renamed
 
 PART_BYTES: Final = 4 << 20  # of the database, before compression
@@ -28,23 +29,32 @@ TIMELINE_NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9]{4,})")  # the cluster'
 _OBJECT_NAME: Final = re.compile(
     r"/(log/\d{12}\.segment|bases/\d{12}-[0-9a-f]+-\d+\.(base|\d+\.part))(\.[0-9a-f]+\.tmp)?$", re.ASCII
 )
+_ORIGIN: Final = re.compile(r"([^\W_]+)(?:_(\d+)_([0-9a-f]+)_([0-9a-f]+))?\w*-(\d+)(?:/(.*))?")
 _BATCH: Final = struct.Struct("<qqqII")  # the moment, and the sizes of `lengths` and `data`
 
 
 class Origin(NamedTuple):
-    """How a timeline began. Its text tells timelines apart if a name is used again."""
+    """How a timeline began. Its text tells timelines apart if a name is used again.
+
+    Earlier releases did not record the last two fields, and read them as a part of the fingerprint.
+    """
 
     fingerprint: str  # of the timeline's first entry
     unix_ms: int
     restored_from: str = ""  # a timeline's name
+    revision: int = 0
+    incarnation: Incarnation = UNKNOWN
 
     def __str__(self) -> str:
-        return f"{self.fingerprint}-{self.unix_ms}/{self.restored_from}".rstrip("/")
+        cluster = f"{self.revision}_{self.incarnation.origin:x}_{self.incarnation.birth:x}"
+        return f"{self.fingerprint}_{cluster}-{self.unix_ms}/{self.restored_from}".rstrip("/")
 
     @classmethod
     def parse(cls, text: str) -> Origin:
-        match = re.fullmatch(r"(\w+)-(\d+)(?:/(.*))?", text)
-        return cls(match[1], int(match[2]), match[3] or "") if match else cls(text, 0)
+        if (match := _ORIGIN.fullmatch(text)) is None:
+            return cls(text, 0)
+        incarnation = Incarnation(int(match[3] or "0", 16), int(match[4] or "0", 16))
+        return cls(match[1], int(match[5]), match[6] or "", int(match[2] or 0), incarnation)
 
 
 class SegmentHeader(NamedTuple):

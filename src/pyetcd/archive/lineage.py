@@ -76,9 +76,9 @@ def holder_of(revision: int, own: Catalog, newest_revision: int, timelines: Sequ
 
 
 def _first_revision(catalog: Catalog) -> int:
-    """Return the revision at which a timeline began, or 0 if its first segment is gone."""
+    """Return the revision at which a timeline began, or 0. Earlier releases recorded it only in segment 1."""
     runs = catalog.runs()
-    return runs[0].start.revision if runs and runs[0].numbers[0] == 1 else 0
+    return runs[0].start.revision if runs and runs[0].numbers[0] == 1 else catalog.origin().revision
 
 
 def require_one_cluster(catalogs: Sequence[Catalog]) -> None:
