@@ -23,8 +23,10 @@ NEAREST = re.compile(r"the nearest moments are revision (\d+) at \S+ and revisio
 
 
 def check(run: Run) -> None:
-    """Raise Violation unless a restore to any time is exact, or is refused with the revisions around it."""
+    """Raise Violation unless the cluster has one timeline, in which any time is exact or refused."""
     catalogs = run.cluster.archive.catalogs()
+    if len(catalogs) > 1 + bool(run.plan.disaster):
+        raise Violation(f"one cluster has the timelines {[each.timeline.name for each in catalogs]}")
     if any(fault.kind == "clock set" for fault in run.schedule):
         return  # the members' times are not the clients'
     answered = [each for client in run.clients for each in client.done if each.outcome is Outcome.OK]

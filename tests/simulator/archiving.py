@@ -5,16 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from pyetcd.archive import inspection
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.replay import Wish
 from pyetcd.archive.times import shown
+from pyetcd.cluster.datadir import DataDir
+from pyetcd.cluster.incarnation import UNKNOWN
 from pyetcd.config.server_config import ArchiveConfig
 from pyetcd.mvcc.answer import finish
 from simulator.base_requests import BaseRequests
 from simulator.machine import Machine
+from simulator.piloting import votes_anew
 from simulator.stage import Schedule, Stage, failure_of
 
 INTERVAL = 1.0
@@ -498,14 +502,76 @@ async def archive_of_a_cluster_that_was_stopped(stage: Stage) -> None:
     assert stage.cluster.archive.restore(wish)[0] == last
 
 
+async def archive_of_a_healed_member(stage: Stage) -> None:
+    """Its log begins after the tip, and only it reaches the store. It must not start a second timeline."""
+    store, victim = stage.cluster.archive, await _follower_without_a_store(stage)
+    await asyncio.sleep(6.0)
+    stage.cluster.look()
+    old_id = victim.member_id
+    victim.kill()
+    victim.empty()
+    victim.settings["initial_cluster_state"] = "existing"
+    await write(stage, await stage.leader(), 400, 1000)
+    stage.start_again(victim)
+    await stage.until(lambda: votes_anew(stage, victim, old_id), "it is not healed", 60.0, 0.1)
+    await _archived_by(stage, victim, await write(stage, victim))
+    assert [len(catalog.windows()) for catalog in store.catalogs()] == [2]
+
+
+async def _restart_beyond_the_bound(stage: Stage, /) -> None:
+    """Restart all members while the store is away, so that no log reaches back to the tip."""
+    stage.cluster.archive.is_missing = True
+    await write(stage, await stage.leader(), 30, 2000)
+    for machine in stage.machines:
+        machine.kill()
+        stage.start_again(machine)
+    await stage.serves()
+    stage.cluster.archive.is_missing = False
+    await asyncio.sleep(10 * INTERVAL)
+
+
+async def archive_that_no_log_reaches(stage: Stage) -> None:
+    """The same incarnation resumes its timeline after a gap. Another one leaves that alone."""
+    store = stage.cluster.archive
+    await archived(stage, await write(stage, await stage.leader()))
+    await _restart_beyond_the_bound(stage)
+    await check(stage, await stage.leader(), gaps=1)
+    for machine in stage.machines:
+        machine.kill()
+        machine.empty()
+    before, store.is_missing = dict(store.objects), True
+    stage.cluster.found()
+    await stage.serves()
+    await write(stage, await stage.leader(), 60)
+    await _restart_beyond_the_bound(stage)
+    old, new = store.catalogs()
+    assert (set(old.sizes), len(new.windows())) == (set(before), 1)
+
+
+async def archive_of_a_cluster_without_an_incarnation(stage: Stage) -> None:
+    """A cluster that Go etcd has begun knows its timeline by the writer."""
+    for machine in stage.machines:
+        machine.kill()
+        Path(DataDir(machine.data_dir).identity).unlink()
+    stage.cluster.archive.objects.clear()
+    for machine in stage.machines:
+        stage.start_again(machine)
+    await stage.serves()
+    await archived(stage, await write(stage, await stage.leader()))
+    assert stage.cluster.archive.catalogs()[0].origin().incarnation == UNKNOWN
+    await _restart_beyond_the_bound(stage)
+    await check(stage, await stage.leader(), gaps=1)
+
+
 def _schedule(
     steps: Callable[[Stage], Coroutine[Any, Any, None]],
     size: int,
     snapshot_count: int = 10_000,
+    autopilot: bool = False,
     **archive: Any,
 ) -> Schedule:
     log = {"snapshot_count": snapshot_count, "snapshot_catchup_entries": 5}
-    return Schedule(steps, size, {"archive": replace(CONFIG, **archive), **log})
+    return Schedule(steps, size, {"archive": replace(CONFIG, **archive), "autopilot": autopilot, **log})
 
 
 SCHEDULES = (
@@ -532,4 +598,7 @@ SCHEDULES = (
     _schedule(archive_of_a_member_that_was_paused, 3),
     _schedule(archive_of_a_batch_that_ends_late, 1),
     _schedule(archive_of_a_cluster_that_was_stopped, 3),
+    _schedule(archive_of_a_healed_member, 3, snapshot_count=5, autopilot=True, max_pending_bytes=30_000),
+    _schedule(archive_that_no_log_reaches, 3, max_pending_bytes=30_000),
+    _schedule(archive_of_a_cluster_without_an_incarnation, 3, max_pending_bytes=30_000),
 )

@@ -399,6 +399,11 @@ ONCE_THERE = (  # faults that pyetcd has had
         schedule="archive_of_a_member_that_was_down",
     ),
     _defect(
+        "a member whose log begins after the archive's end starts a second timeline",
+        ("archive/archiver.py", "next(iter(present or older), None)", "next(iter(present), None)"),
+        schedule="archive_of_a_healed_member",
+    ),
+    _defect(
         "a new member gives up at the first peer that does not list it",
         ("member/bootstrap/joining.py", "refusals.append(refusal)", "raise refusal"),
         schedule="join_past_a_peer_that_lags",

@@ -4,8 +4,9 @@ Safety does not depend on who leads, or on clocks:
 
 * Only applied entries are archived, and they are the same on all members.
 * Segments are numbered, and the store gives each number to one writer. The loser reads the winner's segment.
-* A member joins a timeline only if its own log has the entry at the tip (see `Backlog.fingerprint`). It
-  leaves a timeline whose tip contradicts its log. So a restored cluster starts a new one, whatever its ID.
+* A member joins a timeline if its own log has the entry at the tip (see `Backlog.fingerprint`). It leaves a
+  timeline whose tip contradicts its log. So a restored cluster starts a new one, whatever its ID.
+* A member whose log begins after a tip, as after a snapshot, goes by the incarnation that began the timeline.
 * A base is completed only after the timeline's log has reached it.
 * A segment claims that nothing else happened up to some time only after a linearizable read.
 * Entries that this member may have applied late (see `backlog`) begin a run. No run covers the time before.
@@ -153,8 +154,8 @@ class Archiver:
                 return True
 
     async def _round(self) -> None:
-        unused = None
-        if self._tip is not None and (followed := await aside(follow, self._tip)) is not None:
+        unused, known = None, self._tip
+        if known and self._can_compare(known) and (followed := await aside(follow, known)) is not None:
             tips = [followed]
         else:
             tips, unused = await aside(find_tips, self._objects, self._member.cluster_id)
@@ -162,11 +163,10 @@ class Archiver:
         if not current_ms and any(tip.segment.end.entry > self._backlog.recorded for tip in tips):
             self._quiet_since = self._clock()
             return  # this member may simply be behind
-        tip = next(filter(self._is_ours, tips), None)
+        tip = self._own_among(tips)
         self._move_to(tip)
         if tip is None:
-            in_doubt = any(not self._backlog.reaches(each.segment.end.entry - 1) for each in tips)
-            if unused is not None and current_ms and self._may_begin(in_doubt):
+            if unused is not None and current_ms and self._may_begin(not all(map(self._can_compare, tips))):
                 await self._begin(unused, None, current_ms)
         elif not self._backlog.reaches(tip.segment.end.entry):
             if current_ms and self._may_begin(in_doubt=True):
@@ -208,11 +208,28 @@ class Archiver:
     def _incarnation(self) -> Incarnation:
         return self._member.incarnation_guard.incarnation
 
-    def _is_ours(self, tip: Tip) -> bool:
-        segment = tip.segment
-        if self._backlog.reaches(segment.end.entry - 1):
-            return self._backlog.fingerprint(segment.end.entry) == segment.fingerprint
-        return self._tip is not None and self._tip.segment.origin == segment.origin
+    def _can_compare(self, tip: Tip) -> bool:
+        return self._backlog.reaches(tip.segment.end.entry - 1)
+
+    def _own_among(self, tips: Sequence[Tip]) -> Tip | None:
+        """Prefer a timeline that the log proves to be ours, then the present one, then the newest."""
+        for tip in tips:
+            if self._backlog.fingerprint(tip.segment.end.entry) == tip.segment.fingerprint:
+                return tip
+        older = [tip for tip in tips if not self._can_compare(tip) and self._may_be_ours(tip.segment)]
+        present = [tip for tip in older if self._tip and self._tip.segment.origin == tip.segment.origin]
+        return next(iter(present or older), None)
+
+    def _may_be_ours(self, last: SegmentHeader) -> bool:
+        ours, theirs = self._incarnation, Origin.parse(last.origin).incarnation
+        if ours.conflicts_with(theirs) or last.end.revision > self._member.store.revision:
+            return False
+        if self._tip and self._tip.segment.origin == last.origin:
+            return True
+        if ours.origin:  # then it would be recorded
+            return bool(theirs.origin)
+        cluster = self._member.cluster  # it was begun by Go etcd or an earlier release
+        return last.member in {f"{id:x}" for id in (*cluster.members, *cluster.removed)}
 
     def _move_to(self, tip: Tip | None) -> None:
         if (tip and tip.segment) != (self._tip and self._tip.segment):
