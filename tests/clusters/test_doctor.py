@@ -25,6 +25,8 @@ from test_peer_tls import Secured
 from tls_servers import TlsServer
 
 import pyetcd
+from pyetcd.archive.layout import Timeline, timeline_name, timelines
+from pyetcd.archive.objects import open_objects
 from pyetcd.doctor import Effort, examine, observing
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
@@ -216,6 +218,17 @@ def test_an_archive_that_fails_is_found(start: Start, tmp_path: Path) -> None:
     place.touch()
     cluster.members[0].client.put(b"a", b"b")
     assert found(cluster, "archive")["archive"].cure[-1] == "etcdctl archive status --cluster"
+
+
+def test_a_second_timeline_of_the_archive_is_found(start: Start, tmp_path: Path) -> None:
+    place = tmp_path / "archive"
+    cluster = start([OURS], 1, archive=place, archive_interval="100ms", unsafe_no_fsync=True)
+    until(lambda: "\npyetcd_archive_healthy 1" in _metrics(cluster.members[0]), "the archive is healthy")
+    [first] = timelines(objects := open_objects(str(place)))
+    Timeline(objects, timeline_name(first.cluster_id, 2)).write_segment(first.header(1), ())
+    found(cluster, "archive")
+    status = shell(cluster, "etcdctl archive status")
+    assert (status.returncode, "has two timelines" in status.stdout) == (1, True)
 
 
 def test_etcd_3_5_1_gets_a_warning_and_its_own_way_to_move(start: Start) -> None:

@@ -10,6 +10,8 @@ from typing import Any
 
 from pyetcd.archive import inspection
 from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.layout import Timeline, timeline_name
+from pyetcd.archive.objects import Objects
 from pyetcd.archive.replay import Wish
 from pyetcd.archive.times import shown
 from pyetcd.cluster.datadir import DataDir
@@ -170,8 +172,8 @@ async def archive_with_two_leaders(stage: Stage) -> None:
     store, old = stage.cluster.archive, await stage.leader()
     await archived(stage)
     await stage.put(old, b"unarchived")
-    delays = iter((0.0, 6.0))  # it reads the tip at once, and writes after its successor
-    store.latency = lambda machine: next(delays, 0.0) if machine is old else 0.0
+    slow_from = stage.world.now + INTERVAL  # it reads the tip at once, and writes after its successor
+    store.latency = lambda machine: 6.0 if machine is old and 0 < stage.world.now - slow_from < 2 else 0.0
     links = stage.cut_off(old)
     new = await stage.leader(*stage.others(old))
     await write(stage, new, 70)
@@ -563,6 +565,31 @@ async def archive_of_a_cluster_without_an_incarnation(stage: Stage) -> None:
     await check(stage, await stage.leader(), gaps=1)
 
 
+async def archive_with_a_second_timeline(stage: Stage) -> None:
+    """All members report it, also after a restart, until one of the two is taken away."""
+    store, leader = stage.cluster.archive, await stage.leader()
+    await archived(stage, await write(stage, leader))
+    [catalog], stray = store.catalogs(), stage.others(leader)[0]
+    first, second = catalog.timeline.name, timeline_name(catalog.timeline.cluster_id, 2)
+    last = catalog.header(catalog.numbers[-1])
+    stray.kill()
+    begun = last._replace(number=1, origin="f-1", run=1, start=last.end, base_ms=0)
+    Timeline(Objects(store), second).write_segment(begun, ())
+    stage.start_again(stray)  # it joins the newest timeline that fits
+    await stage.serves()
+    for _ in range(2):
+        await write(stage, await stage.leader(), 80)
+        for machine in stage.machines:
+            assert report(machine)["state"] == "failing"
+            assert f"two timelines, {first} and {second}" in report(machine)["last_error"]
+        await restart(stage, leader, CONFIG)
+    for name in store.sizes(second):
+        store.delete(name)
+    await write(stage, await stage.leader(), 80)
+    assert _all_healthy(stage)
+    await check(stage, leader)
+
+
 def _schedule(
     steps: Callable[[Stage], Coroutine[Any, Any, None]],
     size: int,
@@ -601,4 +628,5 @@ SCHEDULES = (
     _schedule(archive_of_a_healed_member, 3, snapshot_count=5, autopilot=True, max_pending_bytes=30_000),
     _schedule(archive_that_no_log_reaches, 3, max_pending_bytes=30_000),
     _schedule(archive_of_a_cluster_without_an_incarnation, 3, max_pending_bytes=30_000),
+    _schedule(archive_with_a_second_timeline, 3),
 )

@@ -6,7 +6,8 @@ specifies the format.
 
 * Storage: `stores` and `s3` hold bytes, `objects` protects them, and `layout` gives them names and meaning.
 * In a member: `backlog` keeps applied entries, `tips` finds the archive's end, `archiver` continues it,
-  `logins` leaves tokens out, `bases` copies the database, `inspection` reads it back, and `status` reports.
+  `logins` leaves tokens out, `bases` copies the database, `inspection` reads it back, `twins` notices a
+  second timeline, and `status` reports.
 * In the tools: `catalog` finds moments, `fetching` reads ahead, `replay` rebuilds, `history` lists changes.
 * In both: `lineage` tells clusters apart, and `expiry` removes old objects.
 """

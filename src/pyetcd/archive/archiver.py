@@ -40,6 +40,7 @@ from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip, check_key, find_tips, follow
+from pyetcd.archive.twins import Twins
 from pyetcd.cluster.datadir import restored_from
 from pyetcd.cluster.incarnation import Incarnation
 from pyetcd.member.bootstrap.opening import Opened
@@ -119,6 +120,7 @@ class Archiver:
         interval, recorder = self._config.interval_seconds, self._recorder
         early_bytes = min(SEGMENT_BYTES, self._config.max_pending_bytes // 4)
         self._member.background.spawn(self._keep_confirming())
+        self._member.background.spawn(self._keep_looking_for_twins())
         while True:
             due = self._clock() + interval
             self._wake.clear()
@@ -411,6 +413,18 @@ class Archiver:
             self._is_expiring = False
 
     # Reading back
+
+    async def _keep_looking_for_twins(self) -> None:
+        twins = Twins(self._objects)
+        while True:
+            await asyncio.sleep(self._config.interval_seconds)
+            try:
+                if self._tip is not None:
+                    await aside(twins.check, self._tip)
+            except Exception as error:
+                self._status.failed("timelines", error)
+            else:
+                self._status.succeeded("timelines")
 
     def _start_inspection(self, tip: Tip) -> None:
         if not tip.segment.base_ms or self._is_stopping or self._clock() < self._inspect_at:

@@ -11,14 +11,13 @@ if a long entry follows. So a time counts only if the backlog had all acknowledg
 
 from __future__ import annotations
 
-import hashlib
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
 from itertools import accumulate
 from typing import Final
 
-from pyetcd.archive.batches import LENGTH_BYTES, AppliedEntries, Moment, batch_of
+from pyetcd.archive.batches import LENGTH_BYTES, AppliedEntries, Moment, batch_of, fingerprint_of
 from pyetcd.archive.logins import has_writes
 from pyetcd.member.client_requests.reads import Reads
 from pyetcd.raft import Compacted, Entry, MemoryStorage
@@ -111,7 +110,7 @@ class Backlog:
         """
         for batch in self._batches:
             if batch.previous < index <= batch.entry:
-                return hashlib.sha256(batch.entries_after(index - 1)[0]).hexdigest()[:32]
+                return fingerprint_of(batch.entries_after(index - 1)[0])
             if batch.previous >= index:
                 break
         return None

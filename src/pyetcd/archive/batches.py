@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import struct
 from itertools import accumulate, pairwise
 from typing import Final, NamedTuple
@@ -51,6 +52,10 @@ def batch_of(
 ) -> AppliedEntries:
     lengths = struct.pack(f"<{len(entries)}I", *[len(each) for each in entries])
     return AppliedEntries(entry, revision, unix_ms, lengths, b"".join(entries), is_late)
+
+
+def fingerprint_of(entry: bytes) -> str:
+    return hashlib.sha256(entry).hexdigest()[:32]
 
 
 Batch = AppliedEntries  # its former name

@@ -25,7 +25,7 @@ _log = logs.get("archive")
 
 
 class ArchiveStatus:
-    """Failures are kept by activity (log, base, inspection, expiry), so one's success hides no other's."""
+    """Failures are kept by activity (log, base, expiry and so on), so one's success hides no other's."""
 
     def __init__(
         self,

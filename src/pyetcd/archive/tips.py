@@ -29,12 +29,18 @@ def find_tips(objects: Objects, cluster_id: int) -> tuple[list[Tip], Timeline]:
     serial = 0
     for timeline in reversed(timelines(objects)):
         numbers = segment_numbers(timeline.log_sizes()) if timeline.cluster_id == cluster_id else []
-        for number in reversed(numbers):
+        if numbers:
             serial = max(serial, timeline.serial)
-            with suppress(Damaged):
-                tips.append(Tip(timeline, timeline.header(number), numbers[-1] + 1))
-                break
+        if tip := tip_among(timeline, numbers):
+            tips.append(tip)
     return tips, Timeline(objects, timeline_name(cluster_id, serial + 1))
+
+
+def tip_among(timeline: Timeline, numbers: list[int]) -> Tip | None:
+    for number in reversed(numbers):
+        with suppress(Damaged):
+            return Tip(timeline, timeline.header(number), numbers[-1] + 1)
+    return None
 
 
 def check_key(objects: Objects) -> None:

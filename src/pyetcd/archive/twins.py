@@ -1,0 +1,78 @@
+"""Notices that one cluster writes, or has written, two timelines. These calls block.
+
+Two timelines are *twins* if one has the last entry of the other. The evidence lies in the store, and needs no
+clock. First entries would prove nothing: a copy or a forced cluster may begin at an entry of its original.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from contextlib import suppress
+
+from pyetcd.archive.batches import fingerprint_of
+from pyetcd.archive.errors import ArchiveError, Damaged
+from pyetcd.archive.layout import Timeline, segment_numbers, timelines
+from pyetcd.archive.objects import Objects
+from pyetcd.archive.tips import Tip, follow, tip_among
+
+
+class Twins:
+    """Remembers what it has found, because a listing of a timeline's segments is long."""
+
+    def __init__(self, objects: Objects) -> None:
+        self._objects = objects
+        self._tips: dict[str, Tip | None] = {}
+        self._first_entries: dict[str, int] = {}  # by origin
+        self._verdicts: dict[tuple[str, str], tuple[int, bool | None]] = {}  # with the entry last compared
+
+    def check(self, own: Tip) -> None:
+        """Raise ArchiveError if the place has a twin of `own`."""
+        for timeline in timelines(self._objects):
+            if timeline.cluster_id != own.timeline.cluster_id or timeline.name == own.timeline.name:
+                continue
+            if (other := self._tip_of(timeline)) and self._are_twins(own, other):
+                names = " and ".join(sorted((own.timeline.name, timeline.name)))
+                raise ArchiveError(
+                    f"this cluster has two timelines, {names}; "
+                    "compare them with etcdutl archive info, and move the folder of one out of the place"
+                )
+
+    def _tip_of(self, timeline: Timeline) -> Tip | None:
+        known = self._tips.get(timeline.name)
+        tip = (known and follow(known)) or tip_among(timeline, segment_numbers(timeline.log_sizes()))
+        self._tips[timeline.name] = tip
+        return tip
+
+    def _are_twins(self, own: Tip, other: Tip) -> bool:
+        """Histories that have differed once never agree again."""
+        behind, ahead = sorted((own, other), key=lambda tip: tip.segment.end.entry)
+        pair, index = (own.segment.origin, other.segment.origin), behind.segment.end.entry
+        compared, verdict = self._verdicts.get(pair, (0, None))
+        if verdict is not False and index != compared and index >= self._first_entry(ahead):
+            if found := _fingerprint_in(ahead.timeline, index):
+                verdict = found == behind.segment.fingerprint
+            self._verdicts[pair] = index, verdict
+        return bool(verdict)
+
+    def _first_entry(self, tip: Tip) -> int:
+        origin = tip.segment.origin
+        if origin not in self._first_entries:
+            self._first_entries[origin] = 0
+            with suppress(Damaged, IndexError):
+                first = tip.timeline.header(segment_numbers(tip.timeline.log_sizes())[0])
+                self._first_entries[origin] = first.start.entry
+        return self._first_entries[origin]
+
+
+def _fingerprint_in(timeline: Timeline, index: int) -> str | None:
+    """Return None if the entry is lost, or may be a login."""
+    numbers = segment_numbers(timeline.log_sizes())
+    with suppress(Damaged, IndexError):
+        at = bisect_left(numbers, index, key=lambda number: timeline.header(number).end.entry)
+        segment, batches = timeline.segment(numbers[at])
+        if segment.end.entry == index:
+            return segment.fingerprint
+        for batch in batches:
+            if batch.previous < index <= batch.entry and (entry := batch.entries_after(index - 1)[0]):
+                return fingerprint_of(entry)
+    return None

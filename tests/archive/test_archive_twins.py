@@ -1,0 +1,60 @@
+"""Two timelines are twins only if one has the last entry of the other."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from made_timelines import Made, put
+
+from pyetcd.archive.batches import Moment, fingerprint_of
+from pyetcd.archive.errors import ArchiveError
+from pyetcd.archive.layout import SegmentHeader, Timeline, timeline_name
+from pyetcd.archive.objects import Objects, open_objects
+from pyetcd.archive.tips import find_tips
+from pyetcd.archive.twins import Twins
+
+
+def second_reaches(place: Objects, number: int, index: int, entry: bytes) -> None:
+    moment = Moment(index, 1, 0)
+    header = SegmentHeader(number, "f-1", 1, moment, moment, fingerprint_of(entry), 0)
+    Timeline(place, timeline_name(1, 2)).write_segment(header, ())
+
+
+def reports(twins: Twins, place: Objects) -> int:
+    """Count the timelines whose members would report a twin."""
+    count = 0
+    for tip in find_tips(place, 1)[0]:
+        try:
+            twins.check(tip)
+        except ArchiveError:
+            count += 1
+    return count
+
+
+def test_twins_are_found_once_one_reaches_the_end_of_the_other(tmp_path: Path) -> None:
+    place = open_objects(str(tmp_path))
+    first, twins = Made(place), Twins(place)
+    second_reaches(place, 1, first.end.entry + 2, put(b"shared"))
+    assert reports(twins, place) == 0
+    first.segment([put(b"before"), put(b"shared"), put(b"after")])
+    assert reports(twins, place) == 2
+
+
+def test_a_copy_that_began_at_an_entry_of_its_original_is_no_twin(tmp_path: Path) -> None:
+    place = open_objects(str(tmp_path))
+    first, twins = Made(place), Twins(place)
+    first.segment([put(b"shared"), put(b"the original's"), put(b"after")])
+    second_reaches(place, 1, first.end.entry - 2, put(b"shared"))
+    reports(twins, place)
+    second_reaches(place, 2, first.end.entry - 1, put(b"the copy's"))
+    assert reports(twins, place) == 0
+
+
+def test_a_login_is_no_difference_between_twins(tmp_path: Path) -> None:
+    place = open_objects(str(tmp_path))
+    first, twins = Made(place), Twins(place)
+    first.segment([b"", put(b"shared"), put(b"after")])
+    second_reaches(place, 1, first.end.entry - 2, b"a login")
+    reports(twins, place)
+    second_reaches(place, 2, first.end.entry - 1, put(b"shared"))
+    assert reports(twins, place) == 2
