@@ -260,7 +260,10 @@ def test_a_cluster_with_a_new_id_reverts_from_its_origin_also_after_an_expiry(
         etcdctl = ["etcdctl", f"--endpoints={etcd.client_url}", "--command-timeout=60s", "--dial-timeout=60s"]
         archived(etcd.client_url)
         archived(etcd.client_url, etcd.put(b"key1", b"new"))
-        assert tool(*etcdctl, "archive", "log").endswith("Z  revision 107  put key1\n")
+        change, warning = tool(*etcdctl, "archive", "log").splitlines()
+        assert change.endswith("Z  revision 107  put key1")
+        assert re.fullmatch(f"Warning: .* leaves out .* revision 1 .* revision 6 .*timeline {old}", warning)
+        assert "Warning" not in tool(*etcdctl, "archive", "log", f"--since=@{int(time.time()) + 1}")
         tool(*etcdctl, "archive", "base")
         new = report(etcd.client_url)["timeline"]
         tool("etcdutl", "archive", "expire", history.place, "--retention=1ms", "--timeline", new)
@@ -292,14 +295,18 @@ def test_two_running_copies_of_one_member_do_not_mix(history: History, tmp_path:
         closing(Etcd(tmp_path / "b", archive=history.place, **QUICK)) as second,
     ):
         for etcd in (first, second):
-            timeline = archived(etcd.client_url, etcd.put(b"port", b"%d" % etcd.port))["timeline"]
+            archived(etcd.client_url, etcd.put(b"port", b"%d" % etcd.port))
+        for etcd in (first, second):
+            timeline = archived(etcd.client_url, 7)["timeline"]
             [record] = read_range(str(history.place), b"port", b"", 7, timeline=timeline)
             assert KeyValue.FromString(record).value == b"%d" % etcd.port
             assert archived(etcd.client_url, etcd.put(b"own%d" % etcd.port, b""))["timeline"] == timeline
             said = tool(
                 "etcdctl", "archive", "log", "own", "--endpoints", etcd.client_url, "--command-timeout=60s"
             )
-            assert said.endswith(f"revision 8  put own{etcd.port}\n")
+            change, warning = said.splitlines()
+            assert change.endswith(f"revision 8  put own{etcd.port}")
+            assert "this list leaves out" in warning
 
 
 def test_with_authentication_status_and_base_are_for_root_and_no_token_is_stored(tmp_path: Path) -> None:

@@ -81,6 +81,14 @@ def _first_revision(catalog: Catalog) -> int:
     return runs[0].start.revision if runs and runs[0].numbers[0] == 1 else catalog.origin().revision
 
 
+def left_out(own: Catalog, timelines: Sequence[Timeline], since_ms: int) -> list[Catalog]:
+    """Return the other timelines that may have changes of the same cluster since a time."""
+    ours, parent = own.timeline, own.origin().restored_from
+    related = [each for each in timelines if each.cluster_id == ours.cluster_id or each.name == parent]
+    catalogs = [Catalog(each) for each in related if each.name != ours.name]
+    return [each for each in catalogs if any(run.end.unix_ms >= since_ms for run in each.runs())]
+
+
 def require_one_cluster(catalogs: Sequence[Catalog]) -> None:
     if len(clusters(catalogs)) > 1:
         raise _several_clusters(catalogs)

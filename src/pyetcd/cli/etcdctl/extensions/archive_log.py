@@ -10,6 +10,8 @@ from typing import Final
 from pyetcd.archive.catalog import Catalog, described, read_catalogs
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.history import Changes, Gap, History
+from pyetcd.archive.layout import timelines
+from pyetcd.archive.lineage import left_out
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.times import parse_time, shown
 from pyetcd.cli.command import Invocation
@@ -33,14 +35,25 @@ def log(call: Invocation) -> None:
         raise Exit(BAD_FEATURE, f"{form} not supported as output format; use simple or json")
     listing = Listing(form == "json", call.on("deletions"))
     with reading(call, settings) as source:
-        [catalog] = read_catalogs(open_objects(source.place, source.key_file), source.timeline)
+        objects = open_objects(source.place, source.key_file)
+        [catalog] = read_catalogs(objects, source.timeline)
         since_ms = _last_day_ms(catalog) if since_ms is None else since_ms
         History(catalog, prefix, since_ms, listing.show).run()
+        others = [] if call.text("timeline") else left_out(catalog, timelines(objects), since_ms)
     flush()
-    for line in catalog.damage:
+    for line in (*catalog.damage, *map(_omission, others)):
         print(f"Warning: {line}", file=sys.stderr)
     if not listing.count and form == "simple":
-        emit(f"The archive has no such changes since {shown(since_ms)}.\n")
+        searched = f"Timeline {catalog.timeline.name}" if others else "The archive"
+        emit(f"{searched} has no such changes since {shown(since_ms)}.\n")
+
+
+def _omission(other: Catalog) -> str:
+    runs = other.runs()
+    return (
+        f"this list leaves out the changes from {described(runs[0].start)} to {described(runs[-1].end)}; "
+        f"list them with --timeline {other.timeline.name}"
+    )
 
 
 def _since_ms(call: Invocation) -> int | None:
