@@ -96,7 +96,7 @@ def test_restarts_continue_one_timeline_that_verifies(history: History) -> None:
     said = tool("etcdutl", "archive", "verify", "--restore", history.place)
     assert f"revision 6, hash {history.hashes[6]}\n" in said
     assert "compared and equal, the last at revision 6\n" in said
-    assert sorted(path.name for path in history.data.glob("*/*")) == ["snap", "wal"]
+    assert sorted(path.name for path in history.data.glob("*/*")) == ["identity", "snap", "wal"]
 
 
 def test_a_time_without_a_zone_is_local_and_the_zone_is_named(history: History, tmp_path: Path) -> None:
