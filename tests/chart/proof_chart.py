@@ -241,7 +241,9 @@ def test_snapshots_and_the_archive_restore_into_new_releases(site: Site) -> None
     assert kept == "snapshot-20200102T000000Z.db"
     site.ctl("store-0", "put", "greeting", "archived")
     site.until(
-        lambda: "pyetcd_archive_healthy 1" in (site.kubelet.pods["store-0"].get("metrics", "/metrics") or ""),
+        lambda: (
+            "\npyetcd_archive_healthy 1" in (site.kubelet.pods["store-0"].get("metrics", "/metrics") or "")
+        ),
         "a base",
     )
     site.helm("uninstall", "store")

@@ -556,11 +556,14 @@ async def archive_of_a_cluster_without_an_incarnation(stage: Stage) -> None:
         machine.kill()
         Path(DataDir(machine.data_dir).identity).unlink()
     stage.cluster.archive.objects.clear()
-    for machine in stage.machines:
+    late, *others = stage.machines  # while one is away, the others adopt no incarnation
+    for machine in others:
         stage.start_again(machine)
-    await stage.serves()
+    await stage.serves(*others)
     await archived(stage, await write(stage, await stage.leader()))
     assert stage.cluster.archive.catalogs()[0].origin().incarnation == UNKNOWN
+    stage.start_again(late)
+    await asyncio.sleep(12.0)
     await _restart_beyond_the_bound(stage)
     await check(stage, await stage.leader(), gaps=1)
 

@@ -42,7 +42,7 @@ from pyetcd.archive.status import ArchiveStatus
 from pyetcd.archive.tips import Tip, check_key, find_tips, follow
 from pyetcd.archive.twins import Twins
 from pyetcd.cluster.datadir import restored_from
-from pyetcd.cluster.incarnation import Incarnation
+from pyetcd.cluster.incarnation import ADOPTED, Incarnation
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
@@ -228,7 +228,7 @@ class Archiver:
             return False
         if self._tip and self._tip.segment.origin == last.origin:
             return True
-        if ours.origin:  # then it would be recorded
+        if ours.origin not in (0, ADOPTED):  # then it would be recorded
             return bool(theirs.origin)
         cluster = self._member.cluster  # it was begun by Go etcd or an earlier release
         return last.member in {f"{id:x}" for id in (*cluster.members, *cluster.removed)}
