@@ -1,0 +1,378 @@
+"""The operator's mistakes, and the mishaps beside them. Each begins with a whole cluster.
+
+A blunder mostly sets the scene and lets time pass, while `rules` and `ledger` watch. It leaves the rest to
+`mending`, and returns the incarnation that the operator wants to go on with.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+
+from simulator.careless.estate import Estate
+from simulator.careless.mending import ADDITIONS_MAX, HEALING_SECONDS, SETTLING_SECONDS
+from simulator.careless.sites import DAMAGES, Data, Incarnation, Site, Volume
+from simulator.careless.steps import EXISTING, NEW, PATIENCE_SECONDS, Steps
+from simulator.damage import spoil_a_value
+
+LATE_SECONDS_MAX = 7.0  # an empty directory waits for ten
+VANISHED_SECONDS = 10.0  # until a member without files has stopped
+UNSTARTED_SECONDS = 120.0  # a learner has a minute, and a new leader counts anew
+
+
+class Blunders:
+    """Plays one blunder on `home`. `choice` decides its details."""
+
+    def __init__(self, estate: Estate, steps: Steps, home: Incarnation, choice: random.Random) -> None:
+        self._estate = estate
+        self._steps = steps
+        self._home = home
+        self._choice = choice
+        self._sites = choice.sample(home.wanted, len(home.wanted))
+        self._victim = self._sites[0]
+        self._heals = all(each.is_piloted and each.additions < ADDITIONS_MAX - 1 for each in home.wanted)
+
+    # Other clusters
+
+    async def address_passes(self) -> Incarnation:
+        """A machine goes to a cluster with another token. A member whose flags name it loses its data."""
+        home, steps, gone = self._home, self._steps, self._sites[1]
+        successor, *spares = self._estate.spares()
+        for site in home.wanted:
+            site.flag(home, home.wanted, self._state())
+        steps.wipe(gone)
+        home.wanted[home.wanted.index(gone)] = successor
+        if self._maybe(0.8):  # or it stays listed
+            await steps.remove(home, gone)
+            await steps.bring_in(home, successor)
+        await steps.found("staging", [gone, *spares[: self._choice.choice((0, 0, 2))]])
+        await asyncio.sleep(SETTLING_SECONDS)
+        self._lose_data(self._victim)
+        mends = [self._estate.cut_off(self._victim, home.wanted)] if self._maybe(0.3) else []
+        steps.start(self._victim)
+        await self._pause(10, 25)
+        await self._connect(mends)
+        return home
+
+    async def new_token_in_turn(self) -> Incarnation:
+        """One machine after the other is wiped, and started to found a cluster with a new token."""
+        home = self._steps.plan_cluster(self._home.name, self._new_token(), self._home.wanted, "founded")
+        home.seats = list(home.wanted)
+        for site in self._sites:
+            self._steps.wipe(site)
+            site.flag(home, home.wanted, NEW)
+            self._steps.start(site)
+            await self._pause(0, 18)
+        await self._until_all_serve(home)
+        return home
+
+    async def stranger(self) -> Incarnation:
+        """A spare machine names the members in its flags, and has another token."""
+        site = self._estate.spares()[0]
+        named = [*self._sites[self._choice.randrange(2) :], site]
+        site.flag(
+            self._steps.plan_cluster(self._home.name, self._new_token(), named, "founded"),
+            named,
+            self._state(),
+        )
+        self._steps.start(site)
+        await self._pause(15, 25)
+        return self._home
+
+    # Restores and last copies
+
+    async def rolling_restore(self) -> Incarnation:
+        """Members are restored one after the other while the rest runs. The operator may give up early."""
+        home, restore = await self._plan_restore()
+        is_given_up = self._maybe(0.25)
+        for site in self._sites[: (len(self._sites) - 1) // 2] if is_given_up else self._sites:
+            await self._steps.stop(site)
+            restore(site)
+            self._steps.start(site)
+            await self._pause(0, 20)
+        if is_given_up:
+            return self._home
+        await self._until_all_serve(home)
+        return home
+
+    async def partial_restore(self) -> Incarnation:
+        """All are wiped, and only some are restored. The others start empty, to be filled."""
+        home, restore = await self._plan_restore()
+        for site in self._sites:
+            self._steps.wipe(site)
+            site.flag(home, home.wanted, self._choice.choice((NEW, NEW, EXISTING)))
+        for site in self._sites[: self._choice.randrange(1, len(self._sites))]:
+            restore(site)
+        home.seats = list(home.wanted)
+        for site in self._sites if self._maybe(0.7) else self._choice.sample(self._sites, len(self._sites)):
+            self._steps.start(site)
+            await self._pause(0, 10)
+        await self._pause(15, 30)
+        return home
+
+    async def majority_wiped(self) -> Incarnation:
+        """They start empty while the last copies are down, cut off or there. Then those are back."""
+        count = self._choice.randint(1, (len(self._sites) - 1) // 2)
+        last, wiped = self._sites[:count], self._sites[count:]
+        where = self._choice.choice(("down", "down", "cut off", "cut off", "there"))
+        mends = [self._estate.cut_off(each) for each in last if where == "cut off"]
+        if where == "down":
+            await self._steps.stop(*last)
+        for site in wiped:
+            self._steps.wipe(site)
+        for site in wiped:
+            site.flag(self._home, site.named, NEW)
+            self._steps.start(site)
+            await self._pause(0, 2)
+        await self._pause(1, 25)
+        for site in last:
+            site.switch_on()
+        await self._connect(mends)
+        await self._pause(15, 40)
+        return self._home
+
+    async def forced_too_soon(self) -> Incarnation:
+        """The members that `--force-new-cluster` has given up come back: as they were, damaged or empty."""
+        survivor, *others = self._sites
+        for site in others:
+            site.switch_off()
+        await self._pause(0, 3)
+        home = await self._steps.force(self._home, survivor)
+        is_apart = self._maybe(
+            0.3
+        )  # then the old ones may serve, and nobody could tell where an empty one belongs
+        mends = [self._estate.cut_off(survivor)] if is_apart else []
+        for site in others:
+            if self._maybe(0.6) or is_apart:
+                site.is_dismissed = True
+            else:
+                self._steps.wipe(site)
+                site.flag(home, site.named, self._state())
+            self._steps.start(site)
+            await self._pause(0, 4)
+        await self._pause(5, 20)
+        await self._connect(mends)
+        return home
+
+    # Removals
+
+    async def removed_machine_returns(self) -> Incarnation:
+        """It has its old directory, sound or damaged. The operator may have added its URL again."""
+        home, steps, site = self._home, self._steps, self._victim
+        is_damaged = self._maybe(0.7)
+        if self._maybe(0.6):
+            await steps.stop(site)
+        await steps.remove(home, site)
+        await self._pause(0, 5)
+        if is_damaged:
+            site.switch_off()
+            self._damage(site)
+        if self._maybe(0.25):
+            site.is_dismissed = not is_damaged
+            await steps.add(home, site)
+        site.flag(home, site.named, self._state())
+        steps.start(site)
+        await self._pause(15, 30)
+        return home
+
+    async def learner_never_starts(self) -> Incarnation:
+        """The autopilot takes back its own learner, and leaves the operator's alone."""
+        home, site = self._home, self._victim
+        if not self._heals or self._maybe(0.2):
+            await self._steps.add(home, self._estate.spares()[0])
+            await self._pause(60, 80)
+            return home
+        old = home.listed(site)
+        assert old is not None, "the cluster is whole"
+        self._lose_data(site)
+        site.flag(home, home.wanted, EXISTING)
+        self._steps.start(site)
+        deadline = self._estate.world.now + HEALING_SECONDS
+        while site.data is not Data.SOUND and self._estate.world.now < deadline:
+            if (listed := home.listed(site)) is not None and listed.id != old.id:
+                break
+            await asyncio.sleep(0.005)
+        self._estate.tell(f"{site.name} dies")
+        site.switch_off()
+        await self._estate.expect(
+            UNSTARTED_SECONDS,
+            lambda: (listed := home.listed(site)) is None or listed.client_urls,
+            f"a learner that never starts stays listed: {site.name} of {home}",
+        )
+        home.healing.discard(site)  # it comes back as a newcomer
+        return home
+
+    # Disks
+
+    async def volume_unusable(self) -> Incarnation:
+        """A member starts without its volume, or cannot write to it. Then the quorum may need that member."""
+        site, others = self._victim, self._sites[1 : 1 + (len(self._sites) - 1) // 2]
+        await self._steps.stop(site)
+        if self._maybe(0.6):
+            site.unmount(self._some_directories(site), leaves_link=True)
+            site.volume = Volume.ABSENT
+        else:
+            if self._maybe(0.6):
+                self._lose_data(site)
+            site.volume, site.disk.is_broken = Volume.READ_ONLY, True
+        self._estate.tell(f"the volume of {site.name} is {site.volume.value}")
+        site.flag(self._home, site.named, self._state())
+        self._steps.start(site)
+        await self._pause(12, 25)
+        if is_needed := site.data is Data.SOUND and self._maybe(0.5):
+            await self._steps.stop(*others)
+        self._mount(site)
+        if is_needed:
+            await self._until_all_serve(self._home, [site])
+        return self._home
+
+    async def volumes_late(self) -> Incarnation:
+        """Members start on empty mount points. With the state `new`, etcd would found a cluster there."""
+        sites = self._sites[: self._choice.choice((1, 1, 2, len(self._sites)))]
+        await self._steps.stop(*sites)
+        for site in sites:
+            site.unmount(site.directories()[self._choice.choice((0, 0, -1)) :], leaves_link=False)
+            site.volume = Volume.LATE
+            site.flag(self._home, site.named, EXISTING)
+            self._estate.tell(f"the volume of {site.name} is late")
+            self._steps.start(site)
+        for site in sites:
+            await self._pause(0.5, LATE_SECONDS_MAX / len(sites))
+            self._mount(site)
+        await self._until_all_serve(self._home)
+        return self._home
+
+    async def volume_far_too_late(self) -> Incarnation:
+        """The member is healed on its mount point. After the next boot it has its old directory again."""
+        home, site, old_id = self._home, self._victim, self._victim.data_id
+        if not self._heals:
+            return await self.volumes_late()
+        await self._steps.stop(site)
+        self._estate.tell(f"{site.name} has no volume")
+        site.unmount(site.directories(), leaves_link=False)
+        site.data, site.data_id = Data.NONE, 0
+        site.flag(home, home.wanted, EXISTING)
+        self._steps.start(site)
+        otherwise = f"a member is not healed: {site.name} of {home}, on its mount point"
+        await self._estate.expect(HEALING_SECONDS, lambda: site.data is Data.SOUND, otherwise)
+        await self._pause(3, 10)
+        await self._steps.stop(site)
+        self._mount(site)
+        site.data, site.data_id = Data.REPLACED, old_id
+        self._steps.start(site)
+        return home
+
+    async def deleted_while_running(self) -> Incarnation:
+        site, member = self._victim, self._victim.member
+        self._estate.tell(f"the files of {site.name} are deleted")
+        site.delete_files()
+        await self._estate.expect(
+            VANISHED_SECONDS,
+            lambda: site.member is not member or not site.serves,
+            f"a member without its files goes on: {site.name}",
+        )
+        await asyncio.sleep(1.0)  # it closes them
+        site.disk.forget()
+        site.has_deleted_files = False
+        await self._pause(0, 20)
+        return self._home
+
+    async def silent_difference(self) -> Incarnation:
+        """One member differs, and all restart some seconds apart. Without the flag, pyetcd refuses to start
+        beside it, so the plan gives the flag to all."""
+        site, member = self._victim, self._victim.member
+        assert member is not None, "the cluster is whole"
+        assert site.around is not None, "the cluster is whole"
+        self._estate.tell(f"{site.name} differs silently")
+        site.around.loop.call_soon(spoil_a_value, member)
+        site.data = Data.DIFFERENT
+        await asyncio.sleep(0.5)
+        await self._steps.stop(*self._sites)
+        for each in self._sites if self._maybe(0.7) else self._choice.sample(self._sites, len(self._sites)):
+            self._steps.start(each)
+            await self._pause(0, 8)
+        await self._until_all_serve(self._home, self._sites[1:])
+        return self._home
+
+    # Parts of several
+
+    def _maybe(self, share: float) -> bool:
+        return self._choice.random() < share
+
+    async def _pause(self, least_seconds: float, most_seconds: float) -> None:
+        await asyncio.sleep(self._choice.uniform(least_seconds, most_seconds))
+
+    def _state(self) -> str:
+        return self._choice.choice((NEW, EXISTING))
+
+    def _new_token(self) -> str:
+        return f"token-{len(self._estate.incarnations)}"
+
+    def _some_directories(self, site: Site) -> list[Path]:
+        directories = site.directories()
+        return self._choice.sample(directories, self._choice.randint(1, len(directories)))
+
+    def _damage(self, site: Site) -> None:
+        how = self._choice.choice(DAMAGES)
+        self._estate.tell(f"{site.name} has damage: {how}")
+        site.damage(how)
+
+    def _lose_data(self, site: Site) -> None:
+        if self._maybe(0.6):
+            self._steps.wipe(site)
+        else:
+            site.switch_off()
+            self._damage(site)
+
+    def _mount(self, site: Site) -> None:
+        self._estate.tell(f"the volume of {site.name} is mounted")
+        site.mount()
+
+    async def _connect(self, mends: Sequence[Callable[[], None]]) -> None:
+        for mend in mends:
+            mend()
+        if mends:
+            await self._pause(5, 15)
+
+    async def _plan_restore(self) -> tuple[Incarnation, Callable[[Site], None]]:
+        """Save a snapshot, and let the cluster go on. Return the restored one, and how to restore."""
+        backup = await self._steps.save(self._home)
+        await self._pause(1, 8)
+        token = self._home.token if self._maybe(0.8) else self._new_token()
+        home = self._steps.plan_restore(self._home, token, backup)
+        bump, by_go = self._choice.choice((0, 1_000_000)), self._maybe(0.3)
+
+        def restore(site: Site) -> None:
+            self._steps.restore(home, site, backup, bump, by_go=by_go)
+            site.flag(home, home.wanted, self._state())
+
+        return home, restore
+
+    async def _until_all_serve(self, home: Incarnation, sites: Sequence[Site] = ()) -> None:
+        """`rules` usually speaks first, because it has less patience."""
+        home.seats, began = home.seats or list(home.wanted), self._estate.world.now
+        await self._estate.expect(
+            2 * PATIENCE_SECONDS,
+            lambda: all(each.served_at > began for each in sites or home.wanted),
+            f"not all members of the {home.origin} cluster serve: {home}",
+        )
+
+
+KINDS: dict[str, tuple[int, Callable[[Blunders], Awaitable[Incarnation]]]] = {  # with their weights
+    "address passes": (3, Blunders.address_passes),
+    "new token in turn": (2, Blunders.new_token_in_turn),
+    "stranger": (1, Blunders.stranger),
+    "rolling restore": (3, Blunders.rolling_restore),
+    "partial restore": (3, Blunders.partial_restore),
+    "majority wiped": (3, Blunders.majority_wiped),
+    "forced too soon": (2, Blunders.forced_too_soon),
+    "removed machine returns": (3, Blunders.removed_machine_returns),
+    "learner never starts": (1, Blunders.learner_never_starts),
+    "volume unusable": (3, Blunders.volume_unusable),
+    "volumes late": (1, Blunders.volumes_late),
+    "volume far too late": (1, Blunders.volume_far_too_late),
+    "deleted while running": (1, Blunders.deleted_while_running),
+    "silent difference": (3, Blunders.silent_difference),
+}
