@@ -139,11 +139,11 @@ def _attempt(seed: int, seconds: float) -> tuple[str, Arcs]:
     """Run one seed. Return its failure, if any, and its arcs."""
     from history import Violation
 
-    from simulator.run import Run
+    from simulator.kinds import run_of
 
     tracer, run, failure = Tracer(SOURCE, PACKAGES), None, ""
     try:
-        run = Run(seed, seconds)
+        run = run_of(seed, seconds)
         run.go()
     except Violation as violation:
         failure = f"seed {seed} fails: {violation}"

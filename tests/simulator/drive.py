@@ -23,9 +23,10 @@ from types import FrameType
 from history import Violation
 
 from simulator import shrinking
+from simulator.kinds import is_careless, run_of
 from simulator.patches import install, prepare
 from simulator.plan import PILOTED_EVERY
-from simulator.run import Report, Run
+from simulator.run import Report
 
 MEMORY = Path("/dev/shm")  # keeps the files in memory
 RUN_SECONDS = 60.0
@@ -66,6 +67,8 @@ def main(arguments: list[str]) -> int:
         seeds = _named(options.seeds) if options.seeds else _fresh(options.seconds)
         if options.autopilot:
             seeds = (seed for seed in seeds if seed % PILOTED_EVERY == 0)
+        if options.careless:
+            seeds = filter(is_careless, seeds)
         return _many(seeds, options.run_seconds, options.workers, not options.as_it_is, options.keep_going)
 
 
@@ -75,6 +78,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seed", type=int, help="run this one, and tell its story where it fails")
     parser.add_argument("--seeds", help="run these: 1-40")
     parser.add_argument("--autopilot", action="store_true", help="only the seeds that run with it")
+    parser.add_argument("--careless", action="store_true", help="only the seeds with a careless operator")
     parser.add_argument("--keep-going", action="store_true", help="name every seed that fails")
     parser.add_argument("--run-seconds", type=float, default=RUN_SECONDS, help="virtual time of each run")
     parser.add_argument("--as-it-is", action="store_true", help="look for no shorter schedule")
@@ -94,7 +98,7 @@ def _fresh(seconds: float) -> Iterator[int]:
 
 
 def _one(seed: int, seconds: float, shrinks: bool) -> int:
-    run = Run(seed, seconds)
+    run = run_of(seed, seconds)
     try:
         print(run.go())
     except Violation as violation:
@@ -156,7 +160,7 @@ def _attempt(seed: int, seconds: float) -> Outcome:
     began = time.process_time()
     signal.signal(signal.SIGALRM, _give_up)
     signal.alarm(HANG_SECONDS)
-    run = Run(seed, seconds)
+    run = run_of(seed, seconds)
     outcome: Report | str
     try:
         outcome = run.go()

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 
 from history import Violation
 
+from simulator.careless.plan import Blunder
 from simulator.faults import Fault
+from simulator.kinds import run_of
 from simulator.patches import collect
-from simulator.run import Run
 
 TRIES_MAX = 60
 
@@ -19,7 +20,7 @@ TRIES_MAX = 60
 class Failure:
     """A schedule, what it violates, and what happened."""
 
-    schedule: Sequence[Fault]
+    schedule: Sequence[Fault | Blunder]
     violation: str
     story: Sequence[str]
 
@@ -51,8 +52,10 @@ def _kind(text: str) -> str:
     return " ".join(re.sub(r"[0-9.]+|b?'[^']*'", "", text).split()[:6])
 
 
-def _failure(seed: int, seconds: float, schedule: Sequence[Fault] | None, kind: str) -> Failure | None:
-    run = Run(seed, seconds, schedule)
+def _failure(
+    seed: int, seconds: float, schedule: Sequence[Fault | Blunder] | None, kind: str
+) -> Failure | None:
+    run = run_of(seed, seconds, schedule)
     try:
         run.go()
     except Violation as violation:

@@ -41,10 +41,11 @@ def simulate(*arguments: str, simulator: Path = HERE) -> str:
     return run.stdout
 
 
-def test_the_same_seed_gives_the_same_run() -> None:
-    first = simulate("--seed", "7", "--run-seconds", "5")
+@pytest.mark.parametrize("seed", ["7", "28"], ids=["with faults", "with a careless operator"])
+def test_the_same_seed_gives_the_same_run(seed: str) -> None:
+    first = simulate("--seed", seed, "--run-seconds", "5")
     assert "digest" in first
-    assert first == simulate("--seed", "7", "--run-seconds", "5")
+    assert first == simulate("--seed", seed, "--run-seconds", "5")
 
 
 def test_compiled_and_interpreted_code_give_the_same_run(
