@@ -19,6 +19,7 @@ from simulator.damage import spoil_a_value
 
 LATE_SECONDS_MAX = 7.0  # an empty directory waits for ten
 VANISHED_SECONDS = 10.0  # until a member without files has stopped
+CONFLICT_SECONDS = 30.0
 UNSTARTED_SECONDS = 120.0  # a learner has a minute, and a new leader counts anew
 
 
@@ -91,6 +92,13 @@ class Blunders:
             await self._steps.stop(site)
             restore(site)
             self._steps.start(site)
+            if (
+                site is self._victim
+                and any(each.id == site.data_id for each in self._home.roster)
+                and home.cluster_id == self._home.cluster_id
+            ):
+                otherwise = f"a restored member does not end beside its former cluster: {site.name}"
+                await self._estate.expect(CONFLICT_SECONDS, lambda: not self._victim.is_up, otherwise)
             await self._pause(0, 20)
         if is_given_up:
             return self._home
@@ -110,6 +118,8 @@ class Blunders:
             self._steps.start(site)
             await self._pause(0, 10)
         await self._pause(15, 30)
+        if not home.refounded:
+            await self._until_all_serve(home)
         return home
 
     async def majority_wiped(self) -> Incarnation:
@@ -137,7 +147,9 @@ class Blunders:
         """The members that `--force-new-cluster` has given up come back: as they were, damaged or empty."""
         survivor, *others = self._sites
         for site in others:
-            site.switch_off()
+            site.is_dismissed = True
+            if self._maybe(0.8):  # or it was never lost
+                site.switch_off()
         await self._pause(0, 3)
         home = await self._steps.force(self._home, survivor)
         is_apart = self._maybe(
@@ -145,11 +157,12 @@ class Blunders:
         )  # then the old ones may serve, and nobody could tell where an empty one belongs
         mends = [self._estate.cut_off(survivor)] if is_apart else []
         for site in others:
-            if self._maybe(0.6) or is_apart:
-                site.is_dismissed = True
-            else:
+            if not is_apart and self._maybe(0.4):
                 self._steps.wipe(site)
                 site.flag(home, site.named, self._state())
+            elif len(others) < 4 and self._maybe(0.3):  # more of them could rightly heal it among themselves
+                site.switch_off()
+                self._damage(site)
             self._steps.start(site)
             await self._pause(0, 4)
         await self._pause(5, 20)
@@ -201,7 +214,9 @@ class Blunders:
             lambda: (listed := home.listed(site)) is None or listed.client_urls,
             f"a learner that never starts stays listed: {site.name} of {home}",
         )
-        home.healing.discard(site)  # it comes back as a newcomer
+        if home.listed(site) is None:  # nothing shows who has removed it, so only a newcomer gets back in
+            self._steps.wipe(site)
+            home.healing.discard(site)
         return home
 
     # Disks

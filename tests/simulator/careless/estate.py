@@ -28,6 +28,7 @@ class Estate:
             Site(world, self.network, f"10.0.0.{at}", root / f"machine-{at}") for at in range(1, SITES + 1)
         ]
         self.incarnations: list[Incarnation] = []
+        self._awaiting: list[asyncio.Future[Site]] = []
 
     def begin(self, name: str, token: str, id: int, origin: str, wanted: Sequence[Site]) -> Incarnation:
         number = 1 + sum(each.name == name for each in self.incarnations)
@@ -61,6 +62,17 @@ class Estate:
             site.cuts, site.cut_at = site.cuts - 1, self.world.now
 
         return mend
+
+    def next_actor(self) -> asyncio.Future[Site]:
+        """The machine on which the autopilot acts next."""
+        self._awaiting.append(asyncio.get_running_loop().create_future())
+        return self._awaiting[-1]
+
+    def acted(self, site: Site) -> None:
+        awaiting, self._awaiting = self._awaiting, []
+        for future in awaiting:
+            if not future.done():
+                future.set_result(site)
 
     async def within(self, seconds: float, holds: Callable[[], object]) -> bool:
         """Wait until `holds()`, at most for `seconds`. Return whether it holds."""

@@ -32,8 +32,9 @@ class Mending:
         home.seats = home.seats or list(home.wanted)
         for site in sound:
             site.switch_on()
-        voters = [each for each in home.roster if not each.is_learner] or home.seats
-        if 2 * sum(map(home.is_voter, sound) if home.roster else [len(sound)]) <= len(voters):
+        if 2 * len(sound) > len(home.seats):
+            await self._estate.expect(PATIENCE_SECONDS, lambda: home.roster, f"{home} elects no leader")
+        if 2 * sum(map(home.is_voter, sound)) <= sum(not each.is_learner for each in home.roster):
             home = await self._go_on_with(home, sound[0])
         for site in self._estate.sites:
             if site not in home.wanted:

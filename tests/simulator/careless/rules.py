@@ -49,7 +49,9 @@ class Rules:
         if b'"autopilot-action"' not in line:
             return
         self._follow_list(site)
-        match json.loads(line)["autopilot-action"]:
+        if (action := json.loads(line)["autopilot-action"]) != "wait":
+            self._estate.acted(site)
+        match action:
             case "move-aside":
                 self._check_given_up(site, "moves aside")
                 site.data, site.data_id = Data.NONE, 0
@@ -74,8 +76,8 @@ class Rules:
         has_log, is_new = member.consensus.node.last_index > 0, member.id != site.data_id
         if site.data is Data.SOUND and (is_new or not has_log):
             self._check_given_up(site, "starts without")
-        if site.data is Data.NONE:
-            site.data_id = member.id
+        if site.data is Data.NONE or is_new:  # a power cut may have swallowed the line about moving aside
+            site.data, site.data_id = Data.NONE, member.id
             if is_new and has_log and home.has_begun:
                 self._founded(site, home, member.cluster_id)
         if member.cluster_id != home.cluster_id and member.cluster_id not in home.refounded:  # rule 1
@@ -110,6 +112,10 @@ class Rules:
                 self._estate.tell(
                     f"{site.name} serves in the empty {site.home}, which a majority has founded"
                 )
+            elif member.id in home.served:
+                self._break(f"a member that has lost its data runs under a served ID: {site.name} of {home}")
+        if site.home is home:
+            home.served.add(member.id)
 
     # The leader's steps
 

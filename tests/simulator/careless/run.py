@@ -12,6 +12,7 @@ from pathlib import Path
 
 from simulator import limits
 from simulator.careless import plan
+from simulator.careless.accidents import accident
 from simulator.careless.blunders import KINDS, Blunders
 from simulator.careless.estate import Estate
 from simulator.careless.ledger import Ledger
@@ -27,8 +28,6 @@ from simulator.surroundings import Surroundings
 from simulator.world import World
 
 LOOK_SECONDS = 0.05
-FAULTS_SECONDS = 40.0  # from the start of a blunder
-CUT_SECONDS_MAX = 5.0
 
 
 class CarelessRun:
@@ -82,27 +81,12 @@ class CarelessRun:
         for kind, seed, count in self.schedule:
             estate.tell(f"BLUNDER: {kind}")
             choice = random.Random(seed)
-            faults = [asyncio.create_task(self._fault(random.Random(choice.random()))) for _ in range(count)]
+            faults = [
+                asyncio.create_task(accident(estate, random.Random(choice.random()))) for _ in range(count)
+            ]
             home = await KINDS[kind][1](Blunders(estate, steps, home, choice))
             await asyncio.gather(*faults)
             home = await mending.mend(home)
-
-    async def _fault(self, choice: random.Random) -> None:
-        """Strike a running machine once, with what its supervisor or time will mend."""
-        await asyncio.sleep(choice.uniform(1.0, FAULTS_SECONDS))
-        running = [
-            each for each in self._estate.sites if each.is_up and "force_new_cluster" not in each.settings
-        ]
-        if not running:
-            return
-        site, kind = choice.choice(running), choice.choice(("kill -9", "power lost", "cut off"))
-        if kind == "cut off":
-            mend = self._estate.cut_off(site)
-            await asyncio.sleep(choice.uniform(0.5, CUT_SECONDS_MAX))
-            mend()
-        else:
-            self._estate.tell(f"{kind}: {site.name}")
-            (site.kill if kind == "kill -9" else site.lose_power)()
 
     def story(self, violation: str) -> list[str]:
         """Return the plan, a timeline of the steps and the log lines, and where each machine stands."""

@@ -18,7 +18,7 @@ from simulator.network import Network
 from simulator.world import World
 
 VALUE = b"written and acknowledged"  # of every key
-DAMAGES = ("garbled database", "garbled log", "flipped bits", "lost log")
+DAMAGES = ("garbled database", "garbled log", "flipped bits", "lost log", "all garbled")
 
 
 class Data(Enum):
@@ -52,6 +52,7 @@ class Incarnation:
     everywhere: int = 0  # so many of `due` were on all disks when the blunder began
     roster: Sequence[Listed] = ()  # the newest list that a leader has applied
     roster_index: int = 0
+    served: set[int] = field(default_factory=set)  # the IDs under which members have
     dismissed: set[int] = field(default_factory=set)  # the IDs that the operator has asked to remove
     invited: set[Site] = field(default_factory=set)  # the operator is adding them
     added: set[int] = field(default_factory=set)  # the IDs that the operator has added
@@ -180,7 +181,8 @@ class Site(Machine):
         database, logs = Path(self.place.database), sorted(Path(self.place.wal).glob("*.wal"))
         if how == "flipped bits":
             database.write_bytes(database.read_bytes().replace(VALUE, VALUE.upper()))
-        for path in {"garbled database": [database], "garbled log": logs}.get(how, ()):
+        every = [path for each in self.directories() for path in each.rglob("*") if path.is_file()]
+        for path in {"garbled database": [database], "garbled log": logs, "all garbled": every}.get(how, ()):
             path.write_bytes(GARBAGE + path.read_bytes()[len(GARBAGE) :])
         for path in logs if how == "lost log" else ():
             path.unlink()
