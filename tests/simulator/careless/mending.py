@@ -40,6 +40,7 @@ class Mending:
             if site not in home.wanted:
                 await self._steps.remove(home, site)
         await self._fill(home)
+        home.refounded.clear()
         await self.settle(home)
         return home
 

@@ -100,22 +100,26 @@ class Rules:
                 )
         if cluster_id not in home.refounded:
             home.refounded[cluster_id] = self._estate.begin(home.name, home.token, cluster_id, "founded", ())
+        if site not in (founders := home.refounded[cluster_id].wanted):
+            founders.append(site)
 
     def _serves(self, site: Site, home: Incarnation, member: Member) -> None:
         """A member that has begun without data has sound data once it serves."""
         if site.data is Data.NONE and site.data_id == member.id:
             site.data = Data.SOUND
+            twin = home.refounded.get(member.cluster_id)
             others = sum(each is not site and each.is_sound_in(home) for each in self._estate.sites)
-            is_empty = home.has_begun and member.store.keys_from(home.due[0], 1) != home.due[:1]
-            if is_empty and 2 * others <= len(site.named) and member.cluster_id in home.refounded:
-                site.home = home.refounded[member.cluster_id]
-                self._estate.tell(
-                    f"{site.name} serves in the empty {site.home}, which a majority has founded"
-                )
-            elif member.id in home.served:
+            if (
+                twin
+                and 2 * others <= len(site.named)
+                and member.store.keys_from(home.due[0], 1) != home.due[:1]
+            ):
+                self._estate.tell(f"{site.name} serves in the empty {twin}, which a majority has founded")
+                site.home = home = twin
+            # As in etcd, two empty founders that hear nobody else take each other's word that they are new.
+            elif member.id in home.served and not (twin and site in twin.wanted and len(twin.wanted) > 1):
                 self._break(f"a member that has lost its data runs under a served ID: {site.name} of {home}")
-        if site.home is home:
-            home.served.add(member.id)
+        home.served.add(member.id)
 
     # The leader's steps
 
