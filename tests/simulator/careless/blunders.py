@@ -122,6 +122,24 @@ class Blunders:
             await self._until_all_serve(home)
         return home
 
+    async def restore_missed(self) -> Incarnation:
+        """A minority is away during a restore, and comes back with its old directory, sound or damaged."""
+        home, restore = await self._plan_restore()
+        count = self._choice.randint(1, (len(self._sites) - 1) // 2)
+        await self._steps.stop(*self._sites)
+        home.seats = list(home.wanted)
+        for site in self._sites[count:]:
+            restore(site)
+            self._steps.start(site)
+        for site in self._sites[:count]:
+            await self._pause(0, self._choice.choice((1, 15)))
+            if self._maybe(0.4):
+                self._damage(site, DAMAGES[:-1])  # with all files garbled, nobody can tell where it is from
+            self._steps.start(site)
+        await self._pause(15, 30)
+        await self._until_all_serve(home, self._sites[count:])
+        return home
+
     async def majority_wiped(self) -> Incarnation:
         """They start empty while the last copies are down, cut off or there. Then those are back."""
         count = self._choice.randint(1, (len(self._sites) - 1) // 2)
@@ -220,6 +238,15 @@ class Blunders:
         return home
 
     # Disks
+
+    async def data_lost(self) -> Incarnation:
+        """A minority loses its data. That is nobody's mistake, but accidents then meet the healing."""
+        for site in self._sites[: (len(self._sites) - 1) // 2]:
+            self._lose_data(site)
+            site.flag(self._home, site.named, self._state())
+            self._steps.start(site)
+        await self._pause(0, 25)
+        return self._home
 
     async def volume_unusable(self) -> Incarnation:
         """A member starts without its volume, or cannot write to it. Then the quorum may need that member."""
@@ -329,8 +356,8 @@ class Blunders:
         directories = site.directories()
         return self._choice.sample(directories, self._choice.randint(1, len(directories)))
 
-    def _damage(self, site: Site) -> None:
-        how = self._choice.choice(DAMAGES)
+    def _damage(self, site: Site, ways: Sequence[str] = DAMAGES) -> None:
+        how = self._choice.choice(ways)
         self._estate.tell(f"{site.name} has damage: {how}")
         site.damage(how)
 
@@ -381,10 +408,12 @@ KINDS: dict[str, tuple[int, Callable[[Blunders], Awaitable[Incarnation]]]] = {  
     "stranger": (1, Blunders.stranger),
     "rolling restore": (3, Blunders.rolling_restore),
     "partial restore": (3, Blunders.partial_restore),
+    "restore missed": (2, Blunders.restore_missed),
     "majority wiped": (3, Blunders.majority_wiped),
     "forced too soon": (2, Blunders.forced_too_soon),
     "removed machine returns": (3, Blunders.removed_machine_returns),
     "learner never starts": (1, Blunders.learner_never_starts),
+    "data lost": (2, Blunders.data_lost),
     "volume unusable": (3, Blunders.volume_unusable),
     "volumes late": (1, Blunders.volumes_late),
     "volume far too late": (1, Blunders.volume_far_too_late),
