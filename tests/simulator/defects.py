@@ -628,4 +628,60 @@ IMAGINED = (
     ),
 )
 
-DEFECTS = ONCE_THERE + IMAGINED
+_LEADER_TAKES_ANY_TOKEN = ("autopilot/decisions.py", "or claimant.token == token", "or token")
+_ONE_INCARNATION = (
+    "cluster/incarnation.py",
+    "return any(ours and theirs",
+    "return False and any(ours and theirs",
+)
+
+OF_HEALING = (  # harm that the autopilot has done; the runs with a careless operator find it
+    _defect(
+        "healing joins a member to another cluster",
+        ("autopilot/decisions.py", "or info.has_token(claimant.token)]", "or not founded]"),
+        ("autopilot/decisions.py", "and len(ids) > 1:", "and len(ids) > 9:"),
+        _LEADER_TAKES_ANY_TOKEN,
+        schedule="a_member_whose_peers_are_in_two_clusters_waits",
+    ),
+    _defect(
+        "healing ignores the token",
+        ("autopilot/decisions.py", "or info.has_token(claimant.token)]", "or claimant.token]"),
+        _LEADER_TAKES_ANY_TOKEN,
+        schedule="machines_that_are_wiped_in_turn_found_a_cluster_with_their_new_token",
+    ),
+    _defect(
+        "healing removes a member that cannot write",
+        ("autopilot/rejoining.py", "        datadir.check_reachable(files, place)\n", ""),
+        ("autopilot/rejoining.py", "            await self._commit(self._offer)\n", ""),
+        schedule="a_link_to_nowhere_costs_no_member",
+    ),
+    _defect(
+        "healing undoes a restore",
+        _ONE_INCARNATION,
+        ("member/bootstrap/opening.py", "if identity.incarnation.origin == RESTORED and", "if False and"),
+        ("autopilot/decisions.py", "if theirs == own or not (", "if theirs or not ("),
+        schedule="a_rolling_restore_lasts",
+    ),
+    _defect(
+        "an empty member founds beside restored ones",
+        _ONE_INCARNATION,
+        ("member/bootstrap/joining.py", "        if running:\n", "        if not running and running:\n"),
+        schedule="empty_members_join_one_restored_copy",
+    ),
+    _defect(
+        "healing brings back a removed member",
+        (
+            "autopilot/decisions.py",
+            "if claimant.has_data and (old is None or claimant.lost_id):",
+            "if False:",
+        ),
+        schedule="a_removed_member_stays_out_with_a_damaged_directory",
+    ),
+    _defect(
+        "healing locks a sound majority out",
+        ("server/run.py", "with suppress(Undecided):", "with suppress():"),
+        schedule="a_sound_majority_starts_after_the_member_that_differs",
+    ),
+)
+
+DEFECTS = ONCE_THERE + IMAGINED + OF_HEALING
