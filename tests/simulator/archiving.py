@@ -486,6 +486,24 @@ async def archive_of_a_batch_that_ends_late(stage: Stage) -> None:
     assert f" and revision {revision} at " in refusal(stage, wish)
 
 
+async def archive_of_late_batches_during_a_base(stage: Stage) -> None:
+    """They begin runs, but leave no gap. So the base counts, and is not made again and again."""
+    store, [machine] = stage.cluster.archive, stage.machines
+    await archived(stage)
+    await write(stage, machine, 7, 80_000)
+    store.latency = lambda machine: 0.1
+    BaseRequests(stage.around, stage.cluster).ask(machine)
+    for _ in range(6):
+        await write(stage, machine, 15)
+        machine.stall_applying()
+        await stage.put(machine, b"key")
+        await asyncio.sleep(1.3)
+        machine.apply_again()
+    [catalog] = store.catalogs()
+    assert report(machine)["last_base"] == shown(catalog.bases[1].moment.unix_ms)
+    await check(stage, machine)
+
+
 async def archive_of_a_cluster_that_was_stopped(stage: Stage) -> None:
     """The entries with which members start are late too, but hide no write."""
     last = await write(stage, await stage.leader())
@@ -627,6 +645,7 @@ SCHEDULES = (
     _schedule(archive_of_a_member_that_was_cut_off, 3),
     _schedule(archive_of_a_member_that_was_paused, 3),
     _schedule(archive_of_a_batch_that_ends_late, 1),
+    _schedule(archive_of_late_batches_during_a_base, 1),
     _schedule(archive_of_a_cluster_that_was_stopped, 3),
     _schedule(archive_of_a_healed_member, 3, snapshot_count=5, autopilot=True, max_pending_bytes=30_000),
     _schedule(archive_that_no_log_reaches, 3, max_pending_bytes=30_000),

@@ -59,6 +59,12 @@ HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes a
 _log = logs.get("archive")
 
 
+def _has_no_gap(earlier: SegmentHeader, later: SegmentHeader) -> bool:
+    """A new run may also begin because times are unknown."""
+    is_adjacent = later.start.entry <= earlier.end.entry
+    return earlier.origin == later.origin and (earlier.run == later.run or is_adjacent)
+
+
 class Archiver:
     """The `Member.archive` of a member with `--archive`. `unix` returns the seconds since 1970."""
 
@@ -78,6 +84,7 @@ class Archiver:
         self._backlog = Backlog(opened.storage, self._config.max_pending_bytes)
         self._status = ArchiveStatus(member, self._backlog, registry, self._clock, unix)
         self._tip: Tip | None = None
+        self._gapless_from = 0  # no entry is missing between the segment with this number and the tip
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
         self._recorder = Recorder(self._backlog, member.reads, unix, self._wake.set)
@@ -237,6 +244,8 @@ class Archiver:
         if (tip and tip.segment) != (self._tip and self._tip.segment):
             self._quiet_since = self._clock()
             self._status.moved(tip)
+        if tip is not None and not (self._tip and _has_no_gap(self._tip.segment, tip.segment)):
+            self._gapless_from = tip.segment.run
         self._tip = tip
         if tip is not None:
             self._backlog.release(tip.segment.end.entry)
@@ -343,7 +352,7 @@ class Archiver:
 
     def _base_ms(self, last: SegmentHeader) -> int:
         base = self._completed
-        if base is not None and base.origin == last.origin and base.segment >= last.run:
+        if base is not None and base.origin == last.origin and base.segment >= self._gapless_from:
             return base.moment.unix_ms
         return 0 if self._is_broken and self._inspection and self._inspection.concerns(last) else last.base_ms
 
