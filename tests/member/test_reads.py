@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from pyetcd.member.client_requests.reads import RETRY_SECONDS, Reads
+import pytest
+
+from pyetcd.member.client_requests.reads import RETRY_SECONDS, ROUTINE, Reads
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.slow_requests import SlowRequests
 from pyetcd.proto import errors
@@ -256,3 +258,17 @@ def test_a_stop_fails_all_and_lets_nobody_wait_any_more() -> None:
     asked.answer(question)
     asked.pass_time(TIMEOUT_SECONDS)
     assert len(asked.told) == 3
+
+
+@pytest.mark.parametrize(("others", "count"), [((), 0), (("a",), 1)])
+def test_a_slow_round_of_only_routine_reads_is_not_traced(
+    others: tuple[str, ...], count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    traces: list[object] = []
+    monkeypatch.setattr(SlowRequests, "agreed", lambda *times: traces.append(times))
+    asked = Asked()
+    asked.reads.add(lambda: None, lambda error: None, ROUTINE)
+    question = asked.begin(*others)
+    asked.pass_time(0.2)
+    asked.answer(question)
+    assert (len(asked.reads), len(traces)) == (0, count)

@@ -44,6 +44,7 @@ from pyetcd.archive.twins import Twins
 from pyetcd.cluster.datadir import restored_from
 from pyetcd.cluster.incarnation import ADOPTED, Incarnation
 from pyetcd.member.bootstrap.opening import Opened
+from pyetcd.member.client_requests.reads import ROUTINE
 from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
 from pyetcd.proto.errors import EtcdError
@@ -195,7 +196,7 @@ class Archiver:
         if not self._is_stopping:
             with suppress(EtcdError, TimeoutError):
                 async with asyncio.timeout(QUORUM_SECONDS):
-                    await self._member.current()
+                    await self._member.current(ROUTINE)
                 is_current = True
         self._backlog.record()
         is_between_batches = self._backlog.recorded == self._member.applied_index

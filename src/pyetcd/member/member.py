@@ -435,10 +435,10 @@ class Member:
         long or the client of `call` has gone."""
         self.reads.add(run, fail, call)
 
-    async def current(self) -> None:
+    async def current(self, call: int | None = None) -> None:
         """Wait until every write acknowledged before now is applied here."""
         self.turn.soon()
-        await wait_for(self.reads.add)
+        await wait_for(lambda run, fail: self.reads.add(run, fail, call))
 
     @property
     def is_certain(self) -> bool:

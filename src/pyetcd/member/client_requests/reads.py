@@ -31,6 +31,7 @@ from pyetcd.proto import errors
 from pyetcd.raft import Node, ReadState
 
 RETRY_SECONDS = 0.5
+ROUTINE = -1  # the `call` of a read that a member repeats all the time; a round of only these is not traced
 
 _log = logs.get("member")
 
@@ -147,7 +148,7 @@ class Reads:
             reader.run()
         received, applied = self._told
         now = self._clock()
-        if now - self._begun > SLOW_SECONDS:
+        if now - self._begun > SLOW_SECONDS and any(reader.call != ROUTINE for reader in readers):
             self._slow_requests.agreed(self._begun, received, now, index, applied)
 
     def first_commit_in_term(self) -> None:
