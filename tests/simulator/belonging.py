@@ -73,13 +73,15 @@ async def backup(stage: Stage, /) -> bytes:
     return database
 
 
-def restore(stage: Stage, machine: Machine, database: bytes) -> None:
+def restore(stage: Stage, machine: Machine, database: bytes, peer_url: str = "") -> None:
     """Restore with the cluster's own token, and start the member."""
     wipe(machine)
     (file := machine.disk.root / "backup.db").write_bytes(database)
     wanted = Wanted(str(file), machine.data_dir, DataDir(machine.data_dir).wal, True, 0, 0)
     initial = str(machine.settings["initial_cluster"])
-    Restoration(OsFiles(), wanted, new_member(machine.name, machine.peer_url, initial, "etcd-cluster")).run()
+    Restoration(
+        OsFiles(), wanted, new_member(machine.name, peer_url or machine.peer_url, initial, "etcd-cluster")
+    ).run()
     stage.start_again(machine)
 
 
@@ -261,6 +263,46 @@ async def a_first_member_that_begins_again_alone_ends(stage: Stage) -> None:
     wipe(first)
     stage.start_again(first)
     await ends_with(stage, first, OtherIncarnation)
+
+
+async def a_restored_member_that_cannot_dial_its_peer_serves(stage: Stage) -> None:
+    """That peer has moved, and the restore has used its old address."""
+    database = await backup(stage)
+    staying, moved = stage.machines
+    wipe(moved)
+    old_url = "http://10.0.9.9:2380"
+    initial = f"{staying.name}={staying.peer_url},{moved.name}={old_url}"
+    staying.settings = moved.settings = {"initial_cluster": initial}
+    restore(stage, staying, database)
+    restore(stage, moved, database, old_url)
+    assert await value_at(stage, staying) == b"value"
+
+
+async def a_forced_restore_ends_the_old_members(stage: Stage) -> None:
+    """It has removed them. It never gets a birth, and those that join it learn its origin all the same."""
+    first, *others = stage.machines
+    first.own_settings = {"force_new_cluster": True}
+    restore(stage, first, await backup(stage))
+    await stage.until(lambda: all(machine.is_removed for machine in others), "the old members go on")
+    joiner = others[0]
+    await stage.until(lambda: first.is_ready and not joiner.is_up, "the restored member does not serve")
+    added = await stage.ask(
+        first, MEMBERS + "Add", MemberAddRequest(peerURLs=[joiner.peer_url]), MemberAddResponse
+    )
+    joiner.empty()
+    initial = ",".join(f"{each.name}={each.peer_url}" for each in (first, joiner))
+    joiner.settings = {"initial_cluster": initial, **EXISTING}
+    stage.start_again(joiner)
+    await stage.serves(joiner)
+    joiner.kill()
+    os.unlink(DataDir(joiner.data_dir).identity)
+    stage.start_again(joiner)
+    await asyncio.sleep(10.0)
+    identity = read_identity(OsFiles(), DataDir(joiner.data_dir))
+    assert (identity.member_id, identity.incarnation) == (
+        added.member.ID,
+        first.member.incarnation_guard.incarnation,
+    )
 
 
 async def a_damaged_restore_is_not_moved_aside(stage: Stage) -> None:
@@ -509,6 +551,8 @@ async def a_sound_majority_starts_after_the_member_that_differs(stage: Stage) ->
 
 
 SCHEDULES = (
+    Schedule(a_restored_member_that_cannot_dial_its_peer_serves, size=2),
+    Schedule(a_forced_restore_ends_the_old_members),
     Schedule(a_damaged_member_that_has_missed_a_restore_pleads_only_with_its_own, 5, PILOTED),
     Schedule(an_upgraded_member_that_was_cut_off_during_a_restore_ends),
     Schedule(a_member_that_does_not_know_its_incarnation_learns_it),

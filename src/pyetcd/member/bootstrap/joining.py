@@ -190,7 +190,7 @@ class _Joining:
             if (info.id == cluster.id or info.has_token(initial.token)) and await self._has_data(url, info)
         }
         if running:
-            return _beside(running, local)
+            return _beside(running, local, cluster.id)
         if discovers(config):
             urls = await self._discover(local.id, cluster_text(initial.urls))
             cluster = new_cluster(texts(urls), initial.token)
@@ -351,14 +351,17 @@ class _Joining:
         return await loop.run_in_executor(self._executor, _address_of, url)
 
 
-def _beside(running: Mapping[str, ClusterInfo], local: Member) -> Beginning:
+def _beside(running: Mapping[str, ClusterInfo], local: Member, founded: int) -> Beginning:
     """Return how a founder joins the peers at these URLs, which have data. Raises AlreadyFounded."""
     for url, info in running.items():
         if info.member(local.id) is None:
+            removed = (
+                "the member has been permanently removed from the cluster: " if info.id == founded else ""
+            )
             raise AlreadyFounded(
-                f"cluster {info.id:x} at {url} has data and the same --initial-cluster-token, and does not "
-                f"list member {local.hex_id}. To join it, add this member (etcdctl member add) and start "
-                "with --initial-cluster-state existing. To found another cluster, choose another token"
+                f"{removed}cluster {info.id:x} at {url} has data and the same --initial-cluster-token, and "
+                f"does not list member {local.hex_id}. To join it, add this member (etcdctl member add) and "
+                "start with --initial-cluster-state existing. To found another cluster, choose another token"
             )
     info = max(running.values(), key=lambda each: each.incarnation)
     return _joining(NewCluster(info.id, sorted(info.members, key=_id)), local.id, info)

@@ -6,8 +6,9 @@ the restored data. Rules that hold here:
 * Each request to a peer names this member's incarnation. A request that names a conflicting one is refused.
 * A member ends if the voters that it has just refused leave it no quorum. It records nothing, so it starts
   again once the operator has finished a restore on the other machines.
-* So does a member whose cluster is smaller than the number of unlisted members that it refuses. It was the
+* So does a founder whose cluster is smaller than the number of unlisted members that it refuses. It was the
   first member of their cluster, and has begun again alone.
+* A request of a peer that was restored alike, and has not served, tells a restored member that its ID is new.
 * A founder whom nobody has answered yet ends at the first such voter, because it has nothing to defend.
 * A member that has missed the birth, or has data of Go etcd, learns its incarnation from the peers that list
   it as published. If all peers could know one and none does, it takes the origin `ADOPTED`.
@@ -24,6 +25,7 @@ from pyetcd import logs
 from pyetcd.cluster.datadir import FalseFounding, OtherIncarnation
 from pyetcd.cluster.identity import read_identity, write_identity
 from pyetcd.cluster.incarnation import ADOPTED, FOUNDED, RESTORED, UNKNOWN, Incarnation, parse_incarnation
+from pyetcd.cluster.membership import Membership
 from pyetcd.member.bootstrap.opening import Opened
 from pyetcd.peer.calls import CLUSTER_ID, INCARNATION, Calls, has_served
 from pyetcd.peer.headers import header, parse_id
@@ -102,14 +104,14 @@ class IncarnationGuard:
             lists = [info for info in told.values() if info.id == cluster.cluster_id]
             leader = cluster.members.get(self._opened.node.lead)
             is_led = leader is not None and (leader.id == id or bool(told.keys() & (leader.peer_urls or ())))
-            known = {
-                info.incarnation for info in lists if info.incarnation.is_complete and has_served([info], id)
-            }
+            known = [info.incarnation for info in lists if info.incarnation.origin and has_served([info], id)]
+            best = max(known, default=UNKNOWN)
+            is_undisputed = not any(map(best.conflicts_with, [self.incarnation, *known]))
             could_know = [info for info in lists if info.token_hash and info.incarnation == UNKNOWN]
             if self.incarnation == UNKNOWN and len(could_know) == len(others):
                 self._complete(Incarnation(ADOPTED))
-            elif is_led and len(known) == 1 and not self.incarnation.is_complete:
-                self._complete(known.pop())
+            elif is_led and is_undisputed and best > self.incarnation:
+                self._complete(best)
             else:
                 await asyncio.sleep(seconds := min(2 * seconds, LEARN_SECONDS_MAX))
 
@@ -151,17 +153,19 @@ class IncarnationGuard:
         if parse_id(header(headers, CLUSTER_ID.lower())) not in (None, cluster.cluster_id):
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
-        urls = set(header(headers, "x-peerurls").split(","))  # the other cluster may have replaced its ID
-        ids = [
-            each.id for each in cluster.list() if each.id == sender or urls.intersection(each.peer_urls or ())
-        ]
+        if sender in cluster.removed:
+            return None  # it is told so, and exits
+        ids = _listed_as(cluster, sender, header(headers, "x-peerurls").split(","))
         if len(self._heard) >= HEARD_MAX:
             self._heard.clear()
-        for id in ids or ([sender] if sender and sender not in cluster.removed else []):
+        for id in ids or ([sender] if sender else []):
             self._heard[id] = theirs, self._clock()
         if not self.incarnation.conflicts_with(theirs):
+            amnesia = self._opened.amnesia
+            if amnesia.is_unknown and ids and theirs.is_restored and theirs == self.incarnation:
+                amnesia.told(has_served=False)  # this member may be unable to dial it and ask
             return None
-        if sender:
+        if sender and sender not in self.identity.forced_out:  # its removal may not be applied yet
             self._judge(sender, theirs)
         return 412, TEXT, REFUSAL
 
@@ -177,7 +181,9 @@ class IncarnationGuard:
             if own.conflicts_with(each) and now - at < RECENT_SECONDS
         }
         count = sum(voter.id in refused for voter in voters)
-        is_outnumbered = 0 < len(voters) < len(refused - self._opened.cluster.members.keys())
+        is_outnumbered = not own.is_restored and 0 < len(voters) < len(
+            refused - self._opened.cluster.members.keys()
+        )
         if count and self._opened.amnesia.is_unknown and not own.is_restored:
             self._on_failure(FalseFounding(f"theirs was {theirs.description}", self._opened.place))
         elif is_outnumbered or (count and len(voters) - count <= len(voters) // 2):
@@ -185,3 +191,11 @@ class IncarnationGuard:
         elif now - self._warned_at >= WARN_SECONDS:
             self._warned_at = now
             _log.warn("refusing a member of another incarnation of this cluster", {"error": conflict})
+
+
+def _listed_as(cluster: Membership, sender: int, urls: list[str]) -> list[int]:
+    """Return the members that a sender may be. Another incarnation may have replaced its ID."""
+    at_its_urls = (
+        each for each in cluster.list() if each.is_started and set(urls) & set(each.peer_urls or ())
+    )
+    return [sender] if sender in cluster.members else [each.id for each in at_its_urls]

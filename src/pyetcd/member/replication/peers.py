@@ -320,6 +320,8 @@ class Peers:
             members = {member.id: member for member in (*first, *self._cluster.list()) if member.id != local}
             urls = [url for member in members.values() for url in _urls(member)]
             lists = await self._calls.lists([url.text for url in urls], self._ask_seconds)
+            if not self._amnesia.is_unknown:  # a peer's own request has told it meanwhile
+                return
             own = [info for info in lists if info.id == self._cluster.cluster_id]
             known = has_served(own, local, self._cluster.cluster_id)
             for info in () if known else lists:
