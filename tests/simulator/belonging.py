@@ -167,12 +167,16 @@ async def a_rolling_restore_lasts(stage: Stage) -> None:
 
 
 async def a_restored_member_ends_beside_a_cluster_with_a_replaced_member(stage: Stage) -> None:
-    """It knows that member only by its URL."""
+    """It knows that member only by its URL. Once restored, that one has an ID that the third has removed."""
     victim, leader, _, old_id = await spoiled(stage)
     stage.start_again(victim)
     await healed(stage, victim, old_id)
-    restore(stage, leader, await backup(stage))
+    restore(stage, leader, database := await backup(stage))
     await ends_with(stage, leader, OtherIncarnation)
+    restore(stage, victim, database)
+    await asyncio.sleep(10.0)
+    assert not has_said(stage, victim, "has removed its ID")
+    assert await value_at(stage, victim) == b"value"
 
 
 async def a_member_that_has_missed_a_restore_ends(stage: Stage) -> None:

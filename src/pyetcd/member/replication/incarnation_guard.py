@@ -154,7 +154,9 @@ class IncarnationGuard:
             return None  # etcd's own check refuses it
         sender = parse_id(header(headers, "x-server-from")) or 0
         if sender in cluster.removed:
-            return None  # it is told so, and exits
+            # It would exit as a removed member. Only a forced restore may do that to another incarnation.
+            is_meant = self.incarnation.is_restored and sender in self.identity.forced_out
+            return (412, TEXT, REFUSAL) if self.incarnation.conflicts_with(theirs) and not is_meant else None
         ids = _listed_as(cluster, sender, header(headers, "x-peerurls").split(","))
         if len(self._heard) >= HEARD_MAX:
             self._heard.clear()
