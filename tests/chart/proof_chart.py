@@ -188,7 +188,9 @@ def test_with_tls_and_authentication_it_grows_loses_a_volume_shrinks_and_restart
     assert [each["Status"]["dbSizeQuota"] for each in status] == [8589934592] * 3
     assert site.value("store-2", "greeting") == "hello"
 
-    exported = site.kubelet.pods["store-0"].get("metrics", "/metrics") or ""
+    pod = site.kubelet.pods["store-0"]
+    site.until(lambda: "round_trip_time" in (pod.get("metrics", "/metrics") or ""), "its first probe")
+    exported = pod.get("metrics", "/metrics") or ""
     later = {"up", "pyetcd_wire_refusals_total"}  # from Prometheus, and after the first refusal
     for alert in yaml.safe_load((CHART / "files/alerts.yaml").read_text()).values():
         for metric in set(re.findall(r"(\w+)\{\}", alert["expr"])) - later:
