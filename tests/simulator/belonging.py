@@ -443,6 +443,20 @@ async def a_removed_member_stays_out_if_its_volume_is_late(stage: Stage) -> None
     assert len(listed(leader)) == 2
 
 
+async def a_member_that_a_forced_start_has_removed_is_not_healed_by_the_old_cluster(stage: Stage) -> None:
+    survivor, victim, *others = stage.machines
+    await settled(stage)
+    fork(stage)
+    before = listed(others[0])
+    pairs = [(survivor.name, machine.name) for machine in others]
+    stage.cluster.network.cut([*pairs, *(pair[::-1] for pair in pairs)])
+    survivor.kill()
+    survivor.own_settings = {"force_new_cluster": True}
+    stage.start_again(survivor)
+    await asyncio.sleep(30.0)
+    assert (victim.is_up, aside(victim), listed(others[0])) == (False, [], before)
+
+
 # Volumes
 
 
@@ -555,6 +569,7 @@ async def a_sound_majority_starts_after_the_member_that_differs(stage: Stage) ->
 
 
 SCHEDULES = (
+    Schedule(a_member_that_a_forced_start_has_removed_is_not_healed_by_the_old_cluster, 5, PILOTED),
     Schedule(a_restored_member_that_cannot_dial_its_peer_serves, size=2),
     Schedule(a_forced_restore_ends_the_old_members),
     Schedule(a_damaged_member_that_has_missed_a_restore_pleads_only_with_its_own, 5, PILOTED),

@@ -162,7 +162,8 @@ class Rejoining:
             if data is not None and voters and await self._makes_way(data, claimant, list(voters.values())):
                 break
             refusal = self._refusal(data, claimant, list(voters.values()))
-            if isinstance(trouble, _Removed) and (refusal or not voters):
+            is_listed = any(info.member(claimant.lost_id) for info in voters.values())  # so it has no heir
+            if isinstance(trouble, _Removed) and (refusal or is_listed or not voters):
                 raise Interrupted  # it ends as any removed member does
             wanted_at = wanted_at if refusal else clock()
             if clock() - wanted_at >= REFUSED_SECONDS:
