@@ -118,8 +118,9 @@ class IncarnationGuard:
     def _complete(self, incarnation: Incarnation) -> None:
         self._become(incarnation)
         self._spawn(self._record_aside())
-        for id, (theirs, _) in self._heard.items():
-            if incarnation.conflicts_with(theirs):  # its streams date from before
+        for id in list(self._opened.cluster.members):
+            # Its streams date from before. So do the requests for them that are still on their way to it.
+            if id not in self._heard or incarnation.conflicts_with(self._heard[id][0]):
                 self._reconnect(id)
 
     async def _record_aside(self) -> None:
