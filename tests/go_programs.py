@@ -28,6 +28,7 @@ PROGRAMS = {
     "gobolt": ("tests/interop/go", "./gobolt"),
     "gowal": ("tests/interop/go", "./gowal"),
     "goclient": ("tests/interop/go", "./goclient"),
+    "crowd": ("tests/interop/go", "./crowd"),
     "h2spec": ("tests/interop/h2spec", "github.com/summerwind/h2spec/cmd/h2spec"),
     "gox509": ("tests/interop/go", "./gox509"),
     "etcd36": ("tests/clusters/go36", "."),
