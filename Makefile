@@ -11,7 +11,7 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 BYTECODE = $(PY) -m compileall -q src/pyetcd
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
 help:  ## list the commands
 	@grep -E '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
@@ -78,6 +78,9 @@ simulate-coverage: $(STAMP)  ## simulate for SECONDS (default 600), and list the
 
 simulate-proof: simulator  ## check that the simulator finds known defects in a copy of the code
 	$(PY) tests/simulator/proof.py $(ARGS)
+
+crowd: setup  ## run random clients against Go etcd and pyetcd, and compare; ARGS="--seeds 1-200" (needs Go)
+	$(PY) tests/crowd $(ARGS)
 
 mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that no test notices
 	$(PY) tests/mutation $(ARGS)
