@@ -18,7 +18,10 @@ QUOTAS_FORM: Final = "PREFIX=SIZE, such as /logs/=100MB"
 _ITEM: Final = r'\s*(?:"(?:[^"\\]|\\.)*")?[^,]*'
 _SLIPS: Final = (  # (pattern in a prefix without quotes, what is wrong)
     (
-        r"(?is)=.*[\s;|&]|=[0-9.]+(%|[kmgt]i?b?|b)(?![a-z0-9])|[\s;,]/",
+        r"(?is)=.*[\s;|&]|=[0-9.]+(%|[kmgt]i?b?|b)(?![a-z0-9])"
+        r"|[\s;,|&]/|/[\s;,|&]|/[+:]/|\s[;,|&]|[;,|&]\s"  # a joint beside a slash or a blank
+        r"|(?P<end>[/:._-])[\s;,|&+].*(?P=end)$"  # two prefixes that end alike
+        r"|\{.*,.*\}|\(.*\|.*\)",  # alternatives, as in a shell or a pattern
         "looks like several quotas: separate them by commas, as in /a/=1MB,/b/=2MB",
     ),
     (r"\*", "has a *, but a prefix is no pattern: /logs/=100MB bounds all keys that begin with /logs/"),
