@@ -69,12 +69,15 @@ def rate_limited(tmp_path_factory):
 
 def test_a_rate_limit_that_ends_the_stream_fails_no_watch_and_no_lock(rate_limited, connect, request):
     client = connect(rate_limited.client_url, failover_timeout=PATIENCE)
+    staying = client.watch("k")  # first, or it may race the lock's thread and get a stream of its own
     lock = client.lock(request.node.name, ttl=LONG)
     lock.acquire()
-    staying = client.watch("k")
+    stream = subscription_of(staying).stream
     while not client._connection.balancer.current.watch_pause_seconds:
         client.watch("other").close()
+    until_moved(staying, stream)
     with pyetcd.connect(rate_limited.client_url, timeout=PATIENCE) as writer:
+        compact_all(writer)
         revision = writer.put("k", "v").revision
     assert next(staying).revision == revision
     assert lock.held
@@ -206,6 +209,89 @@ def test_a_quiet_watch_whose_stream_makes_room_survives_an_earlier_compaction(cl
     with client.watch("other"):
         until(lambda: stream.end)
     assert other.put("k", "v").revision == next(quiet).revision
+
+
+@pytest.fixture
+def evict(monkeypatch):
+    """Return a function that makes a watch's stream give way, and waits until the watch has another."""
+    for kind in ("aio", "blocking"):
+        monkeypatch.setattr(f"pyetcd.client.{kind}.watch_stream.STREAMS_MAX", 1)
+
+    def evict(client, watch):
+        stream = subscription_of(watch).stream
+        stream.takes_more = False
+        with client.watch("other"):
+            until_moved(watch, stream)
+
+    return evict
+
+
+def until_moved(watch, stream):
+    subscription = subscription_of(watch)
+    until(lambda: stream.end)
+    assert subscription.stream is not stream
+
+    def is_served():
+        progress = subscription.buffer._progress
+        subscription.stream._progress_is_safe = True
+        if subscription.watch_id is not None:
+            subscription.stream.request_progress()
+        return progress is not before
+
+    before = subscription.buffer._progress
+    until(is_served)
+
+
+def compact_all(client):
+    client.compact([client.put("busy", text).revision for text in "abc"][-1])
+
+
+@with_progress
+@pytest.mark.parametrize("events", [0, 2])
+def test_an_unread_watch_moves_with_its_events_and_survives_later_compactions(client, other, evict, events):
+    other.put("k", "before the watch")
+    watch, expected = client.watch("k"), []
+    for _ in range(3):
+        expected += [other.put("k", "v").revision for _ in range(events)]
+        evict(client, watch)
+        compact_all(other)
+    expected.append(other.put("k", "last").revision)
+    assert [next(watch).revision for _ in expected] == expected
+
+
+@with_progress
+def test_a_watch_from_the_future_moves_too(client, other, evict):
+    watch = client.watch("k", start_revision=other.put("k", "v").revision + 3)
+    other.put("k", "early")
+    evict(client, watch)
+    other.put("k", "early")
+    compact_all(other)
+    assert other.put("k", "v").revision == next(watch).revision
+
+
+@only_pyetcd
+def test_a_stream_that_cannot_learn_its_progress_does_not_make_room(client, other, evict):
+    quiet = client.watch("k")
+    stream = subscription_of(quiet).stream
+    stream._progress_is_safe = stream.takes_more = False
+    compact_all(other)
+    with client.watch("other"):
+        assert other.put("k", "v").revision == next(quiet).revision
+
+
+def test_a_watch_that_moves_with_an_expired_token_logs_in_again(tmp_path):
+    with closing(Etcd(tmp_path, unsafe_no_fsync="true", bcrypt_cost=4)) as server:
+        with pyetcd.connect(server.client_url, timeout=PATIENCE) as admin:
+            admin.auth.add_user("root", "secret")
+            admin.auth.grant_role("root", "root")
+            admin.auth.enable()
+        with pyetcd.connect(server.client_url, user="root", password="secret", timeout=PATIENCE) as client:
+            quiet = client.watch("k")
+            stream, client._connection._token = subscription_of(quiet).stream, "expired.1"
+            stream.evict()
+            until_moved(quiet, stream)
+            compact_all(client)
+            assert client.put("k", "v").revision == next(quiet).revision
 
 
 @only_pyetcd

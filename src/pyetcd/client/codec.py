@@ -109,6 +109,12 @@ def with_watch_id(request: bytes, watch_id: int) -> bytes:
     return field_bytes(1, request[start:end] + numbered(7, watch_id))
 
 
+def with_start_revision(request: bytes, revision: int) -> bytes:
+    """Override the start of a `watch_request`: of two values for a field, the last one counts."""
+    _, _, start, end = next(fields(request))
+    return field_bytes(1, request[start:end] + numbered(3, revision))
+
+
 def watch_cancellation(watch_id: int) -> bytes:
     return field_bytes(2, numbered(1, watch_id))
 
@@ -152,6 +158,11 @@ class WatchResponse:
     def is_progress(self) -> bool:
         """Whether it only says that no event up to its revision will follow."""
         return not (self._events or self.created or self.canceled or self.compact_revision)
+
+    @property
+    def passed_revision(self) -> int:
+        """The revision of the last event, or else the header's."""
+        return _event(self._data, *self._events[-1]).revision if self._events else self.revision
 
     def progress_before(self) -> WatchResponse | None:
         """Return a notice of progress up to the revision before the first event, if there is one."""

@@ -58,7 +58,7 @@ class AsyncWatch(runtime.Startable):
         self._cluster_revision = 0  # the highest that a member has reported; 0 until the watch has started
         self._cluster_id = 0
         self._events: deque[Event] = deque()
-        self._first_revision = 0  # that the subscription must deliver
+        self._first_revision = 0  # earlier events are dropped: too early, or repeated after a move
         self._is_from_now = self._is_served = False
         self._reading = runtime.Mutex()
         self._closed = False
@@ -187,7 +187,7 @@ class AsyncWatch(runtime.Startable):
     def _replace_subscription(self, token: str, *, from_now: bool = False) -> Subscription:
         start = 0 if from_now else self._next_revision
         request = codec.watch_request(*self._span, start, self._omit, self._previous)
-        subscription = Subscription(self._connection, token, request)  # first, so that the stream stays open
+        subscription = Subscription(self._connection, token, request, start)  # first: the stream stays open
         self._unsubscribe()
         self._subscription, self._is_served = subscription, False
         self._first_revision, self._is_from_now = self._next_revision, from_now
@@ -243,7 +243,7 @@ class AsyncWatch(runtime.Startable):
             self._replace_subscription(subscription.stream.token, from_now=starts_in_future)
             return
         self._is_served, self._failures, self._token_is_fresh = True, 0, False
-        self._next_revision = self._next_revision or created.revision + 1
+        self._first_revision = self._next_revision = self._next_revision or created.revision + 1
         self._cluster_revision = max(self._cluster_revision, created.revision, 1)
 
     def _record(self, response: codec.WatchResponse) -> None:
@@ -253,7 +253,7 @@ class AsyncWatch(runtime.Startable):
         elif events[-1].revision >= self._first_revision:
             if events[0].revision < self._first_revision:
                 events = [event for event in events if event.revision >= self._first_revision]
-            self._next_revision = events[-1].revision + 1
+            self._first_revision = self._next_revision = events[-1].revision + 1
             self._events += events
         self._cluster_revision = max(self._cluster_revision, response.revision)
 

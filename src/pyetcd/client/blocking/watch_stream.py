@@ -10,10 +10,14 @@ progress. That answer names no watch, so a watch that joined later would take it
 
 A watch that loses its stream resumes from the last revision that it is known to have passed. If that were
 old, a compaction would fail the watch although it has missed nothing. So the pump asks for progress while
-any watch is quiet, whether it is read or not, and once more before it gives up a stream to make room.
+any watch is quiet, whether it is read or not, and gives up a stream to make room only after a fresh answer.
+
+If a stream ends for the sake of another watch, the pump moves its subscriptions to the newest stream, with
+their buffers, because their readers may be away for long. They start at the revision that they have passed,
+since the next one may lie in the future. If anything is amiss there, the reader subscribes again by itself.
 
 One request can end the stream for all its watches. So one that may be too large is first tried on a stream of
-its own. If one has exceeded a rate limit, all subscribe again, and from then on keep to half of that rate.
+its own. If one has exceeded a rate limit, all move, and from then on keep to half of that rate.
 """
 
 from __future__ import annotations
@@ -39,7 +43,7 @@ SAFE_REQUEST_BYTES = 500 << 10  # a member takes 512 KiB more than its --max-req
 TRIAL_ID = 1 << 40  # takes more bytes than the ID on a shared stream will
 PROGRESS_SECONDS = 5.0
 ANSWER_SECONDS = 0.1  # how long a request for progress may delay a new watch
-LEAVING_SECONDS = 1.0  # how long an evicted stream waits for its last progress
+LEAVING_SECONDS = 1.0  # after this, an evicted stream takes earlier requests for progress as lost
 IDLE_SECONDS = 1.0  # how soon a pump notices watches that were garbage-collected
 TOO_LARGE = "message larger than max"
 
@@ -56,8 +60,11 @@ def reports_progress_in_order(version: str) -> bool:
 class Subscription:
     """One watch's place on a stream."""
 
-    def __init__(self, connection: Connection, token: str, request: bytes) -> None:
+    def __init__(self, connection: Connection, token: str, request: bytes, start_revision: int = 0) -> None:
         self.request = request
+        self.resume_at = start_revision  # no earlier event is still to come
+        self.cluster_id: int | None = None  # until a member has created it
+        self.has_moved = self.was_refused = False
         self.watch_id: int | None = None  # while the member has it
         self.is_closed = self.wants_progress = False
         self.end: errors.EtcdError | None = None
@@ -70,8 +77,24 @@ class Subscription:
         self.buffer = unread.Buffer(connection.unread)
         self.stream.order(self)
 
-    def put(self, response: codec.WatchResponse) -> None:
+    def put(self, response: codec.WatchResponse, *, wake: bool = True) -> None:
+        if response.canceled or response.compact_revision:
+            pass
+        elif response.created:
+            self.cluster_id, self.resume_at = response.cluster_id, self.resume_at or response.revision
+        else:
+            self.resume_at = max(self.resume_at, response.passed_revision)
         self.buffer.put(response)
+        if wake:
+            self.bell.ring()
+
+    @property
+    def can_move(self) -> bool:
+        return self.cluster_id is not None and self.resume_at > 0 and not (self.end or self.buffer.is_cut)
+
+    def give_up(self) -> None:
+        """Leave it to the reader to subscribe again."""
+        self.end = MOVED
         self.bell.ring()
 
     def receive(self, seconds: float) -> codec.WatchResponse | errors.EtcdError | None:
@@ -117,6 +140,7 @@ class WatchStream:
         self._waiting: deque[Subscription] = deque()
         self._creating: dict[int, Subscription] = {}  # by the ID that we have asked for
         self._created: dict[int, Subscription] = {}
+        self._moving: list[Subscription] = []  # to the newest stream
         self._unsent: deque[bytes] = deque()
         self._pause = Deadline(0)
         self._is_trial = is_trial
@@ -128,7 +152,7 @@ class WatchStream:
         self._unanswered_progress = 0
         self._answer = Deadline(0)  # to the oldest open request for progress
         self._leaving: Deadline | None = None
-        self._has_asked_to_leave = False
+        self._has_asked_to_leave = self._may_leave = False
         self._progress_is_safe: bool | None = None
         self._checked_at = NEVER  # when the server's version was asked for
         self._opened_at = self._refreshed_at = monotonic()
@@ -144,7 +168,7 @@ class WatchStream:
             self._stream.interrupt()
 
     def evict(self) -> None:
-        """Bring all its watches up to date, and make them subscribe again."""
+        """Bring all its watches up to date, and move them. A stream that learns no progress stays."""
         if self._leaving is None:
             self.takes_more, self._leaving = False, Deadline(LEAVING_SECONDS)
             self._stream.interrupt()
@@ -164,19 +188,13 @@ class WatchStream:
         if not self._may_report_progress or not (must_leave or now - self._refreshed_at >= PROGRESS_SECONDS):
             return
         self._refreshed_at = now
-        if must_leave or any(now - each.heard_at >= PROGRESS_SECONDS for each in self._created.values()):
+        if self._leaving or any(now - each.heard_at >= PROGRESS_SECONDS for each in self._created.values()):
             if self._progress_is_safe:
                 self._wants_progress, self._has_asked_to_leave = True, self._leaving is not None
             elif now - self._checked_at >= PROGRESS_SECONDS:
                 self._checked_at = now
                 with suppress(RuntimeError):  # no thread can start
                     runtime.spawn(self._check_version, "pyetcd-version")
-
-    def _has_left(self) -> bool:
-        if self._leaving is None:
-            return False
-        is_current = self._has_asked_to_leave and not (self._wants_progress or self._unanswered_progress)
-        return is_current or not self._may_report_progress or self._leaving.passed()
 
     def _check_version(self) -> None:
         from pyetcd.proto import lite
@@ -193,18 +211,40 @@ class WatchStream:
         end = MOVED
         try:
             end = self._serve()
+            self.takes_more = False
+            self._stream.close()
+            is_throttled = bool(policy.allowed_rate(end.message))
+            if end is MOVED or is_throttled:
+                self._moving += [each for each in self._subscriptions() if each.can_move]
+            if self._moving and is_throttled:
+                runtime.sleep(self.endpoint.watch_pause_seconds)
+            self._move()
         finally:
             self.takes_more, self.ended_at, self.end = False, monotonic(), end
             self._stream.close()
-            for group in (
-                self._orders.copy(),
-                self._waiting,
-                self._creating.values(),
-                self._created.values(),
-            ):
-                for subscription in group:
-                    subscription.bell.ring()
-            self._waiting, self._creating, self._created = deque(), {}, {}
+            for subscription in self._subscriptions():
+                subscription.bell.ring()
+            self._waiting, self._creating, self._created, self._moving = deque(), {}, {}, []
+
+    def _subscriptions(self) -> list[Subscription]:
+        pending = *self._orders.copy(), *self._waiting, *self._moving
+        return [*self._created.values(), *self._creating.values(), *pending]
+
+    def _move(self) -> None:
+        connection = self._connection
+        with suppress(errors.EtcdError, RuntimeError):  # the login fails, or no thread can start
+            for subscription in self._moving:
+                if subscription.stream is self and subscription.can_move:
+                    connection.check_open()
+                    stream = _stream_for(connection, connection.token(connection.deadline()))
+                    if stream is not self:
+                        subscription.watch_id, subscription.has_moved = None, True
+                        subscription.stream = stream
+                        stream.order(subscription)
+        for subscription in self._moving:
+            if subscription.stream is self:
+                subscription.give_up()
+        self._moving = []
 
     def _serve(self) -> errors.EtcdError:
         """Sort responses, and check on the member while it is silent. Return why the stream ends."""
@@ -213,7 +253,9 @@ class WatchStream:
             self._take_orders()
             self._refresh_progress()
             self._send()
-            if self._has_left() or (self._was_used and not self.size):
+            if self._moving:
+                self._move()
+            if self._may_leave or (self._was_used and not self.size):
                 return MOVED
             seconds = min(balancer.watch_over(self.endpoint, heard_at), IDLE_SECONDS)
             if self._unsent and self.endpoint.watch_pause_seconds:
@@ -267,11 +309,14 @@ class WatchStream:
             subscription = self._waiting.popleft()
             if self._unanswered_progress:
                 self.takes_more = False
-                self._dismiss(subscription)
+                self._moving.append(subscription)
             elif not subscription.is_closed:
                 self._last_id += 1
                 self._creating[self._last_id] = subscription
-                self._unsent.append(codec.with_watch_id(subscription.request, self._last_id))
+                request = subscription.request
+                if subscription.has_moved:
+                    request = codec.with_start_revision(request, subscription.resume_at)
+                self._unsent.append(codec.with_watch_id(request, self._last_id))
         if self._wants_progress:
             self._wants_progress = False
             if not self._unanswered_progress:
@@ -290,6 +335,9 @@ class WatchStream:
         elif response.watch_id == codec.EVERY_WATCH:
             self._share_progress(response)
         elif subscription := self._created.get(response.watch_id):
+            if subscription.has_moved and response.compact_revision:  # the next revision may still be there
+                self._dismiss(subscription)
+                return
             subscription.heard_at = monotonic()
             subscription.put(response)
             # Go keeps a compacted watcher, and then reports no progress.
@@ -311,20 +359,42 @@ class WatchStream:
                 )
                 self._dismiss(subscription)
                 return
-            subscription.put(response)
+            if subscription.has_moved:
+                self._take_in(subscription, response)
+            else:
+                subscription.put(response)
             if subscription.is_closed:
                 self._cancel(subscription)
 
+    def _take_in(self, subscription: Subscription, created: codec.WatchResponse) -> None:
+        """Handle the answer to a move, which the reader never sees."""
+        if created.canceled and self._connection.config.user and not subscription.was_refused:
+            self._connection.discard_token(self.token)  # it may have expired
+            self._moving.append(subscription)
+        elif (
+            created.canceled
+            or created.cluster_id != subscription.cluster_id
+            or created.revision < subscription.resume_at
+        ):
+            self._dismiss(subscription)
+        else:
+            self._wants_progress |= subscription.wants_progress
+        subscription.was_refused = created.canceled
+
     def _share_progress(self, response: codec.WatchResponse) -> None:
         self._unanswered_progress -= 1
+        if self._leaving and self._has_asked_to_leave:
+            self._may_leave = not self._unanswered_progress or self._leaving.passed()
         for subscription in self._created.values():
             if subscription.wants_progress:
                 subscription.wants_progress = False
                 subscription.put(response)
             elif self._progress_is_safe:
-                subscription.buffer.put(response)
+                subscription.put(response, wake=False)
 
     def _cancel(self, subscription: Subscription) -> None:
+        if subscription.stream is not self:  # it was closed during its move
+            return
         watch_id, subscription.watch_id = subscription.watch_id, None
         if watch_id is not None:
             del self._created[watch_id]
@@ -332,8 +402,7 @@ class WatchStream:
 
     def _dismiss(self, subscription: Subscription) -> None:
         self._cancel(subscription)
-        subscription.end = MOVED
-        subscription.bell.ring()
+        subscription.give_up()
 
 
 _newest: WeakValueDictionary[object, WatchStream] = WeakValueDictionary()
@@ -351,11 +420,11 @@ def _stream_for(connection: Connection, token: str) -> WatchStream:
         rivals = sorted(
             (each for each in rivals if each.end is None), key=lambda each: each.size, reverse=True
         )
-        for smallest in rivals[STREAMS_MAX - 1 :]:
-            smallest.evict()
         stream = WatchStream(connection, token)
         _newest[key] = _streams[id(stream)] = stream
         _started(stream)
+        for smallest in rivals[STREAMS_MAX - 1 :]:  # last, so that their watches find the new stream
+            smallest.evict()
     return stream
 
 
