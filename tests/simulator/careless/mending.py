@@ -77,6 +77,8 @@ class Mending:
         for site in by_hand:
             await self._steps.remove(home, site)
         for site in healed:
+            if site.may_be_a_newer_restore:  # only a person may give that up
+                self._steps.wipe(site)
             await self._correct_flags(home, site)
         await self._until_healed(home, healed)
         for site in by_hand:

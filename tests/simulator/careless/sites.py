@@ -188,6 +188,13 @@ class Site(Machine):
             path.unlink()
         self.data = Data.DAMAGED
 
+    @property
+    def may_be_a_newer_restore(self) -> bool:
+        """Whether its identity is garbled, and the names of its files show a restore and nothing since."""
+        identity, snapshots = Path(self.place.identity), Path(self.place.snap).glob("*.snap")
+        terms = {int(path.name.partition("-")[0], 16) for path in snapshots}
+        return terms == {1} and identity.is_file() and identity.read_bytes().startswith(GARBAGE)
+
     def directories(self) -> list[Path]:
         """That of the data, and that of `--wal-dir` if there is one."""
         return [Path(each) for each in (self.data_dir, self.wal_dir) if each]
