@@ -39,7 +39,7 @@ class Made:
         self.name = timeline_name(cluster_id, serial)
         self.timeline = Timeline(objects, self.name)
         self.end = kept.bases[0].moment._replace(unix_ms=int(unix * 1000))
-        self.number = 0
+        self.number, self.run = 0, 1
         self._origin = str(Origin("f", self.end.unix_ms, restored_from))
         self._base = kept.bases[0]._replace(origin=self._origin, retention_seconds=retention_seconds)
         [self._database] = kept.timeline.database(kept.bases[0])
@@ -53,10 +53,10 @@ class Made:
         self.timeline.write_part(*part_names(base), self._database)
         self.timeline.write_base(base)
 
-    def segment(self, entries: Sequence[bytes] = (), seconds: float = 10) -> None:
+    def segment(self, entries: Sequence[bytes] = (), seconds: float = 10, doubt_ms: int = 0) -> None:
         """Each entry must make a revision."""
         start, unix_ms = self.end, self.end.unix_ms + int(seconds * 1000)
         self.end = Moment(start.entry + len(entries), start.revision + len(entries), unix_ms)
         self.number += 1
-        header = SegmentHeader(self.number, self._origin, 1, start, self.end, "f", 0)
-        self.timeline.write_segment(header, [batch_of(*self.end, list(entries))] if entries else [])
+        header = SegmentHeader(self.number, self._origin, self.run, start, self.end, "f", 0)
+        self.timeline.write_segment(header, [batch_of(*self.end, list(entries), doubt_ms)] if entries else [])

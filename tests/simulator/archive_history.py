@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from history import Outcome, Violation
 
-from pyetcd.archive.backlog import LATE_SECONDS
 from pyetcd.archive.catalog import Catalog, find
 from pyetcd.archive.errors import ArchiveError
 from simulator.surroundings import EPOCH
@@ -18,7 +17,8 @@ if TYPE_CHECKING:
     from simulator.run import Run
 
 MOMENTS = 100
-ROUNDING_SECONDS = 0.002  # times are stored in milliseconds
+ROUNDING_SECONDS = 0.001  # a time includes its whole millisecond
+FLOAT_SECONDS = 1e-6  # the precision of a Unix time
 NEAREST = re.compile(r"the nearest moments are revision (\d+) at \S+ and revision (\d+) at")
 
 
@@ -36,16 +36,21 @@ def check(run: Run) -> None:
     if not known:
         return
     choice, first, last = random.Random(run.seed), min(known)[0], max(known)[0]
-    for _ in range(MOMENTS):
-        moment = choice.uniform(first, last)
-        before, after = moment - LATE_SECONDS - ROUNDING_SECONDS, moment + ROUNDING_SECONDS
+    moments = [choice.uniform(first, last) for _ in range(MOMENTS)]
+    moments += [at + ROUNDING_SECONDS for at, _ in choice.choices(known, k=MOMENTS)]
+    moments += [
+        each.invoked - ROUNDING_SECONDS for each in choice.sample(answered, min(len(answered), MOMENTS))
+    ]
+    for unix_ms in (int((EPOCH + each) * 1000) for each in moments):
+        moment = unix_ms / 1000 - EPOCH
+        before, after = moment - FLOAT_SECONDS, moment + ROUNDING_SECONDS + FLOAT_SECONDS
         least = max((revision for at, revision in known if at < before), default=0)
         unasked = (each.revision for each in answered if each.changed and each.invoked > after)
-        _check_moment(catalogs, moment, least, min(unasked, default=math.inf) - 1)
+        _check_moment(catalogs, unix_ms, least, min(unasked, default=math.inf) - 1)
 
 
-def _check_moment(catalogs: list[Catalog], moment: float, least: int, most: float) -> None:
-    unix_ms = int((EPOCH + moment) * 1000)
+def _check_moment(catalogs: list[Catalog], unix_ms: int, least: int, most: float) -> None:
+    moment = unix_ms / 1000 - EPOCH
     try:
         low = high = find(catalogs, unix_ms=unix_ms).revision
     except ArchiveError as error:

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.archive import inspection
+from pyetcd.archive.archiver import CONFIRM_SECONDS
+from pyetcd.archive.catalog import find
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.layout import Timeline, timeline_name
 from pyetcd.archive.objects import Objects
@@ -18,6 +20,7 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.incarnation import UNKNOWN
 from pyetcd.config.server_config import ArchiveConfig
 from pyetcd.mvcc.answer import finish
+from simulator.archive_history import NEAREST
 from simulator.base_requests import BaseRequests
 from simulator.machine import Machine
 from simulator.piloting import votes_anew
@@ -402,10 +405,12 @@ async def archive_whose_writer_dies_while_the_store_is_away(stage: Stage) -> Non
     await archived(stage, await write(stage, old))
     store.is_missing = True
     early, early_ms = await write(stage, old), now_ms(stage) - 20
+    await asyncio.sleep(2 * CONFIRM_SECONDS)  # a follower can prove only times in a pause
     await write(stage, old)
     old.kill()
     new = await stage.leader(*stage.others(old))
     late, late_ms = await write(stage, new), now_ms(stage) - 20
+    await asyncio.sleep(2 * CONFIRM_SECONDS)
     stage.start_again(old)
     await stage.serves()
     store.latency = lambda machine: 0.0 if machine is old else 0.4
@@ -435,7 +440,7 @@ async def _is_unknown_after_a_lag(
     await stage.serves()
     await asyncio.sleep(3.0)
     early, early_ms = await write(stage, await stage.leader()), now_ms(stage)
-    await asyncio.sleep(0.1)
+    await asyncio.sleep(2 * CONFIRM_SECONDS)
     await _archived_by(stage, late, await write(stage, await stage.leader()))
     said = refusal(stage, Wish(unix_ms=within_ms))
     assert f"are revision {first} at " in said
@@ -483,11 +488,84 @@ async def archive_of_a_batch_that_ends_late(stage: Stage) -> None:
     wish = Wish(unix_ms=now_ms(stage) - 1000)
     machine.apply_again()
     await archived(stage, revision)
-    assert f" and revision {revision} at " in refusal(stage, wish)
+    assert stage.cluster.archive.restore(wish)[0] == revision
+
+
+async def archive_of_a_follower_that_lags_a_little(stage: Stage) -> None:
+    """No delay is too short to count."""
+    late = await _follower_without_a_store(stage)
+    assert late.around is not None
+    late.around.suspend()
+    revision = await stage.put(await stage.leader(), b"key")
+    wish = Wish(unix_ms=now_ms(stage) + 1)
+    await asyncio.sleep(0.005)
+    late.around.resume()
+    await _archived_by(stage, late, revision)
+    assert f"are revision {revision - 1} at " in refusal(stage, wish)
+    assert f"--to-revision {revision} has every write" in refusal(stage, wish)
+
+
+async def archive_of_a_leader_that_was_replaced_in_a_pause(stage: Stage) -> None:
+    """It wakes up as leader, and commits an entry that its successor has long shown to clients."""
+    await _follower_without_a_store(stage)
+    old = await stage.leader()
+    assert old.around is not None
+    assert old.member is not None
+    node, revision = old.member.consensus.node, await stage.revision(old) + 1
+    putting = asyncio.ensure_future(failure_of(stage.put(old, b"key", seconds=1.0)))
+    await stage.until(lambda: node.last_index > node.committed_index, "nothing is proposed", step=1e-5)
+    old.around.suspend()
+    await asyncio.sleep(0.1)
+    links = stage.cut_off(old)
+    await putting
+    assert await stage.revision(await stage.leader(*stage.others(old))) == revision
+    wish = Wish(unix_ms=now_ms(stage) + 1)
+    await asyncio.sleep(0.1)
+    old.around.resume()
+    await asyncio.sleep(0.1)
+    stage.heal(old, links)
+    await asyncio.sleep(3.0)
+    await _archived_by(stage, old, revision)
+    assert f"--to-revision {revision} has every write" in refusal(stage, wish)
+
+
+async def _doubts_while_busy(stage: Stage, /) -> list[int]:
+    """Write through all members without a pause. Return for many times how many ms are in doubt."""
+    await archived(stage)
+    await asyncio.sleep(INTERVAL)
+    first_ms, puts = now_ms(stage), {}
+
+    async def keep_writing(machine: Machine) -> None:
+        while (asked_ms := now_ms(stage)) < first_ms + 1500:
+            revision = await stage.put(machine, b"key")
+            puts[revision] = asked_ms, now_ms(stage)
+
+    await asyncio.gather(*map(keep_writing, 2 * stage.machines))
+    await archived(stage, max(puts))
+    catalogs, doubts = stage.cluster.archive.catalogs(), []
+    for unix_ms in range(first_ms + 100, first_ms + 1400, 13):
+        try:
+            low = high = find(catalogs, unix_ms=unix_ms).revision
+        except ArchiveError as error:
+            low, high = map(int, NEAREST.findall(str(error))[0])
+        assert all(asked <= unix_ms for revision, (asked, _) in puts.items() if revision <= low)
+        assert all(answered >= unix_ms for revision, (_, answered) in puts.items() if revision > high)
+        doubts.append(puts[high][1] - puts[low][0] if low < high else 0)
+    return doubts
+
+
+async def archive_of_a_busy_leader(stage: Stage) -> None:
+    """It can prove all times but those of one round trip in each interval."""
+    assert sum(map(bool, await _doubts_while_busy(stage))) <= 2
+
+
+async def archive_of_a_busy_follower(stage: Stage) -> None:
+    """The revisions that a refusal names are no further apart than two reads."""
+    assert max(await _doubts_while_busy(stage)) < CONFIRM_SECONDS * 1000 + 50
 
 
 async def archive_of_late_batches_during_a_base(stage: Stage) -> None:
-    """They begin runs, but leave no gap. So the base counts, and is not made again and again."""
+    """They leave no gap. So the base counts, and is not made again and again."""
     store, [machine] = stage.cluster.archive, stage.machines
     await archived(stage)
     await write(stage, machine, 7, 80_000)
@@ -645,6 +723,10 @@ SCHEDULES = (
     _schedule(archive_of_a_member_that_was_cut_off, 3),
     _schedule(archive_of_a_member_that_was_paused, 3),
     _schedule(archive_of_a_batch_that_ends_late, 1),
+    _schedule(archive_of_a_follower_that_lags_a_little, 3),
+    _schedule(archive_of_a_leader_that_was_replaced_in_a_pause, 3),
+    _schedule(archive_of_a_busy_leader, 3),
+    _schedule(archive_of_a_busy_follower, 3, source="follower"),
     _schedule(archive_of_late_batches_during_a_base, 1),
     _schedule(archive_of_a_cluster_that_was_stopped, 3),
     _schedule(archive_of_a_healed_member, 3, snapshot_count=5, autopilot=True, max_pending_bytes=30_000),

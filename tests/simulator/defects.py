@@ -395,8 +395,13 @@ ONCE_THERE = (  # faults that pyetcd has had
     ),
     _defect(
         "entries that a member fetches late are archived with the time of that",
-        ("archive/archiver.py", "for batch in batches if batch.is_late]", "for batch in batches if False]"),
-        schedule="archive_of_a_member_that_was_down",
+        ("archive/backlog.py", "requested = self._current_at, now", "requested = now, now"),
+        schedule="archive_of_a_follower_that_lags_a_little",
+    ),
+    _defect(
+        "a leader that was replaced archives the times of its own commits",
+        ("archive/backlog.py", "self._backlog.doubt_since(self._unrivalled_at)", "pass"),
+        schedule="archive_of_a_leader_that_was_replaced_in_a_pause",
     ),
     _defect(
         "a member whose log begins after the archive's end starts a second timeline",

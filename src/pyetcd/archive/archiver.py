@@ -9,7 +9,7 @@ Safety does not depend on who leads, or on clocks:
 * A member whose log begins after a tip, as after a snapshot, goes by the incarnation that began the timeline.
 * A base is completed only after the timeline's log has reached it.
 * A segment claims that nothing else happened up to some time only after a linearizable read.
-* Entries that this member may have applied late (see `backlog`) begin a run. No run covers the time before.
+* A batch is stored with no better times than this member can prove (see `backlog`).
 * A member begins no timeline in a place whose other timelines have another key.
 * The writer keeps reading the newest base and the segments after it. If they do not lead to the tip, its next
   segment names no base. That makes every member report it, and calls for a new base.
@@ -29,7 +29,7 @@ from contextlib import suppress
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.archive.backlog import LATE_SECONDS, SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
+from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
 from pyetcd.archive.bases import BaseCopy
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.calls import aside
@@ -52,7 +52,7 @@ from pyetcd.proto.errors import EtcdError
 TAKE_OVER_INTERVALS: Final = 2
 GAP_INTERVALS: Final = 4
 QUORUM_SECONDS: Final = 1.0  # without a quorum, applied entries are archived after this wait
-CONFIRM_SECONDS: Final = LATE_SECONDS / 4  # between linearizable reads; the rest is for two of them
+CONFIRM_SECONDS: Final = 0.25  # between linearizable reads; a follower knows a write's time to within this
 STOP_SECONDS: Final = 5.0
 BASE_RETRY_SECONDS_MAX: Final = 3600.0
 HASH_BYTES_PER_SECOND: Final = 1 << 20  # hashing a database this rarely takes about 0.3 % of a core
@@ -61,7 +61,7 @@ _log = logs.get("archive")
 
 
 def _has_no_gap(earlier: SegmentHeader, later: SegmentHeader) -> bool:
-    """A new run may also begin because times are unknown."""
+    """A new run may also begin because a clock was set back."""
     is_adjacent = later.start.entry <= earlier.end.entry
     return earlier.origin == later.origin and (earlier.run == later.run or is_adjacent)
 
@@ -88,7 +88,10 @@ class Archiver:
         self._gapless_from = 0  # no entry is missing between the segment with this number and the tip
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
-        self._recorder = Recorder(self._backlog, member.reads, unix, self._wake.set)
+        self._recorder = Recorder(
+            self._backlog, opened.node, member.state, member.reads, unix, self._wake.set
+        )
+        member.turn.on_begin = self._recorder.begin_turn
         self.applied = self._recorder.applied
         self._has_written = False
         self._is_stopping = False
@@ -202,7 +205,7 @@ class Archiver:
         is_between_batches = self._backlog.recorded == self._member.applied_index
         if not is_current or not is_between_batches:
             return 0
-        self._recorder.current_at = now
+        self._recorder.confirm(now)
         return int(now * 1000)
 
     async def _keep_confirming(self) -> None:
@@ -290,6 +293,8 @@ class Archiver:
         newest = self._backlog.newest
         if newest is None or not now_ms:
             return
+        if newest.unix_ms <= self._unix() * 1000:  # or else the clock was set back
+            now_ms = max(now_ms, newest.unix_ms)  # it may have been requested during the read
         moment, fingerprint = newest._replace(unix_ms=now_ms), self._fingerprint(newest)
         number = before.free if before else 1
         new = Origin(fingerprint, now_ms, self._restored_from, moment.revision, self._incarnation)
@@ -308,6 +313,7 @@ class Archiver:
         goal = (self._backlog.newest or tip.segment.end).entry
         while self._backlog.reaches(tip.segment.end.entry):
             last = tip.segment
+            self._recorder.drop_unproven_times()
             batches = self._backlog.next_segment(last.end)
             if not batches and not current_ms:
                 return
@@ -319,9 +325,6 @@ class Archiver:
                     {"milliseconds": start.unix_ms - first_ms},
                 )
                 start, run = start._replace(unix_ms=first_ms), tip.free
-            if late := [batch.unix_ms for batch in batches if batch.is_late]:
-                # More may be on their way, so the run covers no time unless its end moves on.
-                start, run = start._replace(unix_ms=late[-1] + 1), tip.free
             end = batches[-1].end if batches else start
             if end.entry >= goal:
                 end = end._replace(unix_ms=max(end.unix_ms, current_ms))

@@ -3,10 +3,15 @@
 Every member with `--archive` has a backlog, so any of them can continue where another stopped. The backlog
 has no holes. Beyond its bound it drops its oldest entries.
 
-An entry carries no time, so it gets the time at which this member applies it. Another member may have
-acknowledged it long before: this one was down, cut off, paused or slow. Even a sole member ends a batch late
-if a long entry follows. So a time counts only if the backlog had all acknowledged writes at most
-`LATE_SECONDS` earlier. Otherwise the batch is *late*.
+An entry carries no time, and another member may have acknowledged it long before this one applies it. So a
+batch gets two times (see `AppliedEntries`), from what this member can prove:
+
+* An entry was requested before it came into the log.
+* What is applied after a linearizable read was not acknowledged before that read began.
+* What a leader has not committed is not acknowledged, unless there is a newer leader. A later linearizable
+  read in the same term rules that out.
+
+A leader's batch is normally in the log, and uncommitted, when some turn begins. Both its times are then that.
 """
 
 from __future__ import annotations
@@ -18,12 +23,11 @@ from itertools import accumulate
 from typing import Final
 
 from pyetcd.archive.batches import LENGTH_BYTES, AppliedEntries, Moment, batch_of, fingerprint_of
-from pyetcd.archive.logins import has_writes
+from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.client_requests.reads import Reads
-from pyetcd.raft import Compacted, Entry, MemoryStorage
+from pyetcd.raft import Compacted, Entry, MemoryStorage, Node
 
-BATCH_OVERHEAD_BYTES: Final = 320  # the memory that a batch's objects take
-LATE_SECONDS: Final = 1.0
+BATCH_OVERHEAD_BYTES: Final = 352  # the memory that a batch's objects take
 RECORD_SECONDS: Final = 0.05
 SEGMENT_BYTES: Final = 4 << 20
 SKEW_MS: Final = 2000  # a clock that is behind by at most this much counts as standing still
@@ -31,10 +35,6 @@ SKEW_MS: Final = 2000  # a clock that is behind by at most this much counts as s
 
 def _size(batch: AppliedEntries) -> int:
     return len(batch.data) + len(batch.lengths) + BATCH_OVERHEAD_BYTES
-
-
-def _at(batch: AppliedEntries, unix_ms: int, is_late: bool) -> AppliedEntries:
-    return AppliedEntries(batch.entry, batch.revision, unix_ms, batch.lengths, batch.data, is_late)
 
 
 def _newest(entries: list[bytes], bytes_max: int) -> list[bytes]:
@@ -52,28 +52,28 @@ class Backlog:
         self._bytes_max = bytes_max
         self._batches: deque[AppliedEntries] = deque()
         self.recorded = self._noted_index = self._archived = self._start = log.first_index() - 1
-        self._noted: list[tuple[int, int, float, list[Entry], bool]] = []
+        self._noted: list[tuple[int, int, float, list[Entry], float]] = []
         self._trailing: list[bytes] = []  # entries without a request wait here, because no batch ends in one
 
-    def note(self, index: int, revision: int, unix: float, is_late: bool = False) -> None:
+    def note(self, index: int, revision: int, unix: float, earliest: float | None = None) -> None:
         """Hold on to the entries up to `index`, which have just been applied. They count after `record`."""
         if self._noted_index < index <= self._log.last_index():
             try:
                 entries = self._log.entries(self._noted_index + 1, index + 1)
             except Compacted:
                 entries = []
-            self._noted.append((index, revision, unix, entries, is_late))
+            self._noted.append((index, revision, unix, entries, unix if earliest is None else earliest))
             self._noted_index = index
 
     def record(self) -> None:
         """Turn the noted entries into batches. This is cheaper for many at once, while the code is cached."""
         noted, self._noted = self._noted, []
-        for index, revision, unix, entries, is_late in noted:
+        for index, revision, unix, entries, earliest in noted:
             requests = [b"" if each.type else each.data for each in entries]
-            self._add(index, revision, int(unix * 1000), requests, is_late)
+            self._add(index, revision, int(unix * 1000), requests, int(earliest * 1000))
             self.recorded = index
 
-    def _add(self, index: int, revision: int, unix_ms: int, entries: list[bytes], is_late: bool) -> None:
+    def _add(self, index: int, revision: int, unix_ms: int, entries: list[bytes], earliest_ms: int) -> None:
         if not entries:  # a leader's snapshot has replaced them
             self._batches.clear()
             self._trailing, self.size_bytes = [], 0
@@ -84,11 +84,20 @@ class Backlog:
         if self.recorded == self._start:  # the whole log comes at once, and must leave room for new entries
             entries = _newest(entries, self._bytes_max * 3 // 4)
         if entries:
-            batch = batch_of(index - len(self._trailing), revision, unix_ms, entries, is_late)
+            batch = batch_of(index - len(self._trailing), revision, unix_ms, entries, unix_ms - earliest_ms)
             self._batches.append(batch)
             self.size_bytes += _size(batch)
             while self.size_bytes > self._bytes_max and len(self._batches) > 1:
                 self.size_bytes -= _size(self._batches.popleft())
+
+    def doubt_since(self, unix: float) -> None:
+        """Allow that the batches after a time were acknowledged as early as that."""
+        self.record()
+        unix_ms = int(unix * 1000)
+        for batch in reversed(self._batches):
+            if batch.unix_ms <= unix_ms:
+                break
+            batch.earliest_ms = min(batch.earliest_ms, unix_ms)
 
     @property
     def newest(self) -> Moment | None:
@@ -135,8 +144,7 @@ class Backlog:
     def next_segment(self, start: Moment) -> list[AppliedEntries]:
         """Return the batches for one segment after `start`, in order of time.
 
-        A segment ends where the clock was set back, so only its first batch can be older than `start`. Late
-        batches come only at its beginning. One without writes takes the time of the one before it.
+        A segment ends where the clock was set back, so only its first batch can be older than `start`.
         """
         taken: list[AppliedEntries] = []
         size, latest_ms = 0, start.unix_ms
@@ -147,12 +155,13 @@ class Backlog:
                 break
             if not taken:  # another member's segment may end within this batch
                 rest = batch.entries_after(start.entry)
-                batch = batch_of(batch.entry, batch.revision, batch.unix_ms, rest, batch.is_late)
-            if batch.is_late and not has_writes(batch):
-                batch = _at(batch, latest_ms, bool(taken) and taken[-1].is_late)
-            elif latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
-                batch = _at(batch, latest_ms, batch.is_late)
-            if taken and (batch.unix_ms < latest_ms or (batch.is_late and not taken[-1].is_late)):
+                batch = batch_of(batch.entry, batch.revision, batch.unix_ms, rest, batch.doubt_ms)
+            if latest_ms - SKEW_MS <= batch.unix_ms < latest_ms:
+                doubt_ms = latest_ms - batch.earliest_ms
+                batch = AppliedEntries(
+                    batch.entry, batch.revision, latest_ms, batch.lengths, batch.data, doubt_ms
+                )
+            if taken and batch.unix_ms < latest_ms:
                 break
             taken.append(batch)
             size, latest_ms = size + _size(batch), batch.unix_ms
@@ -160,27 +169,76 @@ class Backlog:
 
 
 class Recorder:
-    """Feeds a backlog in every turn, and calls `wake` while it holds more than `wake_at_bytes`.
-
-    The backlog has every write that was acknowledged before `current_at`, in Unix seconds.
-    """
+    """Feeds a backlog in every turn, and calls `wake` while it holds more than `wake_at_bytes`."""
 
     def __init__(
-        self, backlog: Backlog, reads: Reads, unix: Callable[[], float], wake: Callable[[], None]
+        self,
+        backlog: Backlog,
+        node: Node,
+        state: ReplicatedState,
+        reads: Reads,
+        unix: Callable[[], float],
+        wake: Callable[[], None],
     ) -> None:
         self.wake_at_bytes = 0
-        self.current_at = 0.0
         self._backlog = backlog
+        self._node = node
+        self._state = state
         self._reads = reads
         self._unix_seconds = unix
         self._wake = wake
         self._recorded_at = 0.0
+        self._applied_index = 0
+        self._current_at = 0.0  # the backlog has every write that was acknowledged before this
+        self._term = node.term
+        self._unrivalled_at = 0.0  # no later term had a leader before this
+        self._turns: deque[tuple[int, int, float]] = deque()  # as leader: commit index, last index, time
+
+    def begin_turn(self) -> None:
+        node, turns = self._node, self._turns
+        # Until its first commit, a leader does not know what its predecessors have acknowledged.
+        if node.is_leader and self._state.position.term == node.term:
+            self._notice_term()
+            now, committed = self._unix_seconds(), node.committed_index
+            if turns and turns[-1][0] == committed:
+                turns.pop()
+            turns.append((committed, node.last_index, now))
+            if self._reads.are_current:
+                self._unrivalled_at = now
+
+    def confirm(self, begun: float) -> None:
+        """The backlog has all that a linearizable read, which was `begun` at a time, had to see."""
+        self._notice_term()
+        self._current_at = begun
+        if not self._reads.are_current:
+            self._unrivalled_at = begun
+
+    def drop_unproven_times(self) -> None:
+        """Call this before batches are stored."""
+        self._backlog.doubt_since(self._unrivalled_at)
+
+    def _notice_term(self) -> None:
+        if self._term != self._node.term:
+            self._term = self._node.term
+            self._turns.clear()
+            self.drop_unproven_times()
 
     def applied(self, index: int, revision: int) -> None:
-        now = self._unix_seconds()
-        self._backlog.note(index, revision, now, abs(now - self.current_at) > LATE_SECONDS)
-        if self._reads.are_current:
-            self.current_at = now
+        self._notice_term()
+        now, turns = self._unix_seconds(), self._turns
+        while len(turns) > 1 and turns[1][0] <= self._applied_index:
+            turns.popleft()
+        earliest, requested = self._current_at, now
+        if turns and turns[0][0] <= self._applied_index:
+            earliest = turns[0][2]
+            for _, last_index, begun in turns:
+                if last_index >= index:
+                    requested = begun
+                    break
+        if earliest > requested:  # the clock was set back
+            earliest = 0.0
+        self._backlog.note(index, revision, requested, earliest)
+        self._applied_index = index
         if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self.wake_at_bytes:
             self._recorded_at = now
             self._backlog.record()

@@ -21,25 +21,30 @@ class Moment(NamedTuple):
 class AppliedEntries:
     """Consecutive entries that were applied together. `lengths` says how `data` divides into them.
 
-    `is_late` says that they may have been acknowledged long before `unix_ms`. It is not stored.
+    All were requested by `unix_ms`. Neither they nor later entries were acknowledged before `earliest_ms`,
+    which is `doubt_ms` earlier. The state at a time between the two is unknown.
     """
 
-    __slots__ = ("data", "entry", "is_late", "lengths", "previous", "revision", "unix_ms")
+    __slots__ = ("data", "earliest_ms", "entry", "lengths", "previous", "revision", "unix_ms")
 
     def __init__(
-        self, entry: int, revision: int, unix_ms: int, lengths: bytes, data: bytes, is_late: bool = False
+        self, entry: int, revision: int, unix_ms: int, lengths: bytes, data: bytes, doubt_ms: int = 0
     ) -> None:
         self.entry = entry
         self.revision = revision
         self.unix_ms = unix_ms
         self.lengths = lengths
         self.data = data
-        self.is_late = is_late
+        self.earliest_ms = unix_ms - doubt_ms
         self.previous = entry - len(lengths) // LENGTH_BYTES  # the index of the entry before the first
 
     @property
     def end(self) -> Moment:
         return Moment(self.entry, self.revision, self.unix_ms)
+
+    @property
+    def doubt_ms(self) -> int:
+        return self.unix_ms - self.earliest_ms
 
     def entries_after(self, index: int) -> list[bytes]:
         lengths = struct.unpack(f"<{self.entry - self.previous}I", self.lengths)
@@ -48,10 +53,10 @@ class AppliedEntries:
 
 
 def batch_of(
-    entry: int, revision: int, unix_ms: int, entries: list[bytes], is_late: bool = False
+    entry: int, revision: int, unix_ms: int, entries: list[bytes], doubt_ms: int = 0
 ) -> AppliedEntries:
     lengths = struct.pack(f"<{len(entries)}I", *[len(each) for each in entries])
-    return AppliedEntries(entry, revision, unix_ms, lengths, b"".join(entries), is_late)
+    return AppliedEntries(entry, revision, unix_ms, lengths, b"".join(entries), doubt_ms)
 
 
 def fingerprint_of(entry: bytes) -> str:

@@ -10,12 +10,13 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from itertools import groupby, pairwise
+from itertools import dropwhile, groupby, pairwise, takewhile
 from typing import NamedTuple
 
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.errors import ArchiveError, Damaged, Unreadable
 from pyetcd.archive.layout import Base, Origin, SegmentHeader, Timeline, segment_numbers, timelines
+from pyetcd.archive.logins import has_writes
 from pyetcd.archive.objects import Objects
 from pyetcd.archive.times import shown
 from pyetcd.former_names import renamed
@@ -248,6 +249,8 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
         raise ArchiveError(
             f"a clock was set back, so it passed {wanted} at revisions {revisions}; use --to-revision"
         )
+    if revision is None and unix_ms is not None:
+        _refuse_doubt(targets[0], unix_ms)
     return targets[0]
 
 
@@ -288,7 +291,52 @@ def _at_time(window: Window, unix_ms: int) -> list[RestorePoint]:
     return [RestorePoint(window, *state) for state in states]
 
 
+def _refuse_doubt(target: RestorePoint, unix_ms: int) -> None:
+    """Refuse a time before which a write after the target may have been acknowledged."""
+    window = target.window
+    before, after, is_open = window.start, None, False
+    for segment, batches in _segments_from(window, unix_ms):
+        if segment.start.entry <= target.entry and segment.start.unix_ms <= unix_ms:
+            before = max(before, segment.start)
+        for batch in batches:
+            is_open = batch.earliest_ms < unix_ms <= batch.unix_ms
+            if batch.entry <= target.entry:
+                before = max(before, batch.end)
+            elif batch.earliest_ms >= unix_ms:
+                break
+            elif has_writes(batch):
+                after = batch.end
+        # Only a linearizable read moves a segment's end beyond its last batch.
+        is_confirmed = segment.end.unix_ms > (batches[-1] if batches else segment.start).unix_ms
+        if is_confirmed or any(batch.earliest_ms >= unix_ms for batch in batches):
+            is_open = False
+            break
+    if is_open:
+        later = (each.start for each in window.catalog.windows() if each.start.entry > window.end.entry)
+        after = next(later, window.end)
+        advice = f"the archive may lack writes that were acknowledged after revision {window.end.revision}"
+    elif after:
+        advice = f"--to-revision {after.revision} has every write that was acknowledged before it"
+    else:
+        return
+    raise ArchiveError(
+        f"the state at {shown(unix_ms)} is unknown, because the member that archived it cannot tell when the "
+        f"next changes were acknowledged; the nearest moments are {described(before)} and "
+        f"{described(after)}; {advice}"
+    )
+
+
+def _segments_from(window: Window, unix_ms: int) -> Iterator[tuple[SegmentHeader, list[AppliedEntries]]]:
+    """Yield the segments that end at or after a time, from the run that has it until a clock goes back."""
+    catalog = window.catalog
+    runs = dropwhile(lambda run: not run.start.unix_ms <= unix_ms <= run.end.unix_ms, window.runs)
+    for run in takewhile(lambda run: run.end.unix_ms >= unix_ms, runs):
+        first = bisect_left(run.numbers, unix_ms, key=lambda at: catalog.header(at).end.unix_ms)
+        yield from map(catalog.segment, run.numbers[first:])
+
+
 def _refuse_between_runs(windows: Sequence[Window], unix_ms: int) -> None:
+    """Earlier releases began a run where they had lost the times of entries."""
     for window in windows:
         timed = [run for run in window.runs[:-1] if run.start.unix_ms <= run.end.unix_ms]
         for before, after in pairwise(timed + window.runs[-1:]):

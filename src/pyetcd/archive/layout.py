@@ -4,7 +4,8 @@ Only entries with a request matter, because a restore replaces the membership. A
 and every moment names an entry with a request.
 
 Readers ignore header fields that they do not know. Earlier releases do not, so a new field would keep the
-members that are not upgraded yet from archiving.
+members that are not upgraded yet from archiving. So a batch's `earliest_ms` is stored before it, as a batch
+with the index 0 and no entries, which they pass over.
 """
 
 from __future__ import annotations
@@ -127,6 +128,8 @@ class Timeline:
     def write_segment(self, segment: SegmentHeader, batches: Iterable[AppliedEntries]) -> None:
         parts: list[bytes] = []
         for each in map(without_logins, batches):
+            if each.doubt_ms:
+                parts.append(_BATCH.pack(0, 0, each.earliest_ms, 0, 0))
             head = _BATCH.pack(each.entry, each.revision, each.unix_ms, len(each.lengths), len(each.data))
             parts += (head + each.lengths, each.data)
         header = json.dumps(segment._asdict()).encode()
@@ -140,12 +143,16 @@ class Timeline:
         name = self.segment_name(number)
         header, body = self._objects.read(name)
         batches, at = [], 0
+        earliest_ms: int | None = None
         while at < len(body):
             entry, revision, unix_ms, lengths_bytes, data_bytes = _BATCH.unpack_from(body, at)
             middle = at + _BATCH.size + lengths_bytes
             at = middle + data_bytes
             lengths = body[middle - lengths_bytes : middle]
-            batches.append(AppliedEntries(entry, revision, unix_ms, lengths, body[middle:at]))
+            if entry:
+                doubt_ms = 0 if earliest_ms is None else unix_ms - earliest_ms
+                batches.append(AppliedEntries(entry, revision, unix_ms, lengths, body[middle:at], doubt_ms))
+            earliest_ms = None if entry else unix_ms
         return _segment(name, header), batches
 
     def write_part(self, name: str, data: bytes) -> None:

@@ -25,7 +25,7 @@ def without_logins(batch: AppliedEntries) -> AppliedEntries:
     if _TAG not in batch.data:
         return batch
     entries = [b"" if _TAG in each and _kinds(each) == {_LOGIN} else each for each in batch.entries_after(0)]
-    return batch_of(batch.entry, batch.revision, batch.unix_ms, entries)
+    return batch_of(batch.entry, batch.revision, batch.unix_ms, entries, batch.doubt_ms)
 
 
 def has_writes(batch: AppliedEntries) -> bool:

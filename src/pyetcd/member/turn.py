@@ -50,8 +50,11 @@ class Turn:
         self._is_due = False
         self.watches: WatchHub | None = None
         self.answers: Outbox | None = None
+        self.on_begin: Callable[[], None] | None = None  # the archive takes the time here
 
     def run(self, handle_events: Callable[[], None] | None = None) -> None:
+        if self.on_begin is not None:
+            self.on_begin()
         # 1. Answers, watch events and peer messages gather from here on.
         if self.answers is not None:
             self.answers.begin_turn()
