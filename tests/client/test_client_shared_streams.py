@@ -270,6 +270,21 @@ def test_a_watch_from_the_future_moves_too(client, other, evict):
 
 
 @only_pyetcd
+def test_under_a_rate_limit_unread_watches_move_after_new_and_read_ones(client, other):
+    *_, last_unread, read = watches = [client.watch("k") for _ in range(200)]
+    stream, endpoint = subscription_of(read).stream, client._connection.balancer.current
+    endpoint.watch_pause_seconds = 0.3  # all moves would take a minute
+    stream.evict()
+    until(lambda: stream.end)
+    with client.watch("k") as new:
+        assert other.put("k", "v").revision == next(new).revision == next(read).revision
+    assert subscription_of(last_unread).watch_id is None
+    endpoint.watch_pause_seconds = 0.001
+    until(lambda: all(subscription_of(each).watch_id is not None for each in watches))
+    assert next(last_unread).text == "v"
+
+
+@only_pyetcd
 def test_a_stream_that_cannot_learn_its_progress_does_not_make_room(client, other, evict):
     quiet = client.watch("k")
     stream = subscription_of(quiet).stream

@@ -16,7 +16,8 @@ their buffers, because their readers may be away for long. They start at the rev
 since the next one may lie in the future. If anything is amiss there, the reader subscribes again by itself.
 
 One request can end the stream for all its watches. So one that may be too large is first tried on a stream of
-its own. If one has exceeded a rate limit, all move, and from then on keep to half of that rate.
+its own. If one has exceeded a rate limit, all move, and from then on keep to half of that rate. Moves
+that no reader waits for are then deferred until nothing else is to be sent.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class Subscription:
         self.request = request
         self.resume_at = start_revision  # no earlier event is still to come
         self.cluster_id: int | None = None  # until a member has created it
-        self.has_moved = self.was_refused = False
+        self.has_moved = self.was_refused = self.is_awaited = False
         self.watch_id: int | None = None  # while the member has it
         self.is_closed = self.wants_progress = False
         self.end: errors.EtcdError | None = None
@@ -102,7 +103,13 @@ class Subscription:
             return news
         if self.stream.reactor is not runtime.current_reactor():
             return MOVED
-        await self.bell.receive(seconds)
+        self.is_awaited = True  # first: the pump sees either this or the call to `hurry`
+        try:
+            if self.has_moved and self.watch_id is None:
+                self.stream.hurry(self)
+            await self.bell.receive(seconds)
+        finally:
+            self.is_awaited = False
         return self._take()
 
     def _take(self) -> codec.WatchResponse | errors.EtcdError | None:
@@ -137,6 +144,8 @@ class WatchStream:
         self._stream = runtime.Stream(self._channel, WATCH, retries.metadata(token, has_leader=True))
         self._orders: deque[Subscription] = deque()  # to create, or to cancel if closed
         self._waiting: deque[Subscription] = deque()
+        self._deferred: dict[Subscription, None] = {}  # an ordered set
+        self._hurried: deque[Subscription] = deque()
         self._creating: dict[int, Subscription] = {}  # by the ID that we have asked for
         self._created: dict[int, Subscription] = {}
         self._moving: list[Subscription] = []  # to the newest stream
@@ -159,12 +168,16 @@ class WatchStream:
 
     @property
     def size(self) -> int:
-        return len(self._orders) + len(self._waiting) + len(self._creating) + len(self._created)
+        return sum(map(len, (self._orders, self._waiting, self._deferred, self._creating, self._created)))
 
     def order(self, subscription: Subscription, *, wake: bool = True) -> None:
         self._orders.append(subscription)
         if wake:
             self._stream.interrupt()
+
+    def hurry(self, subscription: Subscription) -> None:
+        """Defer its move no longer."""
+        self._hurried.append(subscription)
 
     def evict(self) -> None:
         """Bring all its watches up to date, and move them. A stream that learns no progress stays."""
@@ -224,9 +237,10 @@ class WatchStream:
             for subscription in self._subscriptions():
                 subscription.bell.ring()
             self._waiting, self._creating, self._created, self._moving = deque(), {}, {}, []
+            self._deferred = {}
 
     def _subscriptions(self) -> list[Subscription]:
-        pending = *self._orders.copy(), *self._waiting, *self._moving
+        pending = *self._orders.copy(), *self._waiting, *self._deferred, *self._moving
         return [*self._created.values(), *self._creating.values(), *pending]
 
     async def _move(self) -> None:
@@ -257,7 +271,7 @@ class WatchStream:
             if self._may_leave or (self._was_used and not self.size):
                 return MOVED
             seconds = min(balancer.watch_over(self.endpoint, heard_at), IDLE_SECONDS)
-            if self._unsent and self.endpoint.watch_pause_seconds:
+            if self.endpoint.watch_pause_seconds and (self._unsent or (self._deferred and not self._waiting)):
                 seconds = self._pause.cap(seconds)
             if self._waiting and self._unanswered_progress and self._has_room_to_create():
                 seconds = self._answer.cap(seconds)
@@ -293,10 +307,22 @@ class WatchStream:
         while self._orders:
             subscription = self._orders.popleft()
             if subscription.is_closed:
+                self._deferred.pop(subscription, None)
                 self._cancel(subscription)
+            elif subscription.has_moved and self.endpoint.watch_pause_seconds and not subscription.is_awaited:
+                self._deferred[subscription] = None
             else:
                 self._waiting.append(subscription)
             self._was_used = True
+        while self._hurried:
+            self._stop_deferring(self._hurried.popleft())
+        if self._deferred and not (self._waiting or self._unsent) and self._pause.passed():
+            self._stop_deferring(next(iter(self._deferred)))
+
+    def _stop_deferring(self, subscription: Subscription) -> None:
+        if subscription in self._deferred:
+            del self._deferred[subscription]
+            self._waiting.append(subscription)
 
     def _has_room_to_create(self) -> bool:
         return len(self._creating) < (CREATIONS_MAX if self._takes_our_ids else 1)
@@ -308,7 +334,8 @@ class WatchStream:
             subscription = self._waiting.popleft()
             if self._unanswered_progress:
                 self.takes_more = False
-                self._moving.append(subscription)
+                self._moving += [subscription, *self._deferred]  # two busy streams would double the rate
+                self._deferred = {}
             elif not subscription.is_closed:
                 self._last_id += 1
                 self._creating[self._last_id] = subscription
