@@ -29,7 +29,7 @@ from contextlib import suppress
 from typing import Final
 
 from pyetcd import logs
-from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, Recorder
+from pyetcd.archive.backlog import SEGMENT_BYTES, SKEW_MS, Backlog, ProvingRecorder
 from pyetcd.archive.bases import BaseCopy
 from pyetcd.archive.batches import AppliedEntries, Moment
 from pyetcd.archive.calls import aside
@@ -88,7 +88,7 @@ class Archiver:
         self._gapless_from = 0  # no entry is missing between the segment with this number and the tip
         self._quiet_since = self._clock()  # since then the store has answered, and the tip has not moved
         self._wake = asyncio.Event()
-        self._recorder = Recorder(
+        self._recorder = ProvingRecorder(
             self._backlog, opened.node, member.state, member.reads, unix, self._wake.set
         )
         member.turn.on_begin = self._recorder.begin_turn

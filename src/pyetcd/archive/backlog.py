@@ -171,6 +171,29 @@ class Backlog:
 class Recorder:
     """Feeds a backlog in every turn, and calls `wake` while it holds more than `wake_at_bytes`."""
 
+    def __init__(self, backlog: Backlog, unix: Callable[[], float], wake: Callable[[], None]) -> None:
+        self.wake_at_bytes = 0
+        self._backlog = backlog
+        self._unix_seconds = unix
+        self._wake = wake
+        self._recorded_at = 0.0
+
+    def applied(self, index: int, revision: int) -> None:
+        now = self._unix_seconds()
+        self._backlog.note(index, revision, now)
+        self._record(now)
+
+    def _record(self, now: float) -> None:
+        if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self.wake_at_bytes:
+            self._recorded_at = now
+            self._backlog.record()
+            if self._backlog.size_bytes > self.wake_at_bytes:
+                self._wake()
+
+
+class ProvingRecorder(Recorder):
+    """Also notes the earliest time at which each change may have been acknowledged."""
+
     def __init__(
         self,
         backlog: Backlog,
@@ -180,14 +203,10 @@ class Recorder:
         unix: Callable[[], float],
         wake: Callable[[], None],
     ) -> None:
-        self.wake_at_bytes = 0
-        self._backlog = backlog
+        super().__init__(backlog, unix, wake)
         self._node = node
         self._state = state
         self._reads = reads
-        self._unix_seconds = unix
-        self._wake = wake
-        self._recorded_at = 0.0
         self._applied_index = 0
         self._current_at = 0.0  # the backlog has every write that was acknowledged before this
         self._term = node.term
@@ -239,8 +258,4 @@ class Recorder:
             earliest = 0.0
         self._backlog.note(index, revision, requested, earliest)
         self._applied_index = index
-        if not 0 <= now - self._recorded_at < RECORD_SECONDS or not self.wake_at_bytes:
-            self._recorded_at = now
-            self._backlog.record()
-            if self._backlog.size_bytes > self.wake_at_bytes:
-                self._wake()
+        self._record(now)
