@@ -294,6 +294,17 @@ def test_a_stream_that_cannot_learn_its_progress_does_not_make_room(client, othe
         assert other.put("k", "v").revision == next(quiet).revision
 
 
+def test_streams_that_cannot_learn_their_progress_are_bounded_too(client, other):
+    watches, streams = [], []
+    for _ in range(30):
+        watches.append(client.watch("k"))
+        streams.append(subscription_of(watches[-1]).stream)
+        streams[-1]._progress_is_safe = streams[-1].takes_more = False
+    until(lambda: sum(stream.end is None for stream in streams) <= 16)
+    revision = other.put("k", "v").revision
+    assert {next(watch).revision for watch in watches} == {revision}
+
+
 def test_a_watch_that_moves_with_an_expired_token_logs_in_again(tmp_path):
     with closing(Etcd(tmp_path, unsafe_no_fsync="true", bcrypt_cost=4)) as server:
         with pyetcd.connect(server.client_url, timeout=PATIENCE) as admin:

@@ -39,6 +39,7 @@ from pyetcd.proto.errors import CANCELED_CODE, OK, RESOURCE_EXHAUSTED, UNAVAILAB
 WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = policy.Rpc(policy.STATUS, policy.RESPONDS, repeatable=True)
 STREAMS_MAX = 8  # of one endpoint
+STREAMS_WITHOUT_PROGRESS_MAX = 16  # the same, with those whose watches risk a compaction if they move
 CREATIONS_MAX = 256  # unanswered ones on a stream
 SAFE_REQUEST_BYTES = 500 << 10  # a member takes 512 KiB more than its --max-request-bytes
 TRIAL_ID = 1 << 40  # takes more bytes than the ID on a shared stream will
@@ -179,6 +180,12 @@ class WatchStream:
     def hurry(self, subscription: Subscription) -> None:
         """Defer its move no longer."""
         self._hurried.append(subscription)
+
+    def leave(self) -> None:
+        """Move its watches at once, if waiting would not tell their progress."""
+        if not self._may_report_progress:
+            self._may_leave = True
+            self._stream.interrupt()
 
     def evict(self) -> None:
         """Bring all its watches up to date, and move them. A stream that learns no progress stays."""
@@ -452,6 +459,8 @@ def _stream_for(connection: Connection, token: str) -> WatchStream:
         _started(stream)
         for smallest in rivals[STREAMS_MAX - 1 :]:  # last, so that their watches find the new stream
             smallest.evict()
+        for smallest in rivals[STREAMS_WITHOUT_PROGRESS_MAX - 1 :]:
+            smallest.leave()
     return stream
 
 
