@@ -95,6 +95,7 @@ nav:
       - Compatibility: compatibility.md
       - Everything supported: reference/support.md
       - Limits: limits.md
+      - Flow control: flow-control.md
   - Performance: performance.md
   - Threat model: security.md
   - Design: design.md

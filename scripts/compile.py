@@ -45,7 +45,7 @@ HOT = (
     "member/client_requests/{identity,quota,reads,requests,token_waits,writes}.py",
     "member/leasing/{leases,renewals}.py",
     "member/{member,response_budget,turn}.py",
-    "member/telemetry/{phases,request_samples,request_times}.py",
+    "member/telemetry/{flow_reasons,phases,request_samples,request_times}.py",
     "metrics/histogram.py",
     "api/dispatch.py",
     "api/services/{keep_alive,kv,lease,watch}.py",

@@ -1,8 +1,10 @@
 """Settings for all tests. Hypothesis has no deadlines, because timing depends on the machine. The session
 refuses to run on compiled modules that do not match their sources, and ends by saying what it skipped."""
 
+import os
 import runpy
 import signal
+import zlib
 from collections import Counter
 from pathlib import Path
 
@@ -24,6 +26,15 @@ def pytest_configure() -> None:
     if stale := sorted({name for group in groups for name in group.stale()}):
         advice = "Use `make test ARGS=...`, or run `make interpreted` first."
         pytest.exit(f"changed since the last compilation: {', '.join(stale)}. {advice}", returncode=4)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _lanes(request):
+    """The members of half of the files have three lanes, as on four cores, unless PYETCD_LANES is set."""
+    lanes = "3" if zlib.crc32(request.path.name.encode()) % 2 else "1"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYETCD_LANES", os.environ.get("PYETCD_LANES", lanes))
+        yield
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -19,6 +19,7 @@ pub const DEADLINE_EXCEEDED: u32 = 4;
 pub const RESOURCE_EXHAUSTED: u32 = 8;
 pub const UNIMPLEMENTED: u32 = 12;
 pub const INTERNAL: u32 = 13;
+pub const UNAVAILABLE: u32 = 14;
 
 /// Go's text for an expired deadline.
 pub const TOO_LATE: &str = "context deadline exceeded";

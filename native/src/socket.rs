@@ -52,6 +52,15 @@ impl Socket {
         Ok(Self::Tcp(socket))
     }
 
+    /// Left alone, the kernel queues megabytes for a slow reader. They count against a container's memory, small
+    /// responses wait behind them, and the reader's progress stays hidden. Bytes in flight are not limited.
+    pub fn keep_little_unsent(&self) {
+        #[cfg(target_os = "linux")]
+        if let Self::Tcp(socket) = self {
+            let _ = SockRef::from(socket).set_tcp_notsent_lowat(256 << 10);
+        }
+    }
+
     pub fn detach(self) -> io::Result<Detached> {
         match self {
             Self::Tcp(socket) => socket.into_std().map(Detached::Tcp),

@@ -58,6 +58,7 @@ class Meta:
         headers: Sequence[tuple[str, str]],
         timeout_seconds: float | None = ...,
         certificate_names: Sequence[str] = ...,
+        beside: Meta | None = ...,  # a call on whose connection this one's responses are counted
     ) -> None:
         """`headers` has lower-case names and latin-1 values. Raise ValueError for an invalid header."""
     def header(self, name: str) -> str | None:
@@ -111,6 +112,10 @@ class HttpResponse:
 class Limits:
     """The wire's limits. Sizes are in bytes and times in seconds; 0 turns an optional limit off."""
 
+    @property
+    def response_bytes(self) -> int: ...
+    @property
+    def read_ahead_bytes(self) -> int: ...
     def __init__(
         self,
         *,
@@ -120,7 +125,7 @@ class Limits:
         concurrent_streams: int = ...,  # per HTTP/2 connection; 0 announces no limit and allows 200,000
         header_timeout: float = ...,
         handshake_timeout: float = ...,
-        stalled_timeout: float = ...,  # for a client to read some of a large backlog
+        stalled_timeout: float = ...,  # what stands still for this long may be ended to free memory
         keepalive_interval: float = ...,  # we ping an idle connection; 0 = never
         keepalive_timeout: float = ...,
         keepalive_min_time: float = ...,  # a client that pings more often gets GOAWAY ENHANCE_YOUR_CALM
@@ -131,6 +136,8 @@ class Limits:
         calls_make_way: bool = ...,  # a busy one does too, for a port whose calls are all short
         held_bytes: int = ...,
         request_bytes: int = ...,
+        response_bytes: int = ...,
+        read_ahead_bytes: int = ...,
         http_rules_over_tls: bool = ...,
         cut_prefixes: Sequence[str] = ...,
         tripwire: str | None = ...,
@@ -139,8 +146,10 @@ class Limits:
         Beyond a quarter of it, a connection's requests are refused. Beyond all of it, the one that holds most
         is closed.
 
-        `request_bytes` bounds unanswered unary requests of 4 KiB and more without refusing any: flow control
-        makes the heaviest connections wait.
+        `request_bytes` bounds unanswered requests above 1 KiB without refusing any: flow control makes the
+        heaviest connections wait. Beyond `response_bytes`, streams that are not read are ended; if it is 0,
+        beyond 16 MiB on their connection. A stream is full at 16 KiB while its connection holds more than is
+        left of `read_ahead_bytes`.
 
         With `http_rules_over_tls`, a TLS listener for both gRPC and HTTP behaves as Go's net/http does: the
         keepalive limits do not apply, and gRPC requests must be well-formed HTTP/2 too.
@@ -252,13 +261,14 @@ class Server:
         """Return the unary calls and streams started, by caller header (`unknown` if it was missing)."""
     def refusals(self) -> list[tuple[str, int, str]]:
         """Return the wire's refusals that no other counter covers: reason, count, latest client address."""
+    def waits(self) -> list[tuple[str, int, str]]:
+        """Like `refusals`, for the waits that the wire has imposed."""
+    def stalled_seconds(self, call: int) -> float:
+        """For how long a stream's client has taken none of its unsent bytes; infinite for a dead call."""
     def held_bytes(self) -> tuple[int, int]:
-        """The size of unanswered requests (see `Limits.request_bytes`) and of unsent responses.
-
-        A streamed HTTP/1.1 response is left out.
-        """
-    def unsent_bytes(self, meta: Meta) -> int:
-        """The part of those responses that belongs to the connection of `meta`; 0 if that was constructed."""
+        """The size of unanswered requests (see `Limits.request_bytes`) and of unsent responses."""
+    def unsent_bytes(self, meta: Meta, only_small: bool = ...) -> int:
+        """The part of those responses that belongs to the connection of `meta`, or only its small replies."""
     def heaviest(self, most: int) -> list[tuple[int, str, int, int, int, int, int]]:
         """Return the connections that hold most, and after them those that have moved most.
 
@@ -305,7 +315,10 @@ class Server:
         aborts the call without further events.
         """
     def send_many(self, messages: Sequence[tuple[int, Body]]) -> list[int]:
-        """Queue one message on each stream; returns each stream's unsent bytes (-1: the call is dead)."""
+        """Queue one message on each stream; returns each stream's unsent bytes (-1: the call is dead).
+
+        For a full stream the result exceeds `Limits.stream_backlog_bytes`, even if less is unsent.
+        """
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
         """Like `send_many`, for one message whose memory all the streams share."""
     def hold(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import json
 import socket
 import time
 import urllib.request
@@ -26,6 +27,8 @@ from pyetcd.proto.rpc_pb2 import (
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
 SMALL_KEYS = 3000
 ALL = RangeRequest(key=b"k", range_end=b"l")
+ALL_JSON = b'{"key": "aw==", "range_end": "bA=="}'
+WHOLE_JSON = b'{"success": [{"request_range": %b}]}' % ALL_JSON
 GREEDY = {
     "list": ("KV/Range", ALL),
     "get": ("KV/Range", RangeRequest(key=b"k000")),
@@ -106,18 +109,40 @@ def test_it_holds_no_more_than_the_budget_and_others_get_a_list_larger_than_that
 def test_a_json_response_counts_until_its_client_has_gone(member):
     host, port = member.client_url.removeprefix("http://").split(":")
     connection = http.client.HTTPConnection(host, int(port))
-    connection.request("POST", "/v3/kv/range", b'{"key": "aw==", "range_end": "bA=="}')
+    connection.request("POST", "/v3/kv/txn", WHOLE_JSON)
     until(lambda: unsent_bytes(member) > KEYS * len(VALUE))
     assert listed(member).count == KEYS
     connection.close()
     until(lambda: unsent_bytes(member) == 0)
 
 
+def test_a_json_list_costs_little_while_it_is_not_read_and_equals_one_that_is_built_whole(member):
+    connection = http.client.HTTPConnection("127.0.0.1", member.port)
+    connection.request("POST", "/v3/kv/range", ALL_JSON)
+    until(lambda: unsent_bytes(member) > BUDGET // 32)
+    assert listed(member).count == KEYS
+    assert unsent_bytes(member) < BUDGET // 2
+    in_pieces = json.load(connection.getresponse())
+    connection.request("POST", "/v3/kv/txn", WHOLE_JSON)
+    whole = json.load(connection.getresponse())
+    assert in_pieces == whole["responses"][0]["response_range"] | {"header": whole["header"]}
+    connection.close()
+
+
+def test_the_timeout_of_a_json_list_does_not_cover_its_download(member):
+    connection = http.client.HTTPConnection("127.0.0.1", member.port)
+    connection.request("POST", "/v3/kv/range", ALL_JSON, {"Grpc-Timeout": "3S"})
+    response = connection.getresponse()
+    time.sleep(3.1)
+    assert len(json.load(response)["kvs"]) == KEYS
+    connection.close()
+
+
 @pytest.fixture
 def without_room(member):
     """The member, while one unread response is larger than the budget."""
     connection = http.client.HTTPConnection("127.0.0.1", member.port)
-    connection.request("POST", "/v3/kv/range", b'{"key": "aw==", "range_end": "bA=="}')
+    connection.request("POST", "/v3/kv/txn", WHOLE_JSON)
     until(lambda: unsent_bytes(member) > BUDGET)
     yield member
     connection.close()
@@ -132,3 +157,7 @@ def test_a_range_stream_does_not_wait_for_another_client(without_room):
     messages = without_room.channel.unary_stream("/etcdserverpb.KV/RangeStream")(ALL.SerializeToString())
     kvs = [kv for message in messages for kv in RangeStreamResponse.FromString(message).range_response.kvs]
     assert [(kv.key, kv.value) for kv in kvs] == [(b"k%03d" % number, VALUE) for number in range(KEYS)]
+    with urllib.request.urlopen(without_room.client_url + "/metrics") as page:
+        assert (
+            b'flow_control_total{outcome="waited",reason="memory to send ahead of a client"}' in page.read()
+        )

@@ -84,6 +84,7 @@ class Member:
         self.peer_url = self.listen_peer_url
         self.flags = dict(flags)
         self.variables: dict[str, str] = {}  # added to its environment
+        self.before: list[str] = []  # a command that runs it
         self.process: subprocess.Popen[str] | None = None
         self.client = Client(f"127.0.0.1:{self.port}")
         self._frozen = False
@@ -118,7 +119,11 @@ class Member:
             **self.flags,
         }
         self.process = subprocess.Popen(
-            [str(executable(self.kind)), *(f"--{name}={value}" for name, value in flags.items())],
+            [
+                *self.before,
+                str(executable(self.kind)),
+                *(f"--{name}={value}" for name, value in flags.items()),
+            ],
             cwd=self.directory,  # where the sockets of Unix peer URLs lie, as etcd resolves them
             env={name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
             | self.variables,

@@ -8,6 +8,7 @@ import json
 import re
 import subprocess
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -26,7 +27,8 @@ SAMPLE_SECONDS = 0.05
 COMPACTED = "required revision has been compacted"
 LAST_RESORT = (
     "Unavailable: etcdserver: the stream was ended because its client stopped reading",
-    "Internal: unexpected EOF",  # grpc-go's words for a status in the middle of a message
+    "Unavailable: stream terminated by RST_STREAM with error code: REFUSED_STREAM",
+    "Unavailable: error reading from server",  # the client read nothing on the whole connection
     "HTTP/1.1: closed",
 )
 
@@ -42,7 +44,7 @@ class Outcome:
     def is_excused(self) -> bool:
         if self.error.endswith(COMPACTED):
             return self.overtaken
-        return self.unread and self.error in LAST_RESORT
+        return self.unread and self.error.startswith(LAST_RESORT)
 
 
 @dataclass(frozen=True)
@@ -63,13 +65,15 @@ class Run:
         return cls(calls=calls, **fields)
 
 
-def run(plan: Plan, kind: str, directory: Path, guard_seconds: int = GUARD_SECONDS) -> Run:
+def run(
+    plan: Plan, kind: str, directory: Path, guard_seconds: int = GUARD_SECONDS, before: Sequence[str] = ()
+) -> Run:
     """Leave the members' logs and the crowd's output in `directory`."""
     program, output = go_program("crowd"), directory / "calls.json"
     directory.mkdir(parents=True)
     cluster = Cluster(directory, [kind] * plan.members, election_timeout=ELECTION_MILLISECONDS)
     for member in cluster.members:
-        member.variables = plan.variables()
+        member.variables, member.before = plan.variables(), list(before)
     with cluster, output.open("w") as file:
         leader = cluster.leader()
         members = [leader, *cluster.others(leader)]

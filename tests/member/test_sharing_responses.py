@@ -9,13 +9,13 @@ import pytest
 import virtual_time
 
 from pyetcd._native import Meta
-from pyetcd.member import jobs as jobs_module
-from pyetcd.member.jobs import MAX_RUNNING, PATIENCE_SECONDS, Jobs
-from pyetcd.member.response_budget import TURN_BYTES, ResponseBudget
+from pyetcd.member.jobs import Jobs
+from pyetcd.member.response_budget import STALLED_SECONDS, TURN_BYTES, ResponseBudget
 from pyetcd.proto import errors
 
 MIB = 1 << 20
 ROOM = 64 * MIB
+SLICES_PER_TURN = 8
 GREEDY, OTHER, LIGHT = (Meta(peer=f"10.0.0.{n}:1", authority="", headers=[]) for n in (1, 2, 3))
 
 
@@ -42,6 +42,7 @@ class Member:
         def job():
             for _ in range(slices):
                 self.slices.append(meta)
+                self.budget.spend(TURN_BYTES // SLICES_PER_TURN)
                 self.kept += keeps
                 self.unsent[meta.peer] += sends
                 yield
@@ -60,27 +61,26 @@ def test_connections_get_equal_slices_however_many_jobs_they_have():
         while LIGHT not in member.ended:
             await asyncio.sleep(0)
         assert member.slices[:2] == [GREEDY, LIGHT]
-        assert member.slices.count(GREEDY) <= 4 * MAX_RUNNING
+        assert member.slices.count(GREEDY) <= 4 * SLICES_PER_TURN
         member.jobs.close()
 
     virtual_time.run(scenario())
 
 
-def test_clients_that_do_not_read_leave_room_for_one_that_does():
+def test_a_client_that_does_not_read_is_stopped_at_the_share_and_others_go_on():
     async def scenario():
         member = Member()
-        member.start(GREEDY, 1000, sends=MIB)
+        for _ in range(1000):
+            member.start(GREEDY, 1, sends=MIB)
         await asyncio.sleep(1)
-        assert member.unsent.total() == ROOM // 2 + MIB
-        member.start(OTHER, 1000, sends=MIB)
+        assert member.unsent.total() == ROOM + MIB
         member.start(LIGHT, 5, keeps=MIB)
-        await asyncio.sleep(1)
-        assert member.ended == [LIGHT]
-        assert member.peak < ROOM
-        while len(member.ended) < 3:
+        await asyncio.sleep(0.2)
+        assert member.ended[-1] == LIGHT
+        while member.jobs:
             member.unsent.clear()
             await asyncio.sleep(0.01)
-        assert member.ended == [LIGHT, OTHER, GREEDY] or member.ended == [LIGHT, GREEDY, OTHER]
+        assert Counter(member.ended) == {GREEDY: 1000, LIGHT: 1}
 
     virtual_time.run(scenario())
 
@@ -98,18 +98,33 @@ def test_responses_larger_than_the_budget_are_built_one_at_a_time():
     virtual_time.run(scenario())
 
 
-def test_none_goes_alone_while_the_last_is_unsent_and_the_wait_ends():
+def test_while_all_memory_is_held_clients_that_read_go_on_at_once_and_the_holder_with_pauses():
     async def scenario():
         member = Member()
         member.unsent[GREEDY.peer] = 2 * ROOM
-        member.start(OTHER, 200, keeps=MIB)
-        member.start(LIGHT, 2, keeps=1000)
-        await asyncio.sleep(PATIENCE_SECONDS - 1)
-        assert member.ended == [LIGHT]
-        assert member.budget.kept_bytes == MIB
-        await asyncio.sleep(2)
-        assert isinstance(member.ended[1], errors.TIMEOUT)
-        assert member.budget.kept_bytes == len(member.jobs) == 0
+        for meta in (OTHER, GREEDY) * 10:
+            member.start(meta, 20, keeps=MIB)
+        await asyncio.sleep(0.1)
+        assert member.ended.count(OTHER) == 10
+        await asyncio.sleep(5 * STALLED_SECONDS)
+        assert 2 <= member.ended.count(GREEDY) <= 3
+        member.jobs.close()
+
+    virtual_time.run(scenario())
+
+
+def test_beyond_the_share_the_next_response_waits_until_the_last_is_sent():
+    async def scenario():
+        member = Member()
+        member.unsent[GREEDY.peer] = 2 * ROOM
+        member.start(OTHER, 100, sends=MIB)
+        await asyncio.sleep(1)
+        member.start(LIGHT, 20, keeps=MIB)
+        await asyncio.sleep(STALLED_SECONDS)
+        assert member.ended == [OTHER]
+        del member.unsent[OTHER.peer]
+        await asyncio.sleep(0.1)
+        assert member.ended == [OTHER, LIGHT]
 
     virtual_time.run(scenario())
 
@@ -134,8 +149,9 @@ def test_jobs_that_wait_for_room_end_with_their_calls_at_once():
     async def scenario():
         member = Member()
         for call in range(100):
-            member.start(GREEDY, 1000, keeps=1000, sends=MIB, call=call)
-        await asyncio.sleep(1)
+            member.start(GREEDY, 10_000, keeps=MIB, call=call)
+        for _ in range(100):
+            await asyncio.sleep(0)
         assert member.budget.kept_bytes
         member.jobs.abandon(range(100))
         assert [type(error) for error in member.ended] == [errors.CANCELED] * 100
@@ -144,17 +160,13 @@ def test_jobs_that_wait_for_room_end_with_their_calls_at_once():
     virtual_time.run(scenario())
 
 
-def test_only_connections_with_a_queue_are_refused(monkeypatch):
-    monkeypatch.setattr(jobs_module, "MAX_JOBS", 100)
-
+def test_no_number_of_reads_is_refused():
     async def scenario():
-        member = Member()
-        for _ in range(100):
-            assert not member.jobs.is_full_for(GREEDY)
-            member.start(GREEDY, 1)
-        assert member.jobs.is_full_for(GREEDY)
-        assert not member.jobs.is_full_for(LIGHT)
-        member.jobs.close()
+        member, read = Member(), []
+        for _ in range(30_000):
+            member.jobs.in_turn(lambda: read.append(1), pytest.fail, GREEDY)
+        await asyncio.sleep(1)
+        assert len(read) == 30_000
 
     virtual_time.run(scenario())
 
@@ -171,12 +183,12 @@ def test_reads_beyond_a_turns_bytes_wait_for_later_turns_but_for_no_queue():
         run()
         assert not member.budget.admits(LIGHT)
         for _ in range(3):
-            member.jobs.in_turn(run, pytest.fail, GREEDY)
+            member.jobs.in_turn(run, pytest.fail, GREEDY, is_small=True)
         for count in (2, 3, 4):
             await asyncio.sleep(0)
             assert len(read) == count
+        member.jobs.close()
         await asyncio.sleep(0)
         assert member.budget.admits(LIGHT)
-        member.jobs.close()
 
     virtual_time.run(scenario())

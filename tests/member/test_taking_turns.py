@@ -172,15 +172,16 @@ def test_a_light_connection_writes_before_the_backlog_of_a_heavy_one(tmp_path):
     asyncio.run(work())
 
 
-def test_a_full_queue_refuses_backlogs_first_then_large_requests_and_serves_small_ones(tmp_path):
+def test_a_full_queue_refuses_only_backlogs_and_counts_why(tmp_path):
     async def work():
         async with serving(configured(tmp_path, memory_budget_bytes=20 * LARGE), UnsyncedFiles()) as member:
-            backlog = [put_by(member, 1, LARGE) for _ in range(10)]
+            backlog = [put_by(member, 1, 10 * LARGE) for _ in range(40)]
             large = [put_by(member, port, LARGE) for port in range(2, 22)]
-            small = [put_by(member, 99, 10) for _ in range(10)]
-            for calls, served in ((backlog, 5), (large, 15), (small, 10)):
+            small = [put_by(member, 1, 10) for _ in range(10)]
+            for calls, served in ((backlog, 34), (large, 20), (small, 10)):
                 outcomes = await asyncio.gather(*calls, return_exceptions=True)
                 refused = [isinstance(outcome, errors.TOO_MANY_REQUESTS) for outcome in outcomes]
                 assert refused == [False] * served + [True] * (len(calls) - served)
+            assert member.flow_reasons.refusals.rows() == [("too many pending writes", 6, "10.0.0.1:1")]
 
     asyncio.run(work())

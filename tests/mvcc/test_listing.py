@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from mvcc_fakes import Background, Book, MemoryBackend
 
+from pyetcd.containers.turns import LIGHT_BYTES
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.mvcc.listing import KEPT_BYTES, LeftOut
 from pyetcd.mvcc.restore import restore
@@ -53,6 +54,28 @@ def test_the_pieces_are_the_whole_response_whatever_is_written_meanwhile(runs, l
         assert store.kept_bytes == kept
         tail = b"".join(pieces) + tail
     assert tail == whole
+
+
+@pytest.mark.parametrize("has_room", [True, False])
+@pytest.mark.parametrize("limit", [0, 290])
+@pytest.mark.parametrize(
+    "options", [{"sort_target": "VALUE", "sort_order": "DESCEND"}, {"min_mod_revision": 9}]
+)
+def test_sorted_and_filtered_lists_follow_in_pieces_too(has_room, limit, options):
+    store, left_out = store_of((300, 5000), (20, 100_000)), LeftOut(lambda more: has_room)
+    request = RangeRequest(key=b"k", range_end=b"l", limit=limit, **options)
+    whole, tail = body(store, request), body(store, request, left_out)
+    store.delete_range(DeleteRangeRequest(key=b"k", range_end=b"l"))
+    assert b"".join(b"".join(piece) for piece in left_out.pieces()) + tail == whole
+
+
+def test_pieces_shrink_as_soon_as_there_is_no_room():
+    sizes = []
+    store, left_out = store_of((1000, 5000)), LeftOut(lambda more: not sizes)
+    body(store, ALL, left_out)
+    sizes.extend(sum(map(len, piece)) for piece in left_out.pieces())
+    assert sizes[0] > KEPT_BYTES > LIGHT_BYTES >= max(sizes[1:])
+    assert sum(sizes) == left_out.size_bytes
 
 
 def test_large_records_are_read_once_but_for_the_first():

@@ -244,28 +244,18 @@ def test_a_flood_whose_answers_nobody_reads_is_held_back(harness, flood):
     raw.close()
 
 
-def test_rapid_resets_are_cut_short(harness):
+def test_any_number_of_cancels_leaves_the_connection_open(harness):
     raw = Raw(harness.port)
     block = [
         frame(HEADERS, END_HEADERS, n, raw.head()) + frame(RST_STREAM, 0, n, b"\0\0\0\x08")
-        for n in range(1, 20_001, 2)
-    ]
-    with pytest.raises((OSError, AssertionError)):  # noqa: PT012
-        raw.send(b"".join(block))
-        found = raw.until(GOAWAY)
-        assert found.error == ENHANCE_YOUR_CALM
-        raise AssertionError("as expected")
-
-
-def test_a_moderate_burst_of_cancels_is_borne(harness):
-    raw = Raw(harness.port)
-    block = [
-        frame(HEADERS, END_HEADERS, n, raw.head()) + frame(RST_STREAM, 0, n, b"\0\0\0\x08")
-        for n in range(1, 801, 2)
+        for n in range(1, 60_001, 2)
     ]
     raw.send(b"".join(block))
-    raw.request(801)
-    assert raw.until(DATA, 801)
+    raw.request(60_001)
+    assert raw.until(DATA, 60_001)
+    raw.send(b"".join(frame(RST_STREAM, 0, n, b"\0\0\0\x08") for n in range(1, 60_001, 2)))  # too late
+    raw.request(60_003)
+    assert raw.until(DATA, 60_003)
 
 
 def test_dripped_headers_are_cut_off(harness):

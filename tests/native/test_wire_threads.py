@@ -177,6 +177,7 @@ def test_a_member_serves_on_as_many_threads_as_its_cores_allow(
     cores: int, threads: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(client_port, "usable_cores", lambda: cores)
+    monkeypatch.delenv("PYETCD_LANES")
     others = wire_threads()
     with ExitStack() as stack:
         stack.callback(

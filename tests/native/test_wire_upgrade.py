@@ -168,3 +168,14 @@ def test_a_description_can_be_made_by_hand():
 def test_what_no_header_can_be_is_refused(header):
     with pytest.raises(ValueError, match="of header"):
         Meta(peer="", authority="", headers=[header])
+
+
+def test_a_slow_reader_that_still_sends_gets_everything(harness):
+    connection, call = upgraded(harness)
+    harness.server.send_many([(call, bytes(300_000))])
+    harness.server.finish_many([(call, 0, "")])
+    for _ in range(30):  # for longer than other connections linger
+        assert read(connection, 10_000) == bytes(10_000)
+        connection.sendall(b"ping")
+        time.sleep(0.06)
+    assert connection.recv(1) == b""

@@ -1,5 +1,5 @@
 """A greedy client: bursts of puts, lists and watches on one connection, many of them given up or not read.
-Beside it, a check of the bounds.
+Beside it, a check of the bounds, and that a call which is read gets on beside those that are not.
 
 That light clients are served meanwhile is checked by `availability`.
 """
@@ -25,6 +25,7 @@ from simulator.surroundings import Surroundings
 
 BURST_BYTES_MAX = 400_000
 LOOK_SECONDS = 0.01
+STANDSTILL_SECONDS = 5 * response_budget.STALLED_SECONDS
 KV = "/etcdserverpb.KV/"
 EVERYTHING = RangeRequest(key=b"\0", range_end=b"\0")
 READS = (
@@ -79,7 +80,24 @@ class Flood:
                 counts = member.store.counts  # the file may lack the latest puts
                 largest = max(largest, member.backend.size_bytes + counts.put_bytes + 50 * counts.puts)
                 _check_responses(machine.name, member, meta, largest)
+        if chance.random() < 0.5:
+            streams.append(self._open(machine, *chance.choice(READS)))
+            await self._check_progress(machine, streams)
         await self._drain(streams)
+
+    async def _check_progress(self, machine: Machine, streams: list[Stream]) -> None:
+        """Read the last stream. Until it ends, a sound member sends something on the connection."""
+        read, world, member = streams[-1].call, self._around.world, machine.member
+        read.resume()
+        sent, since = 0, world.now
+        while not read.is_over and not self.is_stopped:
+            if machine.member is not member or not (machine.is_sound and self._cluster.network.is_sound):
+                return
+            if (total := sum(stream.call.sent_bytes for stream in streams)) > sent:
+                sent, since = total, world.now
+            if world.now - since > STANDSTILL_SECONDS * self._cluster.slowness:
+                raise Violation(f"a call that is read has stood still at {machine.name} since {since:.3f}")
+            await asyncio.sleep(10 * LOOK_SECONDS)
 
     async def _watch(self, machine: Machine) -> None:
         chance = self._around.chance

@@ -36,8 +36,8 @@ TINY: Sequence[Limits] = (
     ),
     _of("api.dispatch", MAX_EVENTS_PER_TURN=2),
     _of("api.server", STREAM_BACKLOG_BYTES=256)
-    | _of("api.services.range_stream", BACKLOG_BYTES=1024)
-    | _of("api.services.reply_in_pieces", BACKLOG_BYTES=1024),
+    | _of("api.services.range_stream", BACKLOG_BYTES=256, AHEAD_BYTES=1024)
+    | _of("api.services.reply_in_pieces", BACKLOG_BYTES=256),
     _of("lease.checkpointer", BATCH_MAX=1),
     _of("lease.deadlines", TICK_LEASES=1, SWEEP_MIN=1),
     _of("lease.lease", MANY_KEYS=8),
@@ -49,20 +49,20 @@ TINY: Sequence[Limits] = (
     _of("member.admin.compactor", REVISION_INTERVAL_SECONDS=1.0, SIZE_RETRY_SECONDS=2.0),
     _of("member.replication.consensus", WAITING_BYTES_MAX=2000),
     _of("member.replication.window", WINDOW_BYTES=16_000)
-    | _of("member.replication.fair_queue", LIGHT_BYTES=2000)
+    | _of("containers.turns", LIGHT_BYTES=2000)
     | _of("member.client_requests.writes", LIGHT_BYTES=2000),
     _of("member.admin.corruption", LATE_SECONDS=2.0),
     _of("member.lost_files", LOOK_SECONDS=0.05),
-    _of("member.jobs", MAX_RUNNING=2, MAX_JOBS=50),
-    _of("member.response_budget", SHARE=0.001, LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
-    | _of("member.jobs", TURN_BYTES=8192),
+    _of("member.jobs", MAX_RUNNING=2),
+    _of("member.memory_shares", RESPONSE_SHARE=0.001)
+    | _of("member.response_budget", LIGHT_BYTES=16 << 10, TURN_BYTES=8192)
+    | _of("member.jobs", LIGHT_BYTES=16 << 10, TURN_BYTES=8192),
     _of("mvcc.listing", KEPT_BYTES=512, TINY_RECORD_BYTES=16),
     _of("member.bootstrap.joining", FIRST_RECORDS_BYTES=4096),
     _of("member.bootstrap.opening", MAX_MESSAGE_BYTES=200),
     _of("member.bootstrap.opening", MAX_INFLIGHT_BYTES=512 << 10),
     _of("member.bootstrap.opening", MAX_INFLIGHT_MESSAGES=2),
-    _of("member.client_requests.requests", MAX_WAITING=20, MAX_WAITING_BYTES=50_000)
-    | _of("member.client_requests.writes", MAX_WAITING=20),
+    _of("member.client_requests.writes", MAX_WAITING=20),
     _of("member.replication.retention", CACHE_BYTES_MAX=2000, CACHE_BYTES_KEPT=1500, LOG_BYTES_MAX=50_000),
     _of("member.replication.retention", COMPACT_EVERY_ENTRIES=2),
     _of("member.replication.retention", PURGE_SECONDS=1.0),

@@ -9,8 +9,6 @@ from functools import partial
 
 from pyetcd import logs
 from pyetcd.proto.rpc_pb2 import (
-    CompactionRequest,
-    CompactionResponse,
     LeaseGrantRequest,
     LeaseGrantResponse,
     LeaseKeepAliveRequest,
@@ -29,10 +27,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from simulator import limits
 from simulator.client import CallFailed, Stream
 from simulator.machine import Machine
-from simulator.stage import KV, LIMITS, Schedule, Stage, failure_of
+from simulator.stage import KV, Schedule, Stage, failure_of
 
 TTL = 5
 FAR_APART = {"election_timeout_ms": 10_000}
@@ -362,30 +359,6 @@ async def follower_whose_files_are_deleted(stage: Stage) -> None:
     assert len(lines) == 1
 
 
-async def list_that_is_not_read(stage: Stage) -> None:
-    """A list that is sent in pieces outlasts a compaction, but does not hold it up for ever."""
-    limits.apply({**LIMITS, "api.services.reply_in_pieces.BACKLOG_BYTES": 1 << 20})
-    leader = await stage.leader()
-    assert leader.member is not None
-    keys, store = [b"k%02d" % number for number in range(20)], leader.member.store
-    for key in keys:
-        await stage.put(leader, key, bytes(100_000))
-    request = RangeRequest(key=b"k", range_end=b"l")
-    slow, stopped = (Stream(stage.around, leader.client_address, KV + "Range", (), request) for _ in range(2))
-    slow.call.pause()
-    stopped.call.pause()
-    await asyncio.sleep(1)
-    revision = await stage.delete(leader, keys[-1])
-    await stage.ask(leader, KV + "Compact", CompactionRequest(revision=revision), CompactionResponse)
-    await asyncio.sleep(10)
-    slow.call.resume()
-    assert [kv.key for kv in RangeResponse.FromString(await slow.receive(5)).kvs] == keys
-    assert store.kept_revision < revision
-    await stage.until(lambda: store.kept_revision == revision, "the compaction waits for ever", 60, 1.0)
-    stopped.call.resume()
-    assert "has been compacted" in await failure_of(stopped.receive(5))
-
-
 async def read_given_up_without_a_leader(stage: Stage) -> None:
     """A read whose client has gone while it waited for its index is not run."""
     follower = stage.others(await stage.leader())[0]
@@ -461,7 +434,6 @@ SCHEDULES = (
     Schedule(follower_with_a_smaller_quota, settings=PILOTED, quotas=[QUOTA_BYTES]),
     Schedule(half_empty_pages_cost_no_write, size=1, settings=PILOTED, quotas=[QUOTA_BYTES]),
     Schedule(only_a_large_prefix_is_blamed, size=1, settings=PILOTED, quotas=[QUOTA_BYTES]),
-    Schedule(list_that_is_not_read, size=1),
     Schedule(read_given_up_without_a_leader),
     Schedule(followers_whose_disks_hang),
     Schedule(follower_whose_files_are_deleted),

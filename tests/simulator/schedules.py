@@ -1,5 +1,5 @@
 """Plays named, scripted schedules: past bugs of pyetcd (`past_here`, `past_membership`) and of etcd
-(`past_etcd`), and other guarantees (`promises`, `archiving`, `piloting`, `belonging`).
+(`past_etcd`), and other guarantees (`promises`, `archiving`, `piloting`, `belonging`, `flowing`).
 
 python tests/simulator/schedules.py [NAMES]     plays these, or all
 
@@ -18,12 +18,21 @@ if __name__ == "__main__":
     if os.environ.get("PYTHONHASHSEED") != "0":
         os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONHASHSEED": "0"})
     sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
-    from simulator import archiving, belonging, past_etcd, past_here, past_membership, piloting, promises
+    from simulator import (
+        archiving,
+        belonging,
+        flowing,
+        past_etcd,
+        past_here,
+        past_membership,
+        piloting,
+        promises,
+    )
     from simulator.patches import install, prepare
 
     install()
     prepare()
-    modules = past_here, past_membership, past_etcd, promises, archiving, piloting, belonging
+    modules = past_here, past_membership, past_etcd, promises, archiving, piloting, belonging, flowing
     for schedule in (schedule for module in modules for schedule in module.SCHEDULES):
         if len(sys.argv) == 1 or schedule.name in sys.argv[1:]:
             schedule.play()

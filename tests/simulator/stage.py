@@ -52,7 +52,7 @@ ELECTION_SECONDS = 5.0
 KV = "/etcdserverpb.KV/"
 MEMBERS = "/etcdserverpb.Cluster/Member"
 SLICED = (
-    "containers.",
+    "containers.key_list.",
     "lease.lease.",
     "member.bootstrap.joining.",
     "mvcc.",

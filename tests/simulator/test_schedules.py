@@ -20,6 +20,7 @@ NAMES = [
         HERE / "archiving.py",
         HERE / "piloting.py",
         HERE / "belonging.py",
+        HERE / "flowing.py",
     )
     for name in re.findall(r"^async def (\w+)\(stage: Stage\)", file.read_text(), re.MULTILINE)
 ]

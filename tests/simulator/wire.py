@@ -24,9 +24,12 @@ from pyetcd._native import (
     RESPONSE,
     UNARY,
     WRITABLE,
+    Limits,
     Meta,
 )
 from pyetcd.api import server as client_port
+from pyetcd.containers.turns import FREE_BYTES, SMALL_BYTES
+from pyetcd.member import response_budget
 from simulator.network import Connection, Network
 
 if TYPE_CHECKING:
@@ -36,6 +39,7 @@ Body = bytes | Sequence[bytes]
 Headers = Sequence[tuple[str, str]]
 UNAVAILABLE: Final = 14
 CLOSED: Final = "transport is closing"
+NOT_READ: Final = "etcdserver: the stream was ended because its client stopped reading"
 BEGINNINGS: Final = frozenset((UNARY, OPEN, HTTP))  # events that a call begins with
 
 
@@ -103,7 +107,7 @@ class Server:
         around: Surroundings,
         wake: Wake,
         methods: Sequence[tuple[str, bool]],
-        limits: object,
+        limits: Limits,
         *,
         streamed_paths: Sequence[str] = (),
         **_: object,
@@ -114,6 +118,8 @@ class Server:
         self.methods = {name: (place, streams) for place, (name, streams) in enumerate(methods)}
         self.streamed_paths = frozenset(streamed_paths)
         self.backlog_bytes = 1 << 20
+        self._limits = limits
+        self._looks_for_unread = False
         self._wake = wake
         self._events: list[tuple[Any, ...]] = []
         self._given_up: set[int] = set()  # calls whose clients have gone since events were drained
@@ -204,9 +210,9 @@ class Server:
         unsent: list[int] = []
         for call, body in messages:
             connection = self._calls.get(call)
-            unsent.append(-1 if connection is None else connection.send(self, joined(body)))
             if isinstance(connection, GrpcCall):
                 self._sending[connection] = None
+            unsent.append(-1 if connection is None else connection.send(self, joined(body)))
         return unsent
 
     def send_fanout(self, calls: Sequence[int], body: Body) -> list[int]:
@@ -273,13 +279,43 @@ class Server:
     def refusals(self) -> list[tuple[str, int, str]]:
         return []
 
+    def waits(self) -> list[tuple[str, int, str]]:
+        return []
+
     def held_bytes(self) -> tuple[int, int]:
         return 0, sum([call.backlog for call in self._sending])
 
-    def unsent_bytes(self, meta: Meta) -> int:
+    def unsent_bytes(self, meta: Meta, only_small: bool = False) -> int:
         """All calls of one machine count as one connection."""
         self._sending = {call: None for call in self._sending if call.backlog}
-        return sum([call.backlog for call in self._sending if call.peer == meta.peer])
+        own = [call for call in self._sending if call.peer == meta.peer]
+        return sum([call.backlog for call in own if call.is_small or not only_small])
+
+    def has_room(self, meta: Meta) -> bool:
+        free = self._limits.read_ahead_bytes - self.held_bytes()[1]
+        return self.unsent_bytes(meta) <= max(free, response_budget.LIGHT_BYTES)
+
+    def stalled_seconds(self, call: int) -> float:
+        connection = self._calls.get(call)
+        return connection.stalled_seconds if isinstance(connection, GrpcCall) else float("inf")
+
+    def look_for_unread(self) -> None:
+        if not self._looks_for_unread:
+            self._looks_for_unread = True
+            self.network.world.after(response_budget.STALLED_SECONDS / 10, self._end_unread)
+
+    def _end_unread(self) -> None:
+        """The last resort. Here it ends only calls whose clients pause."""
+        self._looks_for_unread = False
+        unread = [call for call in self._sending if call.stalled_seconds and call.backlog > FREE_BYTES]
+        if self.is_closed or not unread:
+            return
+        self.look_for_unread()
+        if self.held_bytes()[1] > self._limits.response_bytes:
+            for call in sorted(unread, key=lambda each: -each.stalled_seconds):
+                is_due = call.stalled_seconds >= response_budget.STALLED_SECONDS
+                if is_due and self.held_bytes()[1] > self._limits.read_ahead_bytes:
+                    call.break_off(self)
 
     def heaviest(self, most: int) -> list[tuple[int, str, int, int, int, int, int]]:
         return []
@@ -524,6 +560,10 @@ class GrpcCall(Connection):
         self._full_since: float | None = None
         self._unread: list[tuple[str, Any]] | None = None  # while the client pauses
         self._unread_bytes = 0
+        self._unread_since = 0.0
+        self._passed_bytes = 0  # the limit that has made the stream full
+        self.is_small = False  # its reply is
+        self.sent_bytes = 0  # by the member
         self.to_server(len(payload or b"") + 100, "open", payload)
 
     # The client
@@ -547,6 +587,16 @@ class GrpcCall(Connection):
     @property
     def backlog(self) -> int:
         return 0 if self.is_over else self.down.unsent + self._unread_bytes
+
+    @property
+    def stalled_seconds(self) -> float:
+        return self.network.world.now - self._unread_since if self._unread_bytes > FREE_BYTES else 0.0
+
+    def break_off(self, server: Server) -> None:
+        self.down.close()
+        self._unread, self._unread_bytes = [("end", (UNAVAILABLE, NOT_READ))], 0
+        if self._served in server._calls:
+            self._tell_cancel(server)
 
     @property
     def full_seconds(self) -> float:
@@ -576,12 +626,15 @@ class GrpcCall(Connection):
         if self.is_over:
             return
         if self._unread is not None:
+            if self._unread_bytes <= FREE_BYTES and self._server is not None:
+                self._unread_since = self.network.world.now
+                self._server.look_for_unread()
             self._unread.append((what, data))
             self._unread_bytes += 0 if what == "end" else len(data)
             return
         if what == "end":
             self._end()
-        elif self._full_since is not None and self.down.unsent < client_port.STREAM_BACKLOG_BYTES:
+        elif self._full_since is not None and self.down.unsent < self._passed_bytes:
             self._full_seconds, self._full_since = self.full_seconds, None
             if self._server is not None and self._served in self._server._calls:
                 self._server.tell(WRITABLE, self._served)
@@ -634,7 +687,7 @@ class GrpcCall(Connection):
             self.on_member_told()
 
     def reply(self, body: bytes) -> None:
-        self.was_answered = True
+        self.was_answered, self.is_small, self.sent_bytes = True, len(body) <= SMALL_BYTES, len(body)
         self.to_client(len(body), "message", body)
         self.to_client(0, "end", (0, ""))
 
@@ -647,10 +700,15 @@ class GrpcCall(Connection):
         if self.owed_bytes is not None:
             self.owed_bytes -= len(data)
         self.to_client(len(data), "message" if self.owed_bytes is None else "part", data)
-        backlog = self.down.unsent + self._unread_bytes
-        if backlog > client_port.STREAM_BACKLOG_BYTES and self._full_since is None:
-            self._full_since = self.network.world.now
-            self.times_full += 1
+        self.sent_bytes += len(data)
+        backlog, limit = self.down.unsent + self._unread_bytes, client_port.STREAM_BACKLOG_BYTES
+        if backlog > SMALL_BYTES and self.meta is not None and not by.has_room(self.meta):
+            backlog, limit = max(backlog, limit + 1), min(SMALL_BYTES, limit)
+        if backlog > limit:
+            self._passed_bytes = limit
+            if self._full_since is None:
+                self._full_since = self.network.world.now
+                self.times_full += 1
         return backlog
 
     def end_body(self, by: Server, code: int) -> None:

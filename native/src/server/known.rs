@@ -1,13 +1,17 @@
 //! The loop thread's own table of calls. It tells which calls are alive, backlogged or slow without asking the wire's
 //! thread.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pyo3::prelude::*;
 use rustc_hash::FxHashMap;
 
+use super::accounting::seats::Seat;
+use super::accounting::usage::FREE_BYTES;
 use super::handover::backlog::Backlog;
+use super::handover::body::{Body, CountedParts};
 use super::handover::ids::{dialled_id, is_dialled, lane_of, slot_of, LANES_MAX};
 use super::handover::meta::Slot;
 
@@ -22,8 +26,33 @@ pub struct Known {
     /// For a unary call: its arrival time and its event.
     pub arrived: Option<Instant>,
     pub event: Option<Py<PyAny>>,
-    /// For a unary call: its metadata, which leads to its connection.
+    /// For a served call: its metadata, which leads to its connection.
     pub meta: Option<Arc<Slot>>,
+}
+
+impl Known {
+    pub fn seat(&self) -> Option<&Arc<Seat>> {
+        self.meta.as_ref()?.description.seat()
+    }
+
+    /// Count a whole response as unsent on the call's connection.
+    pub fn reply(&self, body: Body) -> Body {
+        let bytes = body.len();
+        match self.seat() {
+            Some(seat) if bytes > FREE_BYTES => body.counted(seat.usage.responses.of_size(bytes), None),
+            _ => body,
+        }
+    }
+
+    /// The same for a part of a stream that has `unsent` bytes with it.
+    pub fn part(&self, body: Body, unsent: i64, parts: &mut CountedParts) -> Body {
+        match self.seat() {
+            Some(seat) if unsent > FREE_BYTES as i64 => {
+                body.counted(&seat.usage.responses.large, (!self.plain).then_some(parts))
+            }
+            _ => body,
+        }
+    }
 }
 
 /// The calls that Python has received and not yet finished.
@@ -32,6 +61,7 @@ pub struct KnownCalls {
     slots: [Vec<Known>; LANES_MAX],
     dialled: FxHashMap<u64, Known>,
     dials: u64,
+    pub parts: RefCell<CountedParts>,
 }
 
 impl KnownCalls {

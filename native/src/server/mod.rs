@@ -46,7 +46,7 @@ use accounting::counts::{self, Counts};
 use accounting::limits;
 use accounting::refusals::Refusals;
 use accounting::seats::Seats;
-use accounting::usage::{Portion, Row};
+use accounting::usage::{Row, SMALL_BYTES};
 use calls::methods::Methods;
 use handover::backlog::Backlog;
 use handover::body::{Body, SEND_MESSAGE_BYTES_MAX};
@@ -58,9 +58,6 @@ use handover::queues::{Event, Payload, Queues};
 use incoming::requests::header_map;
 use known::{Known, KnownCalls, Slow, SlowClock};
 use transport::door::{Door, Serves, SocketFile};
-
-/// Smaller replies count as unsent only once they have reached their connection, which spares most calls that work.
-const COUNTED_REPLY_BYTES_MIN: usize = 4 << 10;
 
 #[pyclass(frozen, module = "pyetcd._native")]
 pub struct Server {
@@ -107,14 +104,7 @@ impl Server {
         if begins {
             let kept = told.last().filter(|_| kind == UNARY && self.slow.is_some());
             let event = kept.map(|tuple| tuple.clone().into_any().unbind());
-            known.enter(Known {
-                id,
-                backlog,
-                plain: kind == HTTP,
-                arrived,
-                event,
-                meta: meta.filter(|_| kind == UNARY),
-            });
+            known.enter(Known { id, backlog, plain: kind == HTTP, arrived, event, meta });
         }
         Ok(())
     }
@@ -202,6 +192,18 @@ impl Server {
         self.refusals.rows()
     }
 
+    /// The same for the waits that it has imposed.
+    fn waits(&self) -> Vec<(String, u64, String)> {
+        self.seats.waits.rows()
+    }
+
+    /// For how long the client of a stream has taken none of its unsent bytes.
+    fn stalled_seconds(&self, call: u64) -> f64 {
+        let known = self.known();
+        let backlog = known.find(call).and_then(|known| known.backlog.as_ref());
+        backlog.map_or(f64::INFINITY, |backlog| backlog.stalled().as_secs_f64())
+    }
+
     /// The bytes of requests in progress, and of unsent responses.
     fn held_bytes(&self) -> (usize, usize) {
         self.seats.totals.bytes()
@@ -209,8 +211,10 @@ impl Server {
 
     /// The bytes of the responses that the connection of this call has not taken yet.
     #[allow(clippy::unused_self, reason = "the simulator replaces the server, and not the metadata")]
-    fn unsent_bytes(&self, meta: &Meta) -> usize {
-        meta.unsent_bytes()
+    #[pyo3(signature = (meta, only_small = false))]
+    fn unsent_bytes(&self, meta: &Meta, only_small: bool) -> usize {
+        let gauges = meta.seat().map(|seat| &seat.usage.responses);
+        gauges.map_or(0, |gauges| if only_small { gauges.small.own() } else { gauges.own() })
     }
 
     /// The connections that hold most; the stub names the fields.
@@ -276,16 +280,15 @@ impl Server {
         let mut invalid = None;
         let visited = each(replies, |pair| {
             let (call, body) = pair_of(pair)?;
-            if let Some(mut known) = known.leave(call) {
-                let meta = known.meta.take();
-                clock.look(known);
+            if let Some(known) = known.leave(call) {
                 commands.push(match Body::message(&body) {
-                    Ok(body) => Command::Reply { call, unsent: unsent(meta.as_deref(), body.len()), body },
+                    Ok(body) => Command::Reply { call, body: known.reply(body) },
                     Err(error) => {
                         invalid = Some(error);
                         Command::Finish { call, code: grpc::INTERNAL, message: "internal error: no message".into() }
                     }
                 });
+                clock.look(known);
             }
             clock.at += 1;
             Ok(())
@@ -304,7 +307,7 @@ impl Server {
         }
         if let Some(found) = known.leave(call) {
             let backlog = Arc::<Backlog>::default();
-            self.grow(&backlog, MESSAGE_HEADER_BYTES);
+            backlog.add(MESSAGE_HEADER_BYTES);
             known.enter(Known { backlog: Some(backlog.clone()), plain: true, ..found });
             self.lanes.command(Command::ReplyInParts { call, bytes, backlog });
         }
@@ -340,15 +343,15 @@ impl Server {
         let known = self.known();
         each(messages, |pair| {
             let (call, data) = pair_of(pair)?;
-            let Some(Known { backlog: Some(backlog), plain, .. }) = known.find(call) else {
+            let Some(stream) = known.find(call) else {
                 unsent.push(-1);
                 return Ok(());
             };
-            let body = if *plain { Body::raw(&data)? } else { message(&data)? };
-            let now = self.grow(backlog, body.len());
+            let body = if stream.plain { Body::raw(&data)? } else { message(&data)? };
+            let now = self.grow(stream, body.len());
             unsent.push(now);
             if now >= 0 {
-                commands.push(Command::Send { call, body });
+                commands.push(Command::Send { call, body: stream.part(body, now, &mut known.parts.borrow_mut()) });
             }
             Ok(())
         })?;
@@ -359,13 +362,12 @@ impl Server {
 
     /// Queue the same message on many streams, sharing its memory; returns their unsent bytes (-1: dead).
     fn send_fanout(&self, calls: Vec<u64>, body: &Bound<'_, PyAny>) -> PyResult<Vec<i64>> {
-        let body = message(body)?;
         let known = self.known();
+        let body = message(body)?.counted(&self.seats.totals.responses, Some(&mut known.parts.borrow_mut()));
         let mut living = Vec::with_capacity(calls.len());
         let mut unsent = Vec::with_capacity(calls.len());
         for call in calls {
-            let backlog = known.find(call).and_then(|known| known.backlog.as_ref());
-            let now = backlog.map_or(-1, |backlog| self.grow(backlog, body.len()));
+            let now = known.find(call).map_or(-1, |stream| self.grow(stream, body.len()));
             unsent.push(now);
             if now >= 0 {
                 living.push(call);
@@ -401,14 +403,13 @@ impl Server {
         let headers = header_map(headers).map_err(PyValueError::new_err)?;
         let body = Body::raw(body)?;
         let mut known = self.known();
-        let alive = if end {
-            known.leave(call).is_some()
+        let body = if end {
+            known.leave(call).map(|known| known.reply(body))
         } else {
-            let backlog = known.find(call).and_then(|known| known.backlog.as_ref());
-            backlog.is_some_and(|backlog| self.grow(backlog, body.len()) >= 0)
+            known.find(call).is_some_and(|stream| self.grow(stream, body.len()) >= 0).then_some(body)
         };
         drop(known);
-        if alive {
+        if let Some(body) = body {
             self.lanes.command(Command::HttpReply { call, status, headers, body, end });
         }
         Ok(())
@@ -457,9 +458,6 @@ impl Server {
         let proxy = tls.as_ref().and_then(|_| self.proxies.toward(&Target::parse(&target).ok()?));
         let body = body.map_or_else(|| Ok(Body::Joined(Bytes::new())), Body::raw)?;
         let backlog = upload.then(Arc::<Backlog>::default);
-        if let Some(backlog) = &backlog {
-            self.grow(backlog, body.len());
-        }
         let mut dial = Dial {
             call: 0,
             route: Route { target, tls, local: self.local, proxy },
@@ -476,7 +474,9 @@ impl Server {
         let mut known = self.known();
         let id = known.next_dial();
         dial.call = id;
-        known.enter(Known { id, backlog, plain: true, ..Known::default() });
+        let dialled = Known { id, backlog, plain: true, ..Known::default() };
+        self.grow(&dialled, dial.body.len());
+        known.enter(dialled);
         drop(known);
         self.lanes.command(Command::Dial(Box::new(dial)));
         Ok(id)
@@ -520,12 +520,23 @@ impl Server {
 }
 
 impl Server {
-    /// Account for bytes queued on a stream; -1 when it is dead.
-    fn grow(&self, backlog: &Backlog, bytes: usize) -> i64 {
-        if backlog.is_dead() {
-            return -1;
+    /// Account for bytes queued on a stream, and return its unsent bytes; -1 when it is dead.
+    ///
+    /// Every sender pauses at a result above `stream_backlog_bytes`. A stream whose connection has no room gets such a
+    /// result early, and is writable only when it is nearly empty.
+    fn grow(&self, stream: &Known, bytes: usize) -> i64 {
+        let Some(backlog) = stream.backlog.as_ref().filter(|backlog| !backlog.is_dead()) else { return -1 };
+        let (limit, share) = (self.limits.stream_backlog_bytes, self.limits.read_ahead_bytes);
+        let mut unsent = backlog.add(bytes);
+        let seat = stream.seat().filter(|_| share > 0 && unsent > SMALL_BYTES);
+        if let Some(seat) = seat.filter(|seat| !seat.usage.responses.large.has_room(unsent, share)) {
+            seat.note_wait("memory to send ahead of a client");
+            backlog.set_full(SMALL_BYTES.min(limit));
+            unsent = unsent.max(limit + 1);
+        } else if unsent > limit {
+            backlog.set_full(limit);
         }
-        i64::try_from(backlog.add(bytes, self.limits.stream_backlog_bytes)).unwrap_or(i64::MAX)
+        i64::try_from(unsent).unwrap_or(i64::MAX)
     }
 }
 
@@ -542,12 +553,6 @@ fn sendable(size: usize) -> PyResult<u32> {
         return Err(PyValueError::new_err(text));
     }
     Ok(size as u32)
-}
-
-/// Count a reply as unsent on its call's connection.
-fn unsent(meta: Option<&Slot>, bytes: usize) -> Option<Portion> {
-    let gauge = meta.filter(|_| bytes >= COUNTED_REPLY_BYTES_MIN)?.description.responses()?;
-    Some(Portion::new(gauge, bytes))
 }
 
 /// Visit the items of any iterable. Lists take a fast path without an iterator object.

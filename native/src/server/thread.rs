@@ -56,6 +56,7 @@ pub fn spawn(
 /// Carry out commands until the shutdown is over.
 pub async fn run(wire: &Rc<Wire>) {
     tokio::task::spawn_local(wire.clone().end_late_calls());
+    tokio::task::spawn_local(wire.clone().end_stalled_calls());
     let dials = Rc::<Dials>::default();
     let doors: RefCell<Vec<AbortHandle>> = RefCell::default();
     let close_doors = || doors.borrow_mut().drain(..).for_each(|door| door.abort());
@@ -119,7 +120,7 @@ fn run_call_command(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Opt
 
 fn carry_out(wire: &Rc<Wire>, dials: &Rc<Dials>, command: Command) -> Option<Command> {
     match command {
-        Command::Reply { call, body, unsent } => wire.reply(call, body, unsent),
+        Command::Reply { call, body } => wire.reply(call, body),
         Command::ReplyInParts { call, bytes, backlog } => wire.reply_in_parts(call, bytes, backlog),
         Command::Finish { call, code, .. } if is_dialled(call) => dials.finish(call, code),
         Command::Finish { call, code, message } => wire.finish(call, code, message),

@@ -142,11 +142,16 @@ class Outbox:
 
     def reply_in_parts(self, call: int, size: int, sender: Stream) -> None:
         """Begin a unary response of `size` bytes. `sender` goes on as with a stream, up to `finish_parts`."""
-        self._server.reply_in_parts(call, size)
+        if call >= 0:
+            self._server.reply_in_parts(call, size)
         self.streams[call] = sender
 
     def finish_parts(self, call: int, told: Body) -> None:
         """Finish a response that was sent in parts. `on_slow` gets `told` in its place."""
+        if call < 0:
+            self.streams.pop(call, None)
+            self.local.reply(call, told)
+            return
         self._told[call] = told
         self.finish(call, OK, "")
 

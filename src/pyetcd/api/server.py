@@ -7,6 +7,7 @@ import os
 import random
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Executor
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pyetcd import logs
@@ -38,6 +39,7 @@ from pyetcd.api.services.health import Health
 from pyetcd.api.services.kv import KV
 from pyetcd.api.services.lease import Leases
 from pyetcd.api.services.maintenance import Maintenance
+from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.api.services.watch import Watch
 from pyetcd.api.telemetry.call_observers import CallObservers
 from pyetcd.api.telemetry.connection_metrics import ConnectionMetrics
@@ -49,6 +51,8 @@ from pyetcd.auth.caller import NOBODY
 from pyetcd.auth.passwords import Passwords
 from pyetcd.config.server_config import GRPC_OVERHEAD_BYTES, MAX_UINT32, ServerConfig
 from pyetcd.member.member import Member
+from pyetcd.member.memory_shares import MemoryShares
+from pyetcd.member.response_budget import STALLED_SECONDS
 from pyetcd.member.telemetry.memory import MemoryParts
 from pyetcd.member.telemetry.metrics import MemberMetrics
 from pyetcd.metrics import Registry
@@ -66,7 +70,6 @@ GOODBYE_SECONDS = 3.0  # limit on waiting for open calls at a stop; a Lock call 
 GOODBYE_INTERVAL_SECONDS = 0.01
 STREAM_BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which a stream counts as slow
 HTTP_BODY_BYTES = 4 << 20  # JSON is a third larger than the message, plus whitespace
-REQUEST_COPIES = 4  # of a write in progress: in the wire, as received, as parsed and as a log entry
 WIRE_THREADS = 3  # at most; then each costs half as much per request as the loop
 HEADER_BYTES = (1 << 20) + 4096  # limit on an HTTP request's headers, as in Go's server
 
@@ -107,7 +110,7 @@ class ClientServer:
             duration_bounds=HANDLING_BOUNDS if config.metrics == "extensive" else (),
             caller_header=CALLER_HEADER,
             streamed_paths=STREAMED if config.enable_grpc_gateway else (),
-            threads=min(max(usable_cores() - 1, 1), WIRE_THREADS),  # the loop needs a core too
+            threads=_lanes(),
         )
         member.responses.wire = self._server
         self._outbox = outbox = Outbox(self._server, loop)
@@ -137,7 +140,10 @@ class ClientServer:
         self._http: HttpRoutes = self._plain_http(registry, metrics)
         self._count_calls(registry, metrics)
         outbox.failures.export(registry, lambda: member.transport.internal_errors)
-        self._refusals = Refusals(registry, self._server.refusals, loop)
+        wire, reasons = self._server, member.flow_reasons
+        self._refusals = Refusals(
+            registry, wire.refusals, loop, reasons.refusals.rows, lambda: wire.waits() + reasons.waits.rows()
+        )
         queued, jobs = member.consensus.waiting_by_connection, member.jobs.by_connection
         self._connections = ConnectionMetrics(registry, self._server, queued, jobs, member.samples, loop)
         self._entrances: Sequence[Entrance] = ()
@@ -149,16 +155,18 @@ class ClientServer:
         member, outbox, leadership, loop = self._member, self._outbox, self._leadership, self._loop
         audit = self._observers.audit
         may_watch = self._check_watch if audit is None else audit.watches(self._check_watch)
-        passwords = Passwords(hashing, max(1, (os.cpu_count() or 1) // 2), member.bcrypt_cost)
+        refused = partial(member.flow_reasons.refusals.note, "too many pending password checks", None)
+        passwords = Passwords(hashing, max(1, (os.cpu_count() or 1) // 2), member.bcrypt_cost, refused)
         remembered = None
         if (seconds := member.config.password_cache_ttl_seconds) > 0:
             from pyetcd.auth.remembered import Remembered
 
             remembered = Remembered(seconds, loop.time, loop.call_later, random.SystemRandom())
         client, places = LocalClient(member, self.hub, outbox.local), Places()
+        readers = SlowReaders(member, outbox)
         return [
             KV(member, outbox),
-            Watch(self.hub, leadership, outbox.finish, may_watch, member.jobs.waits_for_room),
+            Watch(self.hub, leadership, outbox.finish, may_watch, member.jobs.waits_for_room, readers),
             Leases(member, outbox, leadership),
             Cluster(member, unix),
             Maintenance(member, outbox, self._health),
@@ -190,7 +198,9 @@ class ClientServer:
         if any(rates):
             from pyetcd.api.interceptors.request_limits import RequestLimits
 
-            limits = RequestLimits(*rates, member.identity, outbox, self._loop.time)
+            limits = RequestLimits(
+                *rates, member.identity, outbox, self._loop.time, member.flow_reasons.refusals
+            )
         for intercept in (  # innermost first
             limits and limits.streams,
             audit and audit.inside,
@@ -329,7 +339,9 @@ class ClientServer:
         self._server.stop_accepting()
         self._server.say_goodbye()
         end = self._loop.time() + GOODBYE_SECONDS
-        while self._serving and not self._server.is_settled() and self._loop.time() < end:
+        while self._serving and self._loop.time() < end:
+            if self._server.is_settled() and not self._outbox.local.is_sending_parts():
+                return
             await asyncio.sleep(GOODBYE_INTERVAL_SECONDS)
 
     async def close(self) -> None:
@@ -350,8 +362,14 @@ class ClientServer:
         await self._loop.run_in_executor(None, self._server.shutdown, STOP_GRACE_SECONDS)
 
 
+def _lanes() -> int:
+    """The loop needs a core too. Tests choose the number by a variable."""
+    chosen = os.environ.get("PYETCD_LANES", "")
+    return min(max(int(chosen) if chosen.isdecimal() else usable_cores() - 1, 1), WIRE_THREADS)
+
+
 def _limits(config: ServerConfig, connections: int) -> Limits:
-    streams = config.max_concurrent_streams
+    streams, shares = config.max_concurrent_streams, MemoryShares(config.effective_memory_budget_bytes)
     return Limits(
         recv_message_bytes=config.max_receive_bytes,
         http_body_bytes=max(HTTP_BODY_BYTES, 2 * config.max_receive_bytes),
@@ -362,7 +380,11 @@ def _limits(config: ServerConfig, connections: int) -> Limits:
         stream_backlog_bytes=STREAM_BACKLOG_BYTES,
         header_bytes=HEADER_BYTES,
         connections=connections,
-        request_bytes=config.effective_memory_budget_bytes // 2 // REQUEST_COPIES,
+        held_bytes=shares.all_connections,
+        request_bytes=shares.requests,
+        response_bytes=shares.responses,
+        read_ahead_bytes=shares.read_ahead,
+        stalled_timeout=STALLED_SECONDS,
         http_rules_over_tls=True,
         cut_prefixes=PREFIXES if config.enable_grpc_gateway else (),
     )

@@ -89,7 +89,10 @@ def cost_of(stored: bytes) -> int | None:
 class Passwords:
     """Hashes in `executor`, `width` at a time."""
 
-    def __init__(self, executor: Executor, width: int, cost: int) -> None:
+    def __init__(
+        self, executor: Executor, width: int, cost: int, on_refused: Callable[[], None] = lambda: None
+    ) -> None:
+        self._on_refused = on_refused
         self._executor = executor
         self._cost = cost
         self._slots = asyncio.Semaphore(width)
@@ -118,6 +121,7 @@ class Passwords:
 
     async def _run(self, work: Callable[[Unpack[Arguments]], Result], *arguments: *Arguments) -> Result:
         if self._waiting >= WAITING_MAX:
+            self._on_refused()
             raise errors.TOO_MANY_REQUESTS
         self._waiting += 1
         try:

@@ -54,6 +54,7 @@ from pyetcd.member.leasing.leader_leases import LeaderLeases
 from pyetcd.member.leasing.leases import Leases
 from pyetcd.member.leasing.renewals import Renewals
 from pyetcd.member.lost_files import FileWatch
+from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication import configuration
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.member.replication.incarnation_guard import IncarnationGuard
@@ -65,6 +66,7 @@ from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.ticker import Ticker
 from pyetcd.member.response_budget import ResponseBudget
+from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.raft_log import leader_line
 from pyetcd.member.telemetry.request_samples import RequestSamples
@@ -122,8 +124,9 @@ class Member:
         self.samples = RequestSamples()
         self.log_cache = opened.storage
         self._has_applied = asyncio.Event()
+        self.flow_reasons = FlowReasons()
         self.responses = ResponseBudget(loop, config.effective_memory_budget_bytes)
-        self.jobs = Jobs(loop, self.responses)
+        self.jobs = Jobs(loop, self.responses, self.flow_reasons.waits)
         self.jobs.kept = lambda: self.store.kept_bytes
         self.background = Background(loop, self.jobs, self._on_failure)
         if opened.position.index:  # otherwise raft may count founders whose entries are not applied yet
@@ -151,6 +154,7 @@ class Member:
         self.alarms, self.auth, self.checks = state.alarms, state.auth, state.checks
         self._position = state.position
         self.backend.on_failure = self._on_failure
+        self.backend.paused_bytes_max = MemoryShares(config.effective_memory_budget_bytes).paused_writes
         self.identity = Identity(self.auth, config.client_tls.client_cert_auth)
         self.quota = Quota(self.backend, config.quota_limit_bytes, config.max_request_bytes)
         self.upkeep = Upkeep(config, opened, self.store, self.jobs, self.background, self._loop)
@@ -286,6 +290,7 @@ class Member:
             self.samples,
             self.background,
             loop,
+            self.flow_reasons,
         )
         self.consensus.on_leader_found = self._leader_found
         self.leases = Leases(

@@ -1,9 +1,8 @@
 """Shares the memory for responses among the clients' connections.
 
 A connection holds what its jobs keep for their responses, and what the wire has not sent yet. It has room
-while that is at most what is still free. So one that never reads stops at half of the budget, two stop at a
-third each, and some room is always left (Choudhury and Hahne's dynamic threshold, 1998). A connection that
-holds less than `LIGHT_BYTES` always has room.
+while that is at most what is still free. So some room is left for others (Choudhury and Hahne's dynamic
+threshold, 1998). A light connection always has room. Work without room goes on alone, one job at a time.
 
 The budget also bounds the reading that one turn does for new requests. Beyond it they become jobs.
 """
@@ -14,9 +13,10 @@ import asyncio
 from typing import Protocol
 
 from pyetcd._native import Meta
+from pyetcd.containers.turns import LIGHT_BYTES
+from pyetcd.member.memory_shares import MemoryShares
 
-SHARE = 0.5  # of the memory budget; the rest is for requests
-LIGHT_BYTES = 256 << 10
+STALLED_SECONDS = 5.0  # the wire's last resort may end a stream that has not moved for this long
 TURN_BYTES = 2 << 20  # about 3 ms
 
 
@@ -24,7 +24,7 @@ class Wire(Protocol):
     """The part of `_native.Server` that counts unsent responses."""
 
     def held_bytes(self) -> tuple[int, int]: ...
-    def unsent_bytes(self, meta: Meta) -> int: ...
+    def unsent_bytes(self, meta: Meta, only_small: bool = False) -> int: ...
 
 
 class ResponseBudget:
@@ -32,11 +32,14 @@ class ResponseBudget:
 
     def __init__(self, loop: asyncio.AbstractEventLoop, memory_budget_bytes: int) -> None:
         self.wire: Wire | None = None
-        self.size_bytes = int(memory_budget_bytes * SHARE)
+        shares = MemoryShares(memory_budget_bytes)
+        self.size_bytes = shares.responses
+        self.read_ahead_bytes = shares.read_ahead
         self.kept_bytes = 0
         self.spent_bytes = 0  # by all reads that ran at once
         self._loop = loop
         self._kept: dict[int, int] = {}  # by connection
+        self._overdrawn: tuple[Meta, int] | None = None  # by whom last, and what it had unsent before
         self._spent_before = 0  # this turn
 
     def keep(self, meta: Meta, change: int) -> None:
@@ -49,26 +52,49 @@ class ResponseBudget:
     def kept_by(self, meta: Meta) -> int:
         return self._kept.get(meta.connection, 0) if self._kept else 0
 
-    def has_room(self, meta: Meta, more: int = 0) -> bool:
-        """Whether the connection may go on, if it held `more` bytes than it does."""
-        held = self._unsent(meta) + self.kept_by(meta) + more
-        return held <= LIGHT_BYTES or held <= self._free_of_unsent() - self.kept_bytes
+    def has_room(self, meta: Meta, more: int = 0, only_small: bool = False) -> bool:
+        """Whether the connection may go on, if it held `more` bytes. Its small replies count apart."""
+        held = more if only_small else more + self.kept_by(meta)
+        if self.wire is not None:
+            held += self.wire.unsent_bytes(meta, True) if only_small else self.wire.unsent_bytes(meta)
+        return held <= LIGHT_BYTES or held <= self.read_ahead_bytes - self._unsent() - self.kept_bytes
+
+    def has_plenty(self, meta: Meta) -> bool:
+        """Whether it has room for more than a light connection may hold."""
+        return self.has_room(meta, LIGHT_BYTES + 1)
+
+    def pause_seconds(self, meta: Meta) -> float:
+        """How long a job of this connection waits after the last that went alone, once the share is exceeded.
+
+        A connection that holds much waits until the last resort has had its time. Others wait in proportion
+        to what is still unsent of the last response beyond the share, so clients that read follow at once.
+        """
+        wire, much = self.wire, self.size_bytes // 4
+        if wire is None or self._unsent() <= self.size_bytes:
+            return 0.0
+        if wire.unsent_bytes(meta) > much:
+            return 2 * STALLED_SECONDS
+        left = 0 if self._overdrawn is None else wire.unsent_bytes(self._overdrawn[0]) - self._overdrawn[1]
+        return 2 * STALLED_SECONDS * min(max(left / much, 0.0), 1.0)
+
+    def note_alone(self, meta: Meta) -> None:
+        if self.wire is None or self._unsent() <= self.size_bytes:
+            self._overdrawn = None
+        elif (unsent := self.wire.unsent_bytes(meta)) <= self.size_bytes // 4:
+            self._overdrawn = (meta, unsent)
 
     def is_short_only_of_kept(self, meta: Meta) -> bool:
-        """Whether it would have room if no job kept anything. Then no client frees it by reading."""
-        return self._unsent(meta) < self._free_of_unsent()
+        """For programs of earlier releases: whether a job may go alone at once."""
+        return not self.pause_seconds(meta)
 
-    def _unsent(self, meta: Meta) -> int:
-        return 0 if self.wire is None else self.wire.unsent_bytes(meta)
-
-    def _free_of_unsent(self) -> int:
-        return self.size_bytes - (0 if self.wire is None else self.wire.held_bytes()[1])
+    def _unsent(self) -> int:
+        return 0 if self.wire is None else self.wire.held_bytes()[1]
 
     # Reads in the turn of their request
 
     def admits(self, meta: Meta) -> bool:
         """Whether a new read may run at once."""
-        return self.spent_bytes - self._spent_before < TURN_BYTES and self.has_room(meta)
+        return self.spent_bytes - self._spent_before < TURN_BYTES
 
     def spend(self, cost_bytes: int) -> None:
         """Count the work of a read that ran at once."""

@@ -17,9 +17,9 @@ for watchers that are behind. Only then does `kept_revision` rise. While it wait
 minute.
 
 The hub does not buffer events for a watcher that falls behind, as it does after one large change. So the
-history is that buffer, and a compaction must not take it from a client that keeps up. Watchers that are not
-reading it get two seconds from the compaction's request, so that a client that has stopped cannot fill the
-disk.
+history is that buffer, and a compaction must not take it from a client that keeps up. While memory allows,
+the hub sends ahead what they need. Otherwise the compaction waits while their clients read, for five minutes
+at most. The others get two seconds from its request, so that a client that has stopped cannot fill the disk.
 
 The pass also hashes the records that it reads. That hash is kept for the corruption check, unless the
 previous compaction was interrupted.
@@ -53,6 +53,7 @@ DURATIONS_KEPT = 10_000
 PATIENCE_SECONDS = 60.0  # between log lines of a waiting compaction
 LOOK_SECONDS = 0.01  # between two looks at the watchers
 GRACE_LOOKS = 200  # looks, not seconds: a member that is paused sends nothing either
+READING_LOOKS = 30_000  # beyond those, while clients read
 
 Result = TypeVar("Result")
 
@@ -188,7 +189,9 @@ class Compactor:
         watchers = self.watchers
         while watchers is not None:
             if not watchers.are_reading(revision):
-                if self._looks >= grace or not watchers.are_waiting(revision):
+                if not watchers.are_waiting(revision):
+                    return
+                if self._looks >= grace + (READING_LOOKS if watchers.hasten(revision) else 0):
                     return
                 self._looks += 1
             await asyncio.sleep(LOOK_SECONDS)

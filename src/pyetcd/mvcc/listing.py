@@ -1,18 +1,19 @@
-"""Reads the records of a range in key order, for a response that is built whole or sent in pieces.
+"""Reads the records of a range, for a response that is built whole or sent in pieces.
 
 A unary response begins with its size. So a large range is walked twice: first to sum its sizes, and then to
 send it, as fast as the client reads. The size of a large record is known without reading it (see
 `large_records`). Reading tiny records twice would nearly double their cost, so they are kept while there is
-room.
+room. Without room, a piece is about `LIGHT_BYTES`, so a response that is not read costs little.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from pyetcd.containers.turns import LIGHT_BYTES
 from pyetcd.mvcc.answer import Job
 from pyetcd.mvcc.pins import Pin
-from pyetcd.mvcc.reader import Reader
+from pyetcd.mvcc.reader import SLICE_KEYS, Reader
 from pyetcd.mvcc.record import KVS
 from pyetcd.mvcc.revision import main_of, whole_main
 from pyetcd.proto import errors
@@ -55,6 +56,7 @@ class Listing:
                     packed = KVS.pack(reader.records(revisions))
                 self.size_bytes += reader.keep(packed)
                 parts += packed
+                packed = []  # a job that waits must not hold what it has let go
                 self.found += len(keys)
                 self.last = keys[-1]
             if self.found < self.wanted:
@@ -83,6 +85,30 @@ class Listing:
             yield
 
 
+class Selection(Listing):
+    """The records of given revision numbers, in their order. Their keys are not known."""
+
+    __slots__ = ("_revisions",)
+
+    def __init__(self, reader: Reader, bound: int, revisions: list[int]) -> None:
+        super().__init__(reader, b"", None, bound, len(revisions), False)
+        self._revisions = revisions
+
+    def _rows(self, pages_in: bool) -> Iterator[tuple[list[bytes], list[int]]]:
+        return _slices(self.reader, self._revisions, self.found, self.wanted, pages_in)
+
+
+def _slices(
+    reader: Reader, revisions: list[int], first: int, end: int, pages_in: bool
+) -> Iterator[tuple[list[bytes], list[int]]]:
+    while first < end:
+        for some in reader.index.large.sliced(revisions[first : min(first + SLICE_KEYS, end)]):
+            while pages_in and not reader.has(some):
+                yield [], []
+            yield [b""] * len(some), some
+            first += len(some)
+
+
 class LeftOut:
     """Lets one range leave its records out of its answer. `has_room(more)` says whether it may keep them.
 
@@ -99,15 +125,30 @@ class LeftOut:
     def may_keep(self, listing: Listing) -> bool:
         """A list that kept more than it has room for would wait for other clients. In pieces it does not."""
         size = listing.size_bytes
-        is_worth_it = size <= KEPT_BYTES or size < TINY_RECORD_BYTES * listing.found
-        return not size or (is_worth_it and self._has_room(size))
+        is_tiny = size < TINY_RECORD_BYTES * listing.found
+        if size <= min(LIGHT_BYTES, KEPT_BYTES) or (is_tiny and isinstance(listing, Selection)):
+            return True  # the order of tiny records would take nearly as much memory as they do
+        return (size <= KEPT_BYTES or is_tiny or listing.found == listing.wanted) and self._has_room(size)
+
+    def read(self, listing: Listing, parts: list[bytes]) -> Job[None]:
+        """Like `Listing.read`, but leave `parts` empty unless all records may be kept."""
+        for _ in listing.read(parts):
+            if not self.may_keep(listing):
+                break
+            yield
+        else:
+            if self.may_keep(listing):
+                return
+        listing.reader.let_go(parts)
+        yield
+        yield from self.take(listing)
 
     def take(self, listing: Listing) -> Job[None]:
         """Measure the rest of a listing whose records have been dropped."""
         yield from listing.measure()
         reader, bound = listing.reader, listing.bound
         self.size_bytes = listing.size_bytes
-        self._listing = Listing(reader, listing.start, listing.end, bound, listing.found, listing.keys_only)
+        self._listing = listing
         self._pin = reader.pins.at(whole_main(bound), "a range that is being sent")
 
     @property
@@ -123,12 +164,18 @@ class LeftOut:
         listing = self._listing
         assert listing is not None, "records were left out"
         parts: list[bytes] = []
-        reading = listing.read(parts)
-        has_more = True
-        while has_more:
+        total, listing.found = listing.found, 0
+        few = max(total * LIGHT_BYTES // self.size_bytes, 1)
+        reading: Job[None] | None = None
+        while listing.found < total:
             if listing.reader.is_replaced:
                 raise errors.LEADER_CHANGED
+            wanted = total if self._has_room(LIGHT_BYTES + 1) else min(listing.found + few, total)
+            if reading is None or wanted != listing.wanted:
+                listing.wanted = wanted
+                reading = listing.read(parts)
             has_more = next(reading, False) is None
+            assert has_more or listing.found == wanted, "the pin keeps all records that were measured"
             piece = parts.copy()
             listing.reader.let_go(parts)
             yield piece

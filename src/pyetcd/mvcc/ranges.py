@@ -12,7 +12,7 @@ The steps follow etcd's order (server/etcdserver/txn/range.go), because clients 
   unless the sort target is VALUE.
 
 A range is one generator. Its first slices run immediately, so a small range never becomes a job. If its
-caller can send the response in pieces, a large range in key order leaves its records out (see `listing`).
+caller can send the response in pieces, a large range leaves its records out (see `listing`).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from __future__ import annotations
 from typing import Final, TypeAlias
 
 from pyetcd.mvcc.answer import Answer, Job, Work, started
-from pyetcd.mvcc.listing import LeftOut, Listing
+from pyetcd.mvcc.listing import LeftOut, Listing, Selection
 from pyetcd.mvcc.reader import MAX_ROWS, SLICE_KEYS, Reader
 from pyetcd.mvcc.record import COUNT_ONE, KVS, MORE
 from pyetcd.mvcc.revision import main_of, whole_main
@@ -168,7 +168,7 @@ class Ranges:
             last = yield from self._last(request, bound)
             if last is not None:
                 return last
-            return (yield from self._selected(request, bound))
+            return (yield from self._selected(request, bound, left_out))
 
     def _plain(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         """Answer a range in key order, holding only the records of the response."""
@@ -180,13 +180,7 @@ class Ranges:
         wanted = MAX_ROWS if total is None else min(limit, total) if limit > 0 else total
         parts: Parts = []
         listing = Listing(reader, start, end, bound, wanted, request.keys_only)
-        for _ in listing.read(parts):
-            if left_out is not None and not left_out.may_keep(listing):
-                reader.let_go(parts)
-                yield
-                yield from left_out.take(listing)
-                break
-            yield
+        yield from listing.read(parts) if left_out is None else left_out.read(listing, parts)
         found = listing.found
         if total is None:
             total = found
@@ -223,7 +217,7 @@ class Ranges:
             parts.append(b"\x20" + varint(total))
         return parts
 
-    def _selected(self, request: RangeRequest, bound: int) -> Job[Parts]:
+    def _selected(self, request: RangeRequest, bound: int, left_out: LeftOut | None) -> Job[Parts]:
         """Answer any range: read, filter, sort and truncate."""
         reader = self._reader
         start, end, limit = request.key, upper_end(request.range_end), request.limit
@@ -245,13 +239,19 @@ class Ranges:
         more = 0 < limit < rows.added
         left = limit if more else rows.added
         parts: Parts = []
+        chosen: list[int] = []
         while left:
             revisions = [revision for _, revision in rows.take(min(left, SLICE_KEYS))]
             left -= len(revisions)
-            yield from self._add_all(request, revisions, parts)
+            if left_out is None or request.keys_only:
+                yield from self._add_all(request, revisions, parts)
+            else:
+                chosen += revisions
             yield
         while isinstance(rows, SortedRows) and rows.drop():
             yield
+        if left_out is not None and chosen:
+            yield from left_out.read(Selection(reader, bound, chosen), parts)
         if more:
             parts.append(MORE)
         if total:

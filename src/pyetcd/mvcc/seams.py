@@ -55,6 +55,9 @@ class Watchers(Protocol):
     def are_waiting(self, revision: int) -> bool:
         """Whether any of them waits for its client, or for its turn to read."""
 
+    def hasten(self, revision: int) -> bool:
+        """Send ahead to those that wait for their clients. Return whether any of them is getting on."""
+
 
 class LeaseBook(Protocol):
     """Tracks the lease of each key. `lease.Lessor` implements it. Lease 0 means no lease."""

@@ -8,7 +8,8 @@ range from the start key.
 A sort target without a sort order sorts each message separately. etcd then continues after whichever key
 sorted last, so its later messages repeat or miss keys. This module returns each key exactly once.
 
-A message ends early if its connection has no room for more, so that no stream waits for other clients.
+A message ends early if its connection has no room for more, at about `LIGHT_BYTES`. So no stream waits for
+others, and one that is not read costs little.
 
 A stream may be slow, so it pins nothing. If a compaction overtakes it, it fails with COMPACTED, as in etcd.
 """
@@ -18,6 +19,8 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import NamedTuple, TypeAlias
 
+from pyetcd.containers.turns import LIGHT_BYTES
+from pyetcd.mvcc.large_records import LARGE_BYTES
 from pyetcd.mvcc.ranges import KEY, MAX_INT64, Parts, kvs, resolve, sort_key, upper_end
 from pyetcd.mvcc.reader import SLICE_KEYS, Reader
 from pyetcd.mvcc.record import MORE
@@ -80,12 +83,13 @@ def range_stream(
         taken = size = 0
         wanted = min(limit, len(rows.revisions))
         while taken < wanted and (size < MESSAGE_BYTES_MAX or request.limit < 0):
-            if taken:
-                if request.limit >= 0 and has_room is not None and not has_room(size):
-                    break
+            is_short = request.limit >= 0 and has_room is not None and not has_room(size + target_bytes)
+            if is_short and size >= LIGHT_BYTES:
+                break
+            if taken and not is_short:
                 yield None
             some = rows.revisions[taken : min(taken + SLICE_KEYS, wanted)]
-            del some[reader.index.large.slice_end(some, 0) :]
+            del some[_few(reader, some) if is_short else reader.index.large.slice_end(some, 0) :]
             while revision >= reader.compact_revision and not reader.has(some):
                 yield None
             if revision < reader.compact_revision:
@@ -154,6 +158,15 @@ class _Rows:
         last_key = self._keys[len(revisions) - 1] if revisions else b""
         del self.revisions[:limit], self._keys[:limit]
         return last_key, revisions
+
+
+def _few(reader: Reader, revisions: list[int]) -> int:
+    """How many of these records may reach `LIGHT_BYTES`."""
+    count = size = 0
+    while count < len(revisions) and size < LIGHT_BYTES:
+        size += reader.index.large.size_of(revisions[count]) or LARGE_BYTES
+        count += 1
+    return count
 
 
 def _end_of(request: RangeRequest) -> bytes | None:

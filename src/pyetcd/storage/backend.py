@@ -13,8 +13,7 @@ Rules that hold here:
 * Every method is called on the loop. The executor runs only `Database.write` and `Database.make_durable`.
 * No commit starts between `pause_commits` and `resume_commits`, so the writes in between share a transaction.
 * Back-pressure bounds the buffer: while it is `full`, callers await `drained()` before they take new work.
-  The bound is sixteen times larger while commits are paused. A large transaction, such as a deletion of
-  200,000 keys, must fit without causing other requests to be refused.
+  While commits are paused the bound is `paused_bytes_max`, if that is larger, because nobody can wait then.
 * A failed commit (full disk, I/O error, damaged page) is not retried. The backend sets `failure` and calls
   `on_failure`, and every further commit raises `BackendFailed`. The file keeps the last good state, and reads
   stay correct.
@@ -48,7 +47,7 @@ COMMIT_INTERVAL_SECONDS = 0.1
 COMMIT_WRITES = 10_000
 COMMIT_BYTES = 16 << 20
 FULL_BYTES = 4 * COMMIT_BYTES
-PAUSED_FULL_BYTES = 16 * FULL_BYTES  # the bound while commits are paused
+PAUSED_FULL_BYTES = 16 * FULL_BYTES  # unless a member sets its share of the memory budget
 SLICE_SECONDS = 0.001  # of building pages, between turns of the loop
 ROWS_PORTION = 2048  # rows of a `Rows` built in one step of about 2 ms
 WRITE_BEHIND_BYTES = 4 << 20  # built pages go to the executor at this size, which bounds a commit's memory
@@ -97,6 +96,7 @@ class Backend:
         self.paging: Paging | None = None  # while pages are missing from memory: ask it before reading
         self.failure: BaseException | None = None
         self.full = False
+        self.paused_bytes_max = PAUSED_FULL_BYTES
         self.commits = 0
         self._database = database
         self._executor = executor
@@ -237,7 +237,7 @@ class Backend:
             self.commit_soon()
             self._check_at = self._writes + self._commit_writes
             if self._pauses:
-                self.full = self._bytes >= PAUSED_FULL_BYTES
+                self.full = self._bytes >= max(self.paused_bytes_max, FULL_BYTES)
             else:
                 self.full = self._writes >= self._full_writes or self._bytes >= FULL_BYTES
             return

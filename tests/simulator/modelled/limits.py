@@ -29,5 +29,5 @@ LIMITS: Mapping[str, Mapping[str, int]] = {
     },
     "mvcc.watch.group": {"BATCH_BYTES": 128, "BATCH_REVISIONS": 1, "JOIN_PARTS": 2},
     "mvcc.watch.hub": {"GATHER_BYTES": 128, "CLOSE_PER_TURN": 1},
-    "mvcc.watch.send": {"GATHER_MESSAGES": 1, "FREE_BACKLOG_BYTES": 128, "GATHER_BYTES": 128},
+    "mvcc.watch.send": {"GATHER_MESSAGES": 1, "GATHER_BYTES": 128},
 }

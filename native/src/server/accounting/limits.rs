@@ -4,10 +4,6 @@ use std::time::Duration;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use tokio::time::Instant;
-
-/// With more unsent bytes, a connection ends if nothing could be sent for `Limits::stalled_timeout`.
-const STALLED_BYTES_MAX: usize = 16 << 20;
 
 #[pyclass(frozen, skip_from_py_object, module = "pyetcd._native")]
 #[derive(Clone)]
@@ -29,6 +25,10 @@ pub struct Limits {
     pub calls_make_way: bool,
     pub held_bytes: usize,
     pub request_bytes: usize,
+    #[pyo3(get)]
+    pub response_bytes: usize,
+    #[pyo3(get)]
+    pub read_ahead_bytes: usize,
     pub http_rules_over_tls: bool,
     pub cut_prefixes: Vec<String>,
     pub tripwire: Option<String>,
@@ -38,11 +38,6 @@ impl Limits {
     /// Panic if a test has asked for that at this text.
     pub fn trip(&self, text: &[u8]) {
         assert!(self.tripwire.as_ref().is_none_or(|tripwire| tripwire.as_bytes() != text), "the tripwire was touched");
-    }
-
-    /// The deadline for a client with a large backlog to read some of it.
-    pub fn patience(&self, unsent_bytes: usize, last_sent: Instant) -> Option<Instant> {
-        self.stalled_timeout.filter(|_| unsent_bytes > STALLED_BYTES_MAX).map(|timeout| last_sent + timeout)
     }
 
     /// Whether Python answers a request to this path whose body is too large.
@@ -80,6 +75,8 @@ impl Limits {
         calls_make_way = false,
         held_bytes = 1 << 30,
         request_bytes = 0,
+        response_bytes = 0,
+        read_ahead_bytes = 0,
         http_rules_over_tls = false,
         cut_prefixes = vec![],
         tripwire = None,
@@ -103,6 +100,8 @@ impl Limits {
         calls_make_way: bool,
         held_bytes: usize,
         request_bytes: usize,
+        response_bytes: usize,
+        read_ahead_bytes: usize,
         http_rules_over_tls: bool,
         cut_prefixes: Vec<String>,
         tripwire: Option<String>,
@@ -130,6 +129,8 @@ impl Limits {
             calls_make_way,
             held_bytes,
             request_bytes,
+            response_bytes,
+            read_ahead_bytes,
             http_rules_over_tls,
             cut_prefixes,
             tripwire,

@@ -1,4 +1,4 @@
-//! Counts the requests and connections that the wire refuses without involving Python.
+//! Counts the requests and connections that the wire refuses, or makes wait, without involving Python.
 //!
 //! Reasons are fixed strings, so clients cannot make the table grow.
 

@@ -20,7 +20,9 @@ use slab::Slab;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use super::gate::Gate;
 use super::limits::Limits;
+use super::refusals::Refusals;
 use super::usage::{Peer, Row, Totals, Usage};
 use crate::server::clock;
 
@@ -69,6 +71,9 @@ pub struct Seats {
     held: Held,
     held_max: isize,
     pub totals: Totals,
+    pub gate: Gate,
+    /// Why clients had to wait.
+    pub waits: Refusals,
     calls_make_way: bool,
     opened: Instant,
 }
@@ -85,6 +90,8 @@ impl Seats {
             held: Held::default(),
             held_max: limits.held_bytes.try_into().unwrap_or(isize::MAX),
             totals: Totals::default(),
+            gate: Gate::default(),
+            waits: Refusals::default(),
             calls_make_way: limits.calls_make_way,
             opened: Instant::now(),
         })
@@ -168,7 +175,7 @@ impl Seats {
 
 /// One connection's share.
 pub struct Seat {
-    all: Arc<Seats>,
+    pub all: Arc<Seats>,
     held: Held,
     pub usage: Usage,
     /// Set after the handshake.
@@ -180,6 +187,10 @@ pub struct Seat {
 }
 
 impl Seat {
+    pub fn note_wait(&self, reason: &'static str) {
+        self.all.waits.note(reason, self.peer.get().map_or("", |peer| &peer.address));
+    }
+
     pub fn note_busy(&self) {
         self.idle_since.store(BUSY, Ordering::Relaxed);
     }
@@ -263,7 +274,7 @@ impl Charge {
         charge
     }
 
-    pub fn seat(&self) -> &Seat {
+    pub fn seat(&self) -> &Arc<Seat> {
         &self.seat
     }
 

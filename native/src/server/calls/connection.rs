@@ -8,16 +8,30 @@ use std::task::Waker;
 
 use http::HeaderValue;
 use rustc_hash::FxHashMap;
+use tokio::time::Instant;
 
 use super::outflow::OutBody;
 use crate::server::accounting::counts::Counts;
 use crate::server::accounting::seats::Seat;
-use crate::server::accounting::usage::Peer;
+use crate::server::accounting::usage::{Peer, Portion};
 use crate::server::handover::meta::{Content, Description, Slot};
 use crate::server::http2::frames::Reason;
 use crate::server::http2::head::Head;
 use crate::server::http2::session::Session;
 use crate::server::transport::io::Core;
+
+/// Measures for how long a count of bytes has stood still, by looking at it now and then.
+#[derive(Default)]
+pub struct Standstill(Cell<Option<(u64, Instant)>>);
+
+impl Standstill {
+    /// `count` is None while it has no reason to grow.
+    pub fn since(&self, count: Option<u64>, now: Instant) -> Instant {
+        let since = self.0.get().filter(|(seen, _)| Some(*seen) == count).map_or(now, |(_, since)| since);
+        self.0.set(count.map(|count| (count, since)));
+        since
+    }
+}
 
 pub struct Connection {
     pub peer: Arc<Peer>,
@@ -28,6 +42,10 @@ pub struct Connection {
     open: RefCell<FxHashMap<u32, u64>>,
     /// During a transfer: the bytes that the connection had read and written when we last looked.
     moved_bytes: Cell<Option<u64>>,
+    pub sending: Standstill,
+    pub receiving: Standstill,
+    /// The write buffer.
+    unwritten: RefCell<Portion>,
     pub stopping: Cell<bool>,
     /// The connection must close at once.
     pub hung_up: Cell<bool>,
@@ -46,6 +64,9 @@ impl Connection {
     pub fn new(peer: Peer, seat: Arc<Seat>) -> Rc<Self> {
         Rc::new(Self {
             peer: seat.peer.get_or_init(|| Arc::new(peer)).clone(),
+            sending: Standstill::default(),
+            receiving: Standstill::default(),
+            unwritten: RefCell::new(Portion::new(&seat.usage.responses.large, 0)),
             seat,
             slot: RefCell::default(),
             open: RefCell::default(),
@@ -95,6 +116,7 @@ impl Connection {
     pub fn note_transfer(&self, core: &Core, has_request: bool) {
         self.seat.usage.received_bytes.store(core.read_bytes, Ordering::Relaxed);
         self.seat.usage.sent_bytes.store(core.written_bytes, Ordering::Relaxed);
+        self.unwritten.borrow_mut().set(core.unwritten_bytes());
         let moved_bytes = (has_request || core.has_unwritten()).then_some(core.read_bytes + core.written_bytes);
         if self.moved_bytes.replace(moved_bytes) != moved_bytes && self.open_calls() == 0 {
             match moved_bytes {
@@ -122,7 +144,11 @@ impl Connection {
     }
 
     pub fn session(&self) -> RefMut<'_, Session> {
-        self.session.get().expect("only streams of HTTP/2 ask").borrow_mut()
+        self.http2().expect("only streams of HTTP/2 ask")
+    }
+
+    pub fn http2(&self) -> Option<RefMut<'_, Session>> {
+        self.session.get().map(RefCell::borrow_mut)
     }
 
     /// Write to the HTTP/2 session, then wake the connection's task to send the output.

@@ -9,6 +9,7 @@
 pub mod connection;
 mod deadlines;
 pub mod inflow;
+mod last_resort;
 pub mod methods;
 pub mod outflow;
 
@@ -107,7 +108,7 @@ impl Drop for Call {
 impl Call {
     /// The answer has begun, and goes on as a stream.
     fn establish(&mut self, sink: Sink) {
-        self.sink = Some(sink);
+        (self.sink, self.request) = (Some(sink), None);
         if let Some(description) = self.description.take() {
             description.establish();
         }
@@ -316,8 +317,8 @@ impl Wire {
         if let Some(mut call) = self.find(id).filter(|call| !matches!(call.sink, Some(Sink::H2Open))) {
             let seat = call.connection.seat.clone();
             call.charge.get_or_insert_with(|| Charge::new(&seat, 0)).add(bytes);
-            if call.is_unary && call.kind == Kind::Grpc {
-                call.request = Some(Portion::new(&seat.usage.requests, bytes));
+            if call.is_unary {
+                call.request = Some(Portion::new(seat.usage.requests.of_size(bytes), bytes));
             }
         }
     }
@@ -447,7 +448,7 @@ impl Wire {
 
     // Commands.
 
-    pub fn reply(self: &Rc<Self>, id: u64, body: Body, unsent: Option<Portion>) {
+    pub fn reply(self: &Rc<Self>, id: u64, body: Body) {
         let Some(mut call) = self.take(id) else { return };
         if call.kind == Kind::Grpc {
             self.counts.sent(call.method, body.len() - MESSAGE_HEADER_BYTES);
@@ -456,12 +457,7 @@ impl Wire {
         let size = body.len() - MESSAGE_HEADER_BYTES;
         let status = match call.sink {
             Some(Sink::H2) if call.kind == Kind::Grpc && size <= SEND_MESSAGE_BYTES_MAX => {
-                return call.connection.answer(|session| {
-                    session.reply(call.stream_id, body, &self.queues);
-                    if unsent.is_some() {
-                        session.account();
-                    }
-                });
+                return call.connection.answer(|session| session.reply(call.stream_id, body, &self.queues));
             }
             Some(Sink::H2) if call.kind == Kind::Grpc => {
                 let text =
@@ -597,12 +593,7 @@ impl Wire {
                     call.connection
                         .answer(|session| session.answer(call.stream_id, status, headers, body, &self.queues));
                 }
-                Some(Sink::H1(respond)) => {
-                    let unsent = Portion::new(&call.connection.seat.usage.responses, body.len());
-                    let mut whole = outflow::whole(body);
-                    whole.on_drop = Some(Box::new(move || drop(unsent)));
-                    drop(respond.send(Answer::new(status, headers, whole)));
-                }
+                Some(Sink::H1(respond)) => drop(respond.send(Answer::new(status, headers, outflow::whole(body)))),
                 Some(Sink::H2Open | Sink::H1Open(_)) | None => {}
             };
         }
@@ -611,6 +602,7 @@ impl Wire {
         match sink {
             Sink::H1(respond) => {
                 let (out, mut streamed) = outflow::stream(&self.queues, id, backlog);
+                streamed.is_sent_when_copied = self.limits.response_bytes > 0;
                 // The cancel finds nothing if Python has ended the response itself.
                 let wire = self.clone();
                 streamed.on_drop = Some(Box::new(move || wire.cancel(id)));

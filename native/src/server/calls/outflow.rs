@@ -13,7 +13,7 @@ use http::{Response, StatusCode};
 use http_body::{Frame, SizeHint};
 
 use crate::server::handover::backlog::Backlog;
-use crate::server::handover::body::Body;
+use crate::server::handover::body::{Body, Tied};
 use crate::server::handover::queues::Queues;
 use crate::server::transport::io::Core;
 
@@ -50,10 +50,22 @@ pub struct OutBody {
     out: SharedOut,
     /// Set for a streamed body, which reports its progress.
     queues: Option<Arc<Queues>>,
+    /// A chunk stays in the backlog while hyper buffers it, which it does for a megabyte.
+    pub is_sent_when_copied: bool,
     /// Runs when hyper drops the body, whether or not all of it was sent.
     pub on_drop: Option<Box<dyn FnOnce()>>,
     /// The connection's request state is reset when this body is dropped.
     core: Option<Rc<RefCell<Core>>>,
+}
+
+/// Takes a chunk's bytes out of its call's backlog when it is dropped.
+struct Sent(Arc<Queues>, u64, Arc<Backlog>, usize);
+
+impl Drop for Sent {
+    fn drop(&mut self) {
+        let Self(queues, call, backlog, bytes) = self;
+        queues.note_sent(*call, backlog, *bytes);
+    }
 }
 
 /// The handler aborted a streamed body. hyper closes the connection, so the receiver sees that it is incomplete.
@@ -72,7 +84,7 @@ impl std::error::Error for Aborted {}
 pub fn whole(body: Body) -> OutBody {
     let exact = Some(body.len() as u64);
     let out = Out { queue: [body].into(), ended: Some(true), exact, waker: None, backlog: None, call: 0 };
-    OutBody { out: Rc::new(RefCell::new(out)), queues: None, on_drop: None, core: None }
+    OutBody { out: Rc::new(RefCell::new(out)), queues: None, is_sent_when_copied: false, on_drop: None, core: None }
 }
 
 /// Create a streamed body. Returns the handle that feeds it and the body for hyper.
@@ -80,7 +92,7 @@ pub fn stream(queues: &Arc<Queues>, call: u64, backlog: Arc<Backlog>) -> (Shared
     let backlog = Some(backlog);
     let out = Out { queue: VecDeque::new(), ended: None, exact: None, waker: None, backlog, call };
     let out = Rc::new(RefCell::new(out));
-    (out.clone(), OutBody { out, queues: Some(queues.clone()), on_drop: None, core: None })
+    (out.clone(), OutBody { out, queues: Some(queues.clone()), is_sent_when_copied: false, on_drop: None, core: None })
 }
 
 pub fn push(out: &SharedOut, body: Body) {
@@ -116,12 +128,15 @@ impl http_body::Body for OutBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Aborted>>> {
         let mut out = self.out.borrow_mut();
         while let Some(body) = out.queue.front_mut() {
-            let Some(chunk) = body.next_chunk() else {
+            let Some(mut chunk) = body.next_chunk() else {
                 out.queue.pop_front();
                 continue;
             };
             if let (Some(backlog), Some(queues)) = (&out.backlog, &self.queues) {
-                queues.note_sent(out.call, backlog, chunk.len());
+                let sent = Sent(queues.clone(), out.call, backlog.clone(), chunk.len());
+                if self.is_sent_when_copied {
+                    chunk = Bytes::from_owner(Tied(chunk, sent));
+                }
             }
             return Poll::Ready(Some(Ok(Frame::data(chunk))));
         }

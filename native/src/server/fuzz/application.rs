@@ -63,10 +63,13 @@ impl<'a> Application<'a> {
         let body = Body::Joined(Bytes::from_static(&ZEROS[..bytes]));
         if matches!(kind, HTTP_OPEN | SEND) {
             let Some(backlog) = backlog.filter(|backlog| !backlog.is_dead()) else { return };
-            backlog.add(bytes, self.wire.limits.stream_backlog_bytes);
+            let limit = self.wire.limits.stream_backlog_bytes;
+            if backlog.add(bytes) > limit {
+                backlog.set_full(limit);
+            }
         }
         self.wire.queues.command(match kind {
-            REPLY => Command::Reply { call, body, unsent: None },
+            REPLY => Command::Reply { call, body },
             FINISH => Command::Finish { call, code: number as u32 % 17, message: "%".repeat(number >> 3) },
             HANG_UP => Command::HangUp { call },
             SEND => Command::Send { call, body },

@@ -131,6 +131,8 @@ fn limits(settings: u8) -> Limits {
         calls_make_way: false,
         held_bytes: if settings & LITTLE_MEMORY != 0 { 32 << 10 } else { 1 << 20 },
         request_bytes: if settings & LITTLE_MEMORY != 0 { 16 << 10 } else { 0 },
+        response_bytes: if settings & LITTLE_MEMORY != 0 { 16 << 10 } else { 0 },
+        read_ahead_bytes: 0,
         http_rules_over_tls: true,
         cut_prefixes: vec!["/cut".into()],
         tripwire: None,

@@ -1,30 +1,43 @@
 //! Counts a stream's unsent bytes, so that Python can pause for a slow reader.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 /// Unsent bytes of one stream, seen from both threads.
 #[derive(Default)]
 pub struct Backlog {
     unsent: AtomicUsize,
-    full: AtomicBool,
+    /// The limit that a full stream has passed, or 0.
+    passed: AtomicUsize,
+    stalled_ms: AtomicU64,
     dead: AtomicBool,
 }
 
 impl Backlog {
-    /// Python queued `bytes`. `full` is raised before the command is published, so that the wire, which lowers it, has
-    /// these bytes still to send.
-    pub fn add(&self, bytes: usize, limit: usize) -> usize {
-        let unsent = self.unsent.fetch_add(bytes, Ordering::SeqCst) + bytes;
-        if unsent > limit {
-            self.full.store(true, Ordering::SeqCst);
-        }
-        unsent
+    /// Python queued `bytes`. Returns the unsent bytes.
+    pub fn add(&self, bytes: usize) -> usize {
+        self.unsent.fetch_add(bytes, Ordering::SeqCst) + bytes
+    }
+
+    /// Call this before the command is published, so that the wire, which ends the state, has bytes still to send.
+    pub fn set_full(&self, limit: usize) {
+        self.passed.store(limit, Ordering::SeqCst);
     }
 
     /// Subtract sent bytes. Returns true if the stream was full and is writable again.
-    pub fn sent(&self, bytes: usize, limit: usize) -> bool {
+    pub fn sent(&self, bytes: usize) -> bool {
+        self.note_stalled(Duration::ZERO);
         let unsent = self.unsent.fetch_sub(bytes, Ordering::SeqCst) - bytes;
-        unsent < limit && self.full.load(Ordering::SeqCst) && self.full.swap(false, Ordering::SeqCst)
+        unsent < self.passed.load(Ordering::SeqCst) && self.passed.swap(0, Ordering::SeqCst) > 0
+    }
+
+    pub fn note_stalled(&self, time: Duration) {
+        self.stalled_ms.store(time.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// For how long the client has taken none of the unsent bytes.
+    pub fn stalled(&self) -> Duration {
+        Duration::from_millis(self.stalled_ms.load(Ordering::Relaxed))
     }
 
     pub fn kill(&self) {

@@ -4,14 +4,16 @@
 //! A large one (a list of a million key-values, say) is never joined: we keep its parts and their owner, and cut chunks
 //! from them as flow control lets them go, so that the extra memory is one chunk.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
+use rustc_hash::FxHashMap;
 
 use crate::grpc::MESSAGE_HEADER_BYTES;
+use crate::server::accounting::usage::{Gauge, Portion};
 
 /// Up to this size a body is copied and joined.
 const JOIN_BYTES_MAX: usize = 64 << 10;
@@ -19,6 +21,8 @@ const JOIN_BYTES_MAX: usize = 64 << 10;
 const CHUNK_BYTES: usize = 64 << 10;
 /// A part at least this long is shared instead of copied.
 const SHARE_BYTES_MIN: usize = 16 << 10;
+/// A part at least this long is counted once, however many bodies have it, as the events of watches do.
+const TRACKED_BYTES_MIN: usize = 4 << 10;
 /// The largest message that etcd lets grpc-go send.
 pub const SEND_MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
@@ -26,6 +30,7 @@ pub const SEND_MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 struct Owner {
     _keep: Py<PyAny>,
     parts: Vec<(*const u8, usize)>,
+    counted: Vec<Arc<Portion>>,
 }
 
 // SAFETY: the pointers lead into immutable bytes objects that `_keep` keeps alive. Dropping a `Py` without the GIL is
@@ -50,6 +55,18 @@ struct SharedPart {
 impl AsRef<[u8]> for SharedPart {
     fn as_ref(&self) -> &[u8] {
         self.owner.part(self.part)
+    }
+}
+
+/// The counts of large parts, by their address.
+pub type CountedParts = FxHashMap<usize, Weak<Portion>>;
+
+/// Bytes, and a value that is dropped with their last slice.
+pub struct Tied<T>(pub Bytes, pub T);
+
+impl<T> AsRef<[u8]> for Tied<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
     }
 }
 
@@ -119,6 +136,30 @@ impl Body {
             Self::Joined(bytes) => bytes.len(),
             Self::Parts(parts) => parts.left,
         }
+    }
+
+    /// Count a new body in `gauge` for as long as any part or copy of it is in memory.
+    pub fn counted(self, gauge: &Arc<Gauge>, mut known: Option<&mut CountedParts>) -> Self {
+        let mut rest = self.len();
+        let mut parts = match self {
+            Self::Joined(bytes) => return Self::Joined(Bytes::from_owner(Tied(bytes, Portion::new(gauge, rest)))),
+            Self::Parts(parts) => parts,
+        };
+        let owner = Arc::get_mut(&mut parts.owner).expect("a new body is not shared");
+        for &(start, length) in owner.parts.iter().filter(|(_, length)| *length >= TRACKED_BYTES_MIN) {
+            let Some(known) = &mut known else { break };
+            if known.len() == known.capacity() {
+                known.retain(|_, portion| portion.strong_count() > 0);
+                known.reserve(known.len());
+            }
+            let entry = known.entry(start as usize).or_default();
+            let portion = entry.upgrade().unwrap_or_else(|| Arc::new(Portion::new(gauge, length)));
+            *entry = Arc::downgrade(&portion);
+            owner.counted.push(portion);
+            rest -= length;
+        }
+        owner.counted.push(Arc::new(Portion::new(gauge, rest)));
+        Self::Parts(parts)
     }
 
     /// The next piece to send, or None when all is sent.
@@ -197,7 +238,7 @@ pub fn message_header(length: usize) -> [u8; MESSAGE_HEADER_BYTES] {
 }
 
 fn large(keep: Bound<'_, PyAny>, parts: Vec<(*const u8, usize)>, total: usize, framed: bool) -> Body {
-    let owner = Arc::new(Owner { _keep: keep.unbind(), parts });
+    let owner = Arc::new(Owner { _keep: keep.unbind(), parts, counted: Vec::new() });
     let header = framed.then(|| message_header(total));
     let left = total + if framed { MESSAGE_HEADER_BYTES } else { 0 };
     let mut parts = Parts { owner, header, part: 0, offset: 0, left };

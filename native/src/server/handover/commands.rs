@@ -9,12 +9,10 @@ use http::{HeaderMap, Method, StatusCode, Uri};
 use super::backlog::Backlog;
 use super::body::Body;
 use crate::dial::{DialTls, Proxy};
-use crate::server::accounting::usage::Portion;
 use crate::server::transport::door::{Arrival, Door};
 
 pub enum Command {
-    // `unsent` counts a large body until its session does.
-    Reply { call: u64, body: Body, unsent: Option<Portion> },
+    Reply { call: u64, body: Body },
     ReplyInParts { call: u64, bytes: u32, backlog: Arc<Backlog> },
     Finish { call: u64, code: u32, message: String },
     Send { call: u64, body: Body },

@@ -14,7 +14,7 @@ use pyo3::types::PyBytes;
 use crate::grpc::is_grpc;
 use crate::server::accounting::counts::Caller;
 use crate::server::accounting::seats::{Charge, Seat};
-use crate::server::accounting::usage::{Gauge, Peer};
+use crate::server::accounting::usage::Peer;
 
 /// The memory that a header takes besides its name and value.
 const HEADER_BYTES: usize = 96;
@@ -51,8 +51,8 @@ impl Description {
     }
 
     /// The unsent responses of the connection. A description that Python has made has none.
-    pub fn responses(&self) -> Option<&Arc<Gauge>> {
-        self.charge.as_ref().map(|charge| &charge.seat().usage.responses)
+    pub fn seat(&self) -> Option<&Arc<Seat>> {
+        self.charge.as_ref().map(Charge::seat)
     }
 
     fn find(&self, wanted: &str) -> Option<String> {
@@ -143,8 +143,8 @@ pub struct Meta {
 }
 
 impl Meta {
-    pub fn unsent_bytes(&self) -> usize {
-        self.description.responses().map_or(0, |gauge| gauge.own())
+    pub fn seat(&self) -> Option<&Arc<Seat>> {
+        self.description.seat()
     }
 }
 
@@ -152,13 +152,14 @@ impl Meta {
 impl Meta {
     /// Build the metadata of a call that did not arrive over gRPC.
     #[new]
-    #[pyo3(signature = (*, peer, authority, headers, timeout_seconds = None, certificate_names = vec![]))]
+    #[pyo3(signature = (*, peer, authority, headers, timeout_seconds = None, certificate_names = vec![], beside = None))]
     fn new(
         peer: String,
         authority: &str,
         headers: Vec<(String, String)>,
         timeout_seconds: Option<f64>,
         mut certificate_names: Vec<String>,
+        beside: Option<&Self>,
     ) -> PyResult<Self> {
         let common_name = certificate_names.pop().unwrap_or_default();
         let peer = Arc::new(Peer { common_name, ..Peer::new(peer) });
@@ -171,7 +172,8 @@ impl Meta {
             kept.push((HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad("name"))?, value));
         }
         kept.retain(|(name, _)| !is_per_call(name));
-        let description = Description { peer, authority: authority.to_owned(), headers: kept, charge: None };
+        let charge = beside.and_then(Self::seat).map(|seat| Charge::new(seat, 0));
+        let description = Description { peer, authority: authority.to_owned(), headers: kept, charge };
         Ok(Self { description: Arc::new(description), timeout_seconds })
     }
 

@@ -125,7 +125,6 @@ pub struct Queues {
     pending: AtomicUsize,
     pending_bytes: AtomicUsize,
     pending_max: usize,
-    backlog_bytes_max: usize,
     /// A connection has stopped reading and must be woken after a drain.
     starved: AtomicBool,
     commands: Mutex<Commands>,
@@ -143,7 +142,6 @@ impl Queues {
             pending: AtomicUsize::new(0),
             pending_bytes: AtomicUsize::new(0),
             pending_max: limits.max_pending_events,
-            backlog_bytes_max: limits.stream_backlog_bytes,
             starved: AtomicBool::new(false),
             commands: Mutex::default(),
             pump: AtomicWaker::new(),
@@ -188,7 +186,7 @@ impl Queues {
     /// Subtract sent bytes from a call's backlog, and queue WRITABLE if it is no longer full. The loop's side drops that
     /// event if the call has ended.
     pub fn note_sent(&self, call: u64, backlog: &Backlog, bytes: usize) {
-        if backlog.sent(bytes, self.backlog_bytes_max) {
+        if backlog.sent(bytes) {
             self.push(Event::more(WRITABLE, call, Payload::None));
         }
     }

@@ -1,191 +1,159 @@
-//! Makes the heaviest connections wait before they send more, so that requests in progress stay within
-//! `Limits::request_bytes`. A request that waits lies in its client's memory, not in ours.
-//!
-//! It uses flow control alone. Resets, pings and window updates are still read.
+//! Makes the messages of a heavy connection wait for the `gate`, by the windows of their streams.
 //!
 //! Rules that hold here:
-//! * A stream begins with a narrow window. A unary message that does not fit must be admitted, in the order of arrival.
-//! * The connection's own window stays closed while its complete requests take too much. That holds small ones back.
-//! * A connection that stays light never waits. The message that makes it heavy waits only while the limit is reached.
-//!   A heavy one gets a quarter of the limit at most, and only while half of it is free.
-//! * Every wait ends. An upload that stalls no longer counts against others, and requests that are not answered for long,
-//!   such as those for a lock, only slow their connection down.
+//! * Windows are wide until memory is short. Then SETTINGS narrows those of a heavy connection, and a unary request
+//!   that does not fit waits for a WINDOW_UPDATE. The connection's own window never closes.
+//! * Small and large messages wait in separate queues, each in the order of arrival.
+//! * A slow link finishes the messages that were admitted before it gets more. One that has stopped holds up no other.
 
 use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
-use crate::server::accounting::usage::{Gauge, Portion};
+use super::session::Session;
+use crate::server::accounting::gate::{self, PATIENCE, RESERVED_FOR, SILENCE};
+use crate::server::accounting::seats::Seat;
+use crate::server::accounting::usage::{Portion, FREE_BYTES, LIGHT_BYTES, SMALL_BYTES};
 
-/// The window that a stream begins with. It takes Kubernetes' ordinary objects.
-pub const NARROW_WINDOW_BYTES: u32 = 32 << 10;
-/// A connection is light while it holds at most this part of the limit.
-const LIGHT_PART: usize = 128;
-/// How often a connection that waits looks whether others have made room.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// Admitted messages count against other connections for this long after the last of them was admitted or has arrived.
-const STALLED_AFTER: Duration = Duration::from_secs(1);
-/// After this long without room, a connection may send once more.
-const PATIENCE: Duration = Duration::from_secs(5);
+type Turn<T> = Option<Pin<Box<dyn Future<Output = T>>>>;
 
-/// The large messages of one connection that have not arrived yet, by stream and with their sizes.
-pub struct Admission {
-    limit: usize,
-    gauge: Arc<Gauge>,
+/// Messages by stream: the sizes of those that wait, and the reservations of those that are on their way.
+#[derive(Default)]
+struct Queue {
     waiting: BTreeMap<u32, usize>,
-    admitted: FxHashMap<u32, usize>,
-    admitted_bytes: usize,
-    /// `admitted_bytes`, or 0 while they stall.
-    reserved: Portion,
-    last_progress: Instant,
-    /// Since when the connection has waited without getting anything, and when it last looked.
-    held_back: Option<(Instant, Instant)>,
+    admitted: BTreeMap<u32, (Portion, Instant)>,
+    turn: Turn<Portion>,
+    /// When a message was last admitted, or has grown since.
+    fed: Option<Instant>,
+}
+
+impl Queue {
+    /// End the reservations of messages that are late. Returns whether any of them may still come.
+    fn is_late(&mut self, now: Instant) -> bool {
+        let silence = self.fed.map_or(Duration::ZERO, |fed| now - fed);
+        if silence >= PATIENCE {
+            self.admitted.clear();
+        }
+        let age = if silence < SILENCE { RESERVED_FOR } else { SILENCE };
+        let late = self.admitted.values_mut().take_while(|(_, since)| now >= *since + age);
+        late.map(|(reserved, _)| reserved.set(0)).count() > 0
+    }
+
+    fn admit(&mut self, cx: &mut Context<'_>, seat: &Arc<Seat>, limit: usize) -> Option<u32> {
+        let turn = self.turn.take();
+        let first = self.waiting.first_entry()?;
+        let mut turn = turn.unwrap_or_else(|| Box::pin(gate::message_turn(seat.clone(), *first.get(), limit)));
+        let Poll::Ready(mut reserved) = turn.as_mut().poll(cx) else {
+            self.turn = Some(turn);
+            return None;
+        };
+        let (stream, bytes) = first.remove_entry();
+        reserved.set(bytes);
+        self.admitted.insert(stream, (reserved, Instant::now()));
+        Some(stream)
+    }
+}
+
+#[derive(Default)]
+pub struct Admission {
+    queues: [Queue; 2],
+    socket_turn: Turn<()>,
+    /// The client may not have seen the narrow window yet, and has had no `socket_turn` for what it sends until then.
+    pub is_unasked: bool,
+    /// While the windows are narrow: when to look again.
+    pub deadline: Option<Instant>,
 }
 
 impl Admission {
-    /// A limit of 0 lets everything in.
-    pub fn new(limit: usize, gauge: &Arc<Gauge>, now: Instant) -> Self {
-        Self {
-            limit: if limit == 0 { usize::MAX } else { limit },
-            gauge: gauge.clone(),
-            waiting: BTreeMap::new(),
-            admitted: FxHashMap::default(),
-            admitted_bytes: 0,
-            reserved: Portion::new(gauge, 0),
-            last_progress: now,
-            held_back: None,
+    pub fn is_narrow(&self) -> bool {
+        self.deadline.is_some()
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.socket_turn.is_some()
+    }
+
+    /// Whether it is we who keep the client from sending.
+    pub fn holds_back(&self) -> bool {
+        self.waiting() > 0 && self.queues.iter().all(|queue| queue.admitted.is_empty())
+    }
+
+    fn waiting(&self) -> usize {
+        self.queues.iter().map(|queue| queue.waiting.len()).sum()
+    }
+
+    /// A message of this size is incomplete. Returns false, and queues it, unless it is admitted.
+    pub fn lets_in(&mut self, stream: u32, bytes: usize, seat: &Seat) -> bool {
+        let queue = &mut self.queues[usize::from(bytes > SMALL_BYTES)];
+        let is_admitted = queue.admitted.contains_key(&stream);
+        if is_admitted {
+            queue.fed = Some(Instant::now());
+        } else if queue.waiting.insert(stream, bytes).is_none() {
+            seat.note_wait(gate::NO_MEMORY);
         }
-    }
-
-    pub fn waiting(&self) -> usize {
-        self.waiting.len()
-    }
-
-    pub fn ask(&mut self, stream: u32, bytes: usize) {
-        self.waiting.insert(stream, bytes);
+        is_admitted
     }
 
     /// The stream's message has arrived, or never will.
-    pub fn end(&mut self, stream: u32, now: Instant) {
-        if self.waiting.is_empty() && self.admitted.is_empty() {
-            return;
+    pub fn end(&mut self, stream: u32) {
+        for queue in &mut self.queues {
+            queue.waiting.remove(&stream);
+            queue.admitted.remove(&stream);
         }
-        self.waiting.remove(&stream);
-        if let Some(bytes) = self.admitted.remove(&stream) {
-            self.reserve(self.admitted_bytes - bytes, now);
-        }
-    }
-
-    fn reserve(&mut self, bytes: usize, now: Instant) {
-        (self.admitted_bytes, self.last_progress) = (bytes, now);
-        self.reserved.set(bytes);
-    }
-
-    /// The bytes of the connection's requests that have arrived and are not answered.
-    fn unanswered_bytes(&self) -> usize {
-        self.gauge.own() - self.reserved.bytes()
-    }
-
-    fn has_room(&self, bytes: usize) -> bool {
-        let (own, all) = (self.unanswered_bytes() + self.admitted_bytes, self.gauge.all());
-        let light = self.limit / LIGHT_PART;
-        own + bytes <= light
-            || own <= light && all < self.limit
-            || own + bytes <= self.limit / 4 && all + bytes <= self.limit / 2
-    }
-
-    /// Whether the connection may go on: it has room, or has waited long enough for it.
-    fn passes(&mut self, has_room: bool, now: Instant) -> bool {
-        let since = self.held_back.map_or(now, |(since, _)| since);
-        let passes = has_room || now >= since + PATIENCE;
-        self.held_back = (!passes).then_some((since, now));
-        passes
-    }
-
-    /// Whether the connection's window may open again.
-    pub fn opens_connection(&mut self, now: Instant) -> bool {
-        let has_room = self.unanswered_bytes() <= self.limit / LIGHT_PART || self.has_room(0);
-        self.passes(has_room, now)
-    }
-
-    /// The next stream whose message may be sent.
-    pub fn admit(&mut self, now: Instant) -> Option<u32> {
-        let (&stream, &bytes) = self.waiting.first_key_value()?;
-        if !self.passes(self.has_room(bytes), now) {
-            return None;
-        }
-        self.waiting.remove(&stream);
-        self.admitted.insert(stream, bytes);
-        self.reserve(self.admitted_bytes + bytes, now);
-        Some(stream)
-    }
-
-    pub fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.held_back.is_none() && self.reserved.bytes() == 0
-    }
-
-    /// End a round of `opens_connection` and `admit`. `is_closed` tells whether the connection's window is still due.
-    pub fn settle(&mut self, is_closed: bool, now: Instant) {
-        if now >= self.last_progress + STALLED_AFTER {
-            self.reserved.set(0);
-        }
-        if self.waiting.is_empty() && !is_closed {
-            self.held_back = None;
-        }
-    }
-
-    /// When the next round is due.
-    pub fn deadline(&self) -> Option<Instant> {
-        let stall = (self.reserved.bytes() > 0).then(|| self.last_progress + STALLED_AFTER);
-        self.held_back.map(|(_, looked)| looked + LOOK_INTERVAL).or(stall)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::server::accounting::usage::{Totals, Usage};
-
-    const LIMIT: usize = 1280;
-
-    fn asking(totals: &Totals, sizes: &[usize], now: Instant) -> Admission {
-        let mut admission = Admission::new(LIMIT, &Usage::new(totals).requests, now);
-        (0..).zip(sizes).for_each(|(stream, bytes)| admission.ask(stream, *bytes));
-        admission
+impl Session {
+    /// Narrow the windows if that is due. Returns false while the socket must not be read.
+    pub fn may_read(&mut self, cx: &mut Context<'_>, limit: usize) -> bool {
+        self.account();
+        let is_heavy = self.seat.usage.request_bytes() > LIGHT_BYTES;
+        if is_heavy && !self.admission.is_narrow() && gate::is_short(&self.seat, limit) {
+            (self.admission.deadline, self.admission.is_unasked) = (Some(Instant::now()), true);
+            self.announce_window(FREE_BYTES as u32);
+        }
+        let admission = &mut self.admission;
+        if !admission.is_unasked || !gate::floods(&self.seat) {
+            admission.socket_turn = None;
+        } else if !admission.is_paused() && gate::is_flooded(&self.seat.all, limit) {
+            self.seat.note_wait("memory for requests that were sent at once");
+            admission.socket_turn = Some(Box::pin(gate::socket_turn(self.seat.clone(), limit)));
+        }
+        if admission.socket_turn.take_if(|turn| turn.as_mut().poll(cx).is_ready()).is_some() {
+            admission.is_unasked = false;
+        }
+        !admission.is_paused()
     }
 
-    fn admitted(admission: &mut Admission, now: Instant) -> Vec<u32> {
-        let streams = std::iter::from_fn(|| admission.admit(now)).collect();
-        admission.settle(false, now);
-        streams
-    }
-
-    #[test]
-    fn a_full_limit_holds_back_all_but_light_connections_until_its_upload_stalls() {
-        let (totals, now) = (Totals::default(), Instant::now());
-        let mut stalling = asking(&totals, &[2 * LIMIT, 100], now);
-        assert_eq!(admitted(&mut stalling, now), [0]);
-        let mut other = asking(&totals, &[100; 5], now);
-        assert!(admitted(&mut other, now).is_empty());
-        assert_eq!(admitted(&mut asking(&totals, &[5, 5, 5], now), now), [0, 1]);
-        let later = now + STALLED_AFTER;
-        assert!(admitted(&mut stalling, later).is_empty());
-        assert_eq!(admitted(&mut other, later), [0, 1, 2]);
-        other.end(1, later);
-        assert_eq!(admitted(&mut other, later), [3]);
-    }
-
-    #[test]
-    fn requests_that_are_never_answered_only_slow_their_connection_down() {
-        let (totals, now) = (Totals::default(), Instant::now());
-        let mut admission = asking(&totals, &[100, 100], now);
-        let _unanswered = Portion::new(&admission.gauge, LIMIT);
-        assert!(!admission.opens_connection(now));
-        assert!(admitted(&mut admission, now).is_empty());
-        assert_eq!(admitted(&mut admission, now + PATIENCE), [0]);
-        assert!(admission.opens_connection(now + 2 * PATIENCE));
+    /// Open the windows of the messages whose turn has come, and all windows once memory is plentiful again.
+    pub fn admit(&mut self, cx: &mut Context<'_>, limit: usize) {
+        let Some(deadline) = self.admission.deadline else { return };
+        let now = Instant::now();
+        for size in 0..self.admission.queues.len() {
+            if self.admission.queues[size].is_late(now) || self.admission.is_paused() {
+                self.admission.queues[size].turn = None;
+                continue;
+            }
+            while let Some(stream) = self.admission.queues[size].admit(cx, &self.seat, limit) {
+                self.open_window(stream);
+            }
+        }
+        let waiting = self.admission.waiting();
+        self.seat.usage.waiting.store(waiting, Ordering::Relaxed);
+        if now < deadline {
+            return;
+        }
+        self.admission.deadline = Some(now + SILENCE);
+        let is_calm = self.seat.all.totals.requests.heavy() < limit / 4 && !gate::is_short(&self.seat, limit);
+        if is_calm && waiting == 0 && !self.admission.is_paused() {
+            self.admission = Admission::default();
+            self.announce_window(self.wide_window);
+        }
     }
 }

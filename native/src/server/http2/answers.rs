@@ -48,7 +48,7 @@ impl Session {
                 return self.finish(id);
             }
         }
-        self.begin_flow(id, 0, None);
+        self.begin_flow(id, Flow::default());
         self.push(id, body, queues);
         self.end(id, End::Status(Status::new(0, "")), queues);
     }
@@ -72,7 +72,7 @@ impl Session {
                 encoder.status(200, out);
                 encoder.grpc_content(out);
             });
-            self.begin_flow(id, call, Some(backlog));
+            self.begin_flow(id, Flow { call, backlog: Some(backlog), ..Flow::default() });
         }
     }
 
@@ -80,7 +80,7 @@ impl Session {
     pub fn open_plain(&mut self, id: u32, status: StatusCode, headers: &HeaderMap, call: u64, backlog: Arc<Backlog>) {
         if self.streams.contains_key(&id) {
             self.put_headers(id, false, |encoder, out| put_plain(encoder, out, status, headers));
-            self.begin_flow(id, call, Some(backlog));
+            self.begin_flow(id, Flow { call, backlog: Some(backlog), is_plain: true, ..Flow::default() });
         }
     }
 
@@ -94,7 +94,7 @@ impl Session {
             return self.finish(id);
         }
         let charged = body.len().min(CHARGED_BYTES_MAX);
-        self.begin_flow(id, 0, None);
+        self.begin_flow(id, Flow { is_plain: true, ..Flow::default() });
         self.push(id, body, queues);
         self.end(id, End::Data, queues);
         if let Some(flow) = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut()) {
@@ -109,7 +109,7 @@ impl Session {
         if stream.is_bodiless {
             // Count the dropped bytes as sent, so that the backlog does not grow.
             if let Some(backlog) = &flow.backlog {
-                backlog.sent(body.len(), 0);
+                backlog.sent(body.len());
             }
             return;
         }
@@ -127,30 +127,47 @@ impl Session {
         }
     }
 
-    /// Serve the waiting streams in turn while there is room. Returns whether anything was written.
+    /// Drop the unsent rest of a response, and end its stream.
+    ///
+    /// grpc-go ignores trailers that follow half a message, but reports `REFUSED_STREAM` as Unavailable. That also lets
+    /// it repeat the call, so a whole reply, which may answer a write, gets the trailers.
+    pub fn break_off(&mut self, id: u32, status: &Status) {
+        match self.streams.get(&id).and_then(|stream| stream.flow.as_ref()) {
+            Some(flow) if flow.is_plain => self.reset(id, Reason::Cancel),
+            Some(flow) if flow.backlog.is_some() => self.reset(id, Reason::RefusedStream),
+            Some(_) => {
+                self.put_trailers(id, status);
+                self.finish(id);
+            }
+            None => {}
+        }
+    }
+
+    /// Serve the waiting streams in turn while there is room. Small and large responses go first alternately. Returns
+    /// whether anything was written.
     pub fn pump(&mut self, queues: &Queues) -> bool {
         let before = self.core.unwritten_bytes();
-        for _ in 0..self.waiting.len() {
-            if !self.has_room() {
-                break;
-            }
-            let Some(id) = self.waiting.pop_front() else { break };
-            if let Some(flow) = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut()) {
-                flow.is_queued = false;
-                self.advance(id, queues);
+        self.large_go_first ^= self.has_room();
+        for size in [self.large_go_first, !self.large_go_first].map(usize::from) {
+            while self.has_room() {
+                let Some(id) = self.waiting[size].pop_front() else { break };
+                if let Some(flow) = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut()) {
+                    flow.is_queued = false;
+                    self.advance(id, queues);
+                }
             }
         }
         self.core.unwritten_bytes() > before
     }
 
-    fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         self.send_window > 0 && self.core.unwritten_bytes() < WRITE_BYTES_MAX
     }
 
-    fn begin_flow(&mut self, id: u32, call: u64, backlog: Option<Arc<Backlog>>) {
+    fn begin_flow(&mut self, id: u32, flow: Flow) {
         if let Some(stream) = self.streams.get_mut(&id) {
-            self.established += usize::from(backlog.is_some());
-            stream.flow = Some(Box::new(Flow { call, backlog, ..Flow::default() }));
+            self.established += usize::from(flow.backlog.is_some());
+            stream.flow = Some(Box::new(flow));
         }
     }
 
@@ -178,6 +195,7 @@ impl Session {
             let length = flow.chunk.len().min(most).min(self.frame_bytes_max.min(FRAME_BYTES_MAX));
             let data = flow.chunk.split_to(length);
             stream.credit -= length as i64;
+            flow.stalled_since = None;
             flow.unsent_bytes -= length;
             self.unsent_bytes -= length;
             if let Some(backlog) = &flow.backlog {
@@ -199,6 +217,7 @@ impl Session {
     fn put_data(&mut self, id: u32, data: &[u8]) {
         self.put(frames::DATA, 0, id, data);
         self.send_window -= data.len() as i64;
+        self.data_bytes += data.len() as u64;
         self.last_sent = tokio::time::Instant::now();
         self.spoke = true;
         self.idle_frames.earn(UPDATES_PER_FRAME);
@@ -214,14 +233,11 @@ impl Session {
     /// Close a stream whose response is complete. If the client is still sending, RST_STREAM tells it to stop.
     fn finish(&mut self, id: u32) {
         if self.forget(id).is_some_and(|stream| stream.is_read) {
-            self.cut_short(id, Reason::NoError);
+            self.put_reset(id, Reason::NoError);
         }
     }
 
     fn put_headers(&mut self, id: u32, ends: bool, write: impl FnOnce(&mut Encoder, &mut bytes::BytesMut)) {
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.is_answered = true;
-        }
         self.spoke = true;
         let out = self.core.out();
         let at = out.len();

@@ -29,9 +29,9 @@ impl Budget {
         has_some
     }
 
-    /// Add tokens in return for useful traffic.
+    /// Add tokens in return for useful traffic. They add up, because a client may cancel all its calls at once.
     pub fn earn(&mut self, more: u32) {
-        self.left = self.left.saturating_add(more).min(self.most);
+        self.left = self.left.saturating_add(more);
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use crate::grpc::Status;
 use crate::server::accounting::seats::Charge;
@@ -26,6 +27,10 @@ pub struct Flow {
     pub unsent_bytes: usize,
     /// The stream is in `Session::waiting`.
     pub is_queued: bool,
+    /// When the last resort first saw it wait for its window.
+    pub stalled_since: Option<Instant>,
+    /// It is plain HTTP, and can end with no status.
+    pub is_plain: bool,
     /// The call that gets the WRITABLE event.
     pub call: u64,
     pub backlog: Option<Arc<Backlog>>,
@@ -35,6 +40,7 @@ pub struct Flow {
 impl Flow {
     pub fn next_chunk(&mut self) -> bool {
         while self.chunk.is_empty() {
+            self.chunk = Bytes::new(); // an empty slice would keep its body in memory
             let Some(body) = self.queue.front_mut() else { return false };
             match body.next_chunk() {
                 Some(chunk) => self.chunk = chunk,

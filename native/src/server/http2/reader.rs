@@ -36,10 +36,11 @@ impl Reader {
         matches!(self, Self::Parts(_))
     }
 
-    /// The whole size of the unary message that is arriving.
+    /// The whole size of the request that is arriving, unless it is a stream.
     pub fn awaited_bytes(&self) -> Option<usize> {
         match self {
             Self::Unary { messages, .. } => messages.awaited_bytes(),
+            Self::Plain(plain) => (plain.length > 0).then_some(plain.expected_bytes),
             _ => None,
         }
     }
@@ -70,6 +71,7 @@ pub struct Plain {
     pub whole: BytesMut,
     /// The bytes of the body so far. `whole` is empty if they are too many.
     pub length: usize,
+    pub expected_bytes: usize,
 }
 
 /// Received bytes of a streamed body that `inflow` has not taken yet.

@@ -7,18 +7,16 @@
 //! * Buffered input is bounded: one header block, and at most one incomplete message for each stream. All of it is
 //!   charged to the connection's seat.
 //! * Received bytes return to the connection's window at once, so no stream blocks the others. They return to the
-//!   stream's window when its reader has taken them. `admission` delays both for a connection that holds too much.
-//! * Unproductive frames and rapid resets are charged to a `Budget`.
+//!   stream's window when its reader has taken them. `admission` delays that for a connection that holds too much.
+//! * Unproductive frames are charged to a `Budget`. Cancelling a request is not unproductive.
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
-use super::admission::{Admission, NARROW_WINDOW_BYTES};
+use super::admission::Admission;
 use super::budget::Budget;
 use super::flow::Flow;
 use super::frames::{self, Fault, Frame, Reason, ACK, END_HEADERS, END_STREAM};
@@ -26,14 +24,14 @@ use super::head::Head;
 use super::hpack::{Decoder, Encoder};
 use super::pings::Pings;
 use super::reader::Reader;
+use crate::server::accounting::gate::CONNECTION_WINDOW_BYTES;
 use crate::server::accounting::limits::Limits;
 use crate::server::accounting::seats::{Charge, Seat};
-use crate::server::accounting::usage::Portion;
+use crate::server::accounting::usage::{Portion, FREE_BYTES, SMALL_BYTES};
 use crate::server::transport::io::Core;
 
-/// Our receive windows for one stream and for the connection.
+/// Our receive window for one stream. A port that can narrow it has twice as much, which takes any usual request.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// The protocol's default window, which applies until SETTINGS or WINDOW_UPDATE changes it.
 const USUAL_WINDOW_BYTES: u32 = 65_535;
 const WINDOW_BYTES_MAX: i64 = (1 << 31) - 1;
@@ -51,16 +49,13 @@ const UNSENT_BYTES_MAX: usize = 1 << 30;
 const BLOCK_FRAMES_MAX: u32 = 256;
 /// Burst and rate per second of unproductive frames: empty DATA, SETTINGS, PING, PRIORITY and frames on closed streams.
 const IDLE_FRAMES: (u32, u32) = (10_000, 1000);
-/// The frames that may follow a request that we have ended early: a message, the end of the body and a reset.
+/// The frames that may follow a request that we have ended: a message, the end of the body and a reset.
 const LATE_FRAMES: u32 = 3;
 /// DATA of this size on a closed stream is the rest of an upload. It costs its sender more than us.
 const UPLOAD_BYTES_MIN: usize = 4 << 10;
 /// Enlarging all windows visits every stream, and is charged as one unproductive frame for this many of them. gRPC
 /// clients do it several times as they measure the bandwidth, so it must stay affordable with `STREAMS_MAX` streams.
 const STREAMS_PER_IDLE_FRAME: usize = 256;
-/// Burst and rate per second of requests that are reset within `HASTE`, before any response.
-const HASTY_RESETS: (u32, u32) = (4096, 1000);
-const HASTE: Duration = Duration::from_secs(1);
 /// The payloads of our keepalive ping and of the ping that follows GOAWAY.
 const PING_ALIVE: [u8; 8] = *b"alive???";
 const PING_GOODBYE: [u8; 8] = *b"goodbye!";
@@ -103,34 +98,21 @@ pub enum Step<'a> {
     Ping,
 }
 
-/// How far a stream's receive window is open.
-#[derive(Clone, Copy, PartialEq)]
-enum Width {
-    Narrow,
-    /// Narrow until its message is admitted.
-    Waiting,
-    Wide,
-}
-
 /// The state of one open stream.
 pub struct Stream {
     /// Consumes the body. Without a reader, body data is dropped.
     pub reader: Option<Reader>,
     /// The client may still send.
     pub is_read: bool,
-    /// The remaining receive window, and the consumed bytes that no WINDOW_UPDATE has returned yet.
-    window: u32,
-    unreturned: u32,
-    /// What the client was told. `window` is always wide, because a client may send before it has read our SETTINGS.
-    width: Width,
+    /// Our receive window, relative to `Session::announced_window`, and the bytes that the reader has yet to take.
+    granted: i64,
+    untaken: i64,
     /// The size of the incomplete message in the reader.
     held_bytes: usize,
     /// The rest of the body according to its `content-length`, if that is checked.
     expected_bytes: Option<u64>,
-    began: Instant,
     /// Our send window, relative to `Session::initial_window`.
     pub credit: i64,
-    pub is_answered: bool,
     /// The request was HEAD: its answer has no body.
     pub is_bodiless: bool,
     /// The unsent part of the response.
@@ -159,8 +141,9 @@ pub struct Session {
     pub core: Core,
     pub encoder: Encoder,
     pub streams: FxHashMap<u32, Stream>,
-    /// Streams that wait for the connection's window or for the socket.
-    pub waiting: VecDeque<u32>,
+    /// Streams that wait for the connection's window or for the socket: those with little to send, and the others.
+    pub waiting: [VecDeque<u32>; 2],
+    pub large_go_first: bool,
     /// Our send limits: for the connection, for a new stream and for one frame.
     pub send_window: i64,
     pub initial_window: i64,
@@ -168,12 +151,18 @@ pub struct Session {
     /// The unsent bytes of all streams, and the time of our last DATA frame.
     pub unsent_bytes: usize,
     pub last_sent: Instant,
+    /// The totals of DATA that we have sent, and that we have received.
+    pub data_bytes: u64,
+    pub body_bytes: u64,
     held_bytes: usize,
     pub seat: Arc<Seat>,
     charge: Charge,
-    responses: Portion,
+    arriving: Portion,
     pub admission: Admission,
-    first_width: Width,
+    /// The receive window of a new stream: while memory is plentiful, and by our last SETTINGS.
+    pub wide_window: u32,
+    announced_window: u32,
+    unacknowledged_settings: u32,
     /// The number of streams whose answer has begun and is streamed, and their charge.
     pub established: usize,
     established_charge: Charge,
@@ -190,9 +179,6 @@ pub struct Session {
     header_bytes_max: usize,
     unreturned: u32,
     pub idle_frames: Budget,
-    hasty_resets: Budget,
-    /// The frames on closed streams that are not charged to `idle_frames`.
-    excused_frames: u32,
     /// The final GOAWAY is sent, and new requests are ignored.
     is_leaving: bool,
 }
@@ -200,23 +186,28 @@ pub struct Session {
 impl Session {
     pub fn new(core: Core, limits: &Limits, seat: &Arc<Seat>) -> Self {
         let now = core.last_read;
-        let (idle, hasty) = (IDLE_FRAMES, HASTY_RESETS);
+        let wide_window = STREAM_WINDOW_BYTES * if limits.request_bytes > 0 { 2 } else { 1 };
         let mut session = Self {
             core,
             encoder: Encoder::default(),
             streams: FxHashMap::default(),
-            waiting: VecDeque::new(),
+            waiting: Default::default(),
+            large_go_first: false,
             send_window: i64::from(USUAL_WINDOW_BYTES),
             initial_window: i64::from(USUAL_WINDOW_BYTES),
             frame_bytes_max: frames::PAYLOAD_BYTES_MAX,
             unsent_bytes: 0,
             last_sent: now,
+            data_bytes: 0,
+            body_bytes: 0,
             held_bytes: 0,
             seat: seat.clone(),
             charge: Charge::new(seat, 0),
-            responses: Portion::new(&seat.usage.responses, 0),
-            admission: Admission::new(limits.request_bytes, &seat.usage.requests, now),
-            first_width: if limits.request_bytes == 0 { Width::Wide } else { Width::Narrow },
+            arriving: Portion::new(&seat.usage.arriving, 0),
+            admission: Admission::default(),
+            wide_window,
+            announced_window: wide_window,
+            unacknowledged_settings: 0,
             established: 0,
             established_charge: Charge::new(seat, 0),
             spoke: false,
@@ -229,9 +220,7 @@ impl Session {
             streams_max: if limits.concurrent_streams == 0 { STREAMS_MAX } else { limits.concurrent_streams as usize },
             header_bytes_max: limits.header_bytes as usize,
             unreturned: 0,
-            idle_frames: Budget::new(idle.0, idle.1, now),
-            hasty_resets: Budget::new(hasty.0, hasty.1, now),
-            excused_frames: 0,
+            idle_frames: Budget::new(IDLE_FRAMES.0, IDLE_FRAMES.1, now),
             is_leaving: false,
         };
         session.established_charge.establish();
@@ -240,19 +229,25 @@ impl Session {
     }
 
     fn greet(&mut self, limits: &Limits) {
-        let window = if self.first_width == Width::Wide { STREAM_WINDOW_BYTES } else { NARROW_WINDOW_BYTES };
-        let mut settings =
-            vec![(setting::INITIAL_WINDOW_SIZE, window), (setting::MAX_HEADER_LIST_SIZE, limits.header_bytes)];
+        let mut settings = vec![
+            (setting::INITIAL_WINDOW_SIZE, self.wide_window),
+            (setting::MAX_HEADER_LIST_SIZE, limits.header_bytes),
+        ];
         if limits.concurrent_streams > 0 {
             settings.push((setting::MAX_CONCURRENT_STREAMS, limits.concurrent_streams));
         }
+        self.put_settings(&settings);
+        let more = CONNECTION_WINDOW_BYTES - USUAL_WINDOW_BYTES;
+        self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
+    }
+
+    fn put_settings(&mut self, settings: &[(u16, u32)]) {
         let payload: Vec<u8> = settings
             .iter()
             .flat_map(|(name, value)| [&name.to_be_bytes()[..], &value.to_be_bytes()].concat())
             .collect();
         self.put(frames::SETTINGS, 0, 0, &payload);
-        let more = CONNECTION_WINDOW_BYTES - USUAL_WINDOW_BYTES;
-        self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
+        self.unacknowledged_settings += 1;
     }
 
     pub fn put(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
@@ -340,28 +335,20 @@ impl Session {
         }
     }
 
-    /// Ignore a frame on a closed stream.
-    fn late<'a>(&mut self) -> Result<Step<'a>, Fault> {
-        let Some(left) = self.excused_frames.checked_sub(1) else { return self.idle() };
-        self.excused_frames = left;
-        Ok(Step::Nothing)
-    }
-
     /// Refuse a request for lack of room. The client cannot foresee that, so it must not cost it the connection.
     fn turn_away<'a>(&mut self, stream: u32, why: &'static str) -> Step<'a> {
-        self.cut_short(stream, Reason::RefusedStream);
+        self.put_reset(stream, Reason::RefusedStream);
+        self.idle_frames.earn(LATE_FRAMES);
         Step::TurnedAway(why)
     }
 
-    /// Tell a client that has done no wrong to stop sending on a stream.
-    pub fn cut_short(&mut self, stream: u32, reason: Reason) {
+    pub fn put_reset(&mut self, stream: u32, reason: Reason) {
         self.put(frames::RST_STREAM, 0, stream, &(reason as u32).to_be_bytes());
-        self.excused_frames = self.excused_frames.saturating_add(LATE_FRAMES);
     }
 
     /// Reset a stream for a stream error.
     fn refuse<'a>(&mut self, stream: u32, Fault(reason, text): Fault) -> Result<Step<'a>, Fault> {
-        self.put(frames::RST_STREAM, 0, stream, &(reason as u32).to_be_bytes());
+        self.put_reset(stream, reason);
         self.forget(stream);
         self.idle()?;
         Ok(Step::Gone { stream, refused: Some(text) })
@@ -370,7 +357,7 @@ impl Session {
     /// Reset a stream and drop its unsent data.
     pub fn reset(&mut self, id: u32, reason: Reason) {
         if self.forget(id).is_some() {
-            self.put(frames::RST_STREAM, 0, id, &(reason as u32).to_be_bytes());
+            self.put_reset(id, reason);
         }
     }
 
@@ -379,14 +366,14 @@ impl Session {
         let flow = self.streams.get_mut(&id).and_then(|stream| stream.flow.as_mut());
         if let Some(flow) = flow.filter(|flow| !flow.is_queued) {
             flow.is_queued = true;
-            self.waiting.push_back(id);
+            self.waiting[usize::from(flow.unsent_bytes > SMALL_BYTES)].push_back(id);
         }
     }
 
     /// Remove a stream and release its bytes from the totals.
     pub fn forget(&mut self, id: u32) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
-        self.note_arrived(id);
+        self.admission.end(id);
         self.held_bytes -= stream.held_bytes;
         self.unsent_bytes -= stream.flow.as_ref().map_or(0, |flow| flow.unsent_bytes);
         self.established -= usize::from(stream.flow.as_ref().is_some_and(|flow| flow.backlog.is_some()));
@@ -397,13 +384,11 @@ impl Session {
     pub fn read_on(&mut self, id: u32, reader: Reader) -> bool {
         let held = reader.held_bytes();
         if let Some(stream) = self.streams.get_mut(&id) {
-            let large = reader.awaited_bytes().filter(|bytes| *bytes > NARROW_WINDOW_BYTES as usize);
-            if let (Some(bytes), Width::Narrow) = (large, stream.width) {
-                stream.width = Width::Waiting;
-                self.admission.ask(id, bytes);
-            }
             (stream.held_bytes, stream.reader) = (held, Some(reader));
             self.held_bytes += held;
+            if stream.granted != 0 || held > 0 {
+                self.open_window(id);
+            }
         }
         if held > 0 && self.is_full() {
             self.reset(id, Reason::EnhanceYourCalm);
@@ -412,33 +397,41 @@ impl Session {
         true
     }
 
-    /// No more of this stream's message is awaited.
-    pub fn note_arrived(&mut self, id: u32) {
-        self.admission.end(id, self.core.last_read);
+    /// The streams that hold a part of a message.
+    pub fn unfinished(&self) -> Vec<u32> {
+        self.streams.iter().filter(|(_, stream)| stream.held_bytes > 0).map(|(id, _)| *id).collect()
     }
 
-    /// Open the receive windows that are due, as far as `admission` allows.
-    pub fn admit(&mut self) {
-        let is_due = |session: &Self| session.unreturned >= CONNECTION_WINDOW_BYTES / 2;
-        if !is_due(self) && self.admission.is_idle() {
+    /// Change the receive windows of all streams. Those that need not wait get back what they lose.
+    pub fn announce_window(&mut self, bytes: u32) {
+        self.announced_window = bytes;
+        self.put_settings(&[(setting::INITIAL_WINDOW_SIZE, bytes)]);
+        let used: Vec<u32> = self.streams.iter().filter(|(_, stream)| stream.granted != 0).map(|(id, _)| *id).collect();
+        used.into_iter().for_each(|id| self.open_window(id));
+    }
+
+    /// Refill a stream's receive window if it is half used, unless its request must wait.
+    pub fn open_window(&mut self, id: u32) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.is_read) else { return };
+        let awaited = stream.reader.as_ref().and_then(Reader::awaited_bytes);
+        let gated = awaited.filter(|bytes| self.admission.is_narrow() && *bytes > FREE_BYTES);
+        if gated.is_some_and(|bytes| !self.admission.lets_in(id, bytes, &self.seat)) {
             return;
         }
-        let now = Instant::now();
-        if is_due(self) && self.admission.opens_connection(now) {
-            let more = std::mem::take(&mut self.unreturned);
-            self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
+        let left = i64::from(self.announced_window) + stream.granted + stream.untaken;
+        let whole = if gated.is_some() || stream.granted > 0 { self.wide_window } else { self.announced_window };
+        if left <= i64::from(whole / 2) {
+            let more = i64::from(self.wide_window) - left;
+            stream.granted += more;
+            self.put(frames::WINDOW_UPDATE, 0, id, &(more as u32).to_be_bytes());
         }
-        while let Some(id) = self.admission.admit(now) {
-            self.widen(id);
-        }
-        self.admission.settle(is_due(self), now);
-        self.seat.usage.waiting.store(self.admission.waiting(), Ordering::Relaxed);
     }
 
-    fn widen(&mut self, id: u32) {
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.width = Width::Wide;
-            self.put(frames::WINDOW_UPDATE, 0, id, &(STREAM_WINDOW_BYTES - NARROW_WINDOW_BYTES).to_be_bytes());
+    /// Return what has been read to the connection's window. SETTINGS that narrow the streams must go out before.
+    pub fn open_connection(&mut self) {
+        if self.unreturned >= CONNECTION_WINDOW_BYTES / 4 {
+            let more = std::mem::take(&mut self.unreturned);
+            self.put(frames::WINDOW_UPDATE, 0, 0, &more.to_be_bytes());
         }
     }
 
@@ -455,17 +448,13 @@ impl Session {
         let established = self.established * STREAM_BYTES;
         let pending = self.held_bytes + self.streams.len() * STREAM_BYTES - established + block;
         self.charge.set(pending - pending % CHARGE_STEP_BYTES);
-        self.responses.set(self.unsent_bytes);
+        self.arriving.set(self.held_bytes);
         self.established_charge.set(established - established % CHARGE_STEP_BYTES);
     }
 
     pub fn is_full(&mut self) -> bool {
         self.account();
         self.seat.is_full()
-    }
-
-    pub fn patience(&self, limits: &Limits) -> Option<Instant> {
-        limits.patience(self.unsent_bytes, self.last_sent)
     }
 
     fn is_known(&self, stream: u32) -> Result<(), Fault> {
@@ -480,6 +469,7 @@ impl Session {
         let data = frame.content()?;
         let length = u32::try_from(frame.payload.len()).expect("a frame is short");
         self.unreturned += length;
+        self.body_bytes += data.len() as u64;
         if self.unreturned > CONNECTION_WINDOW_BYTES {
             return Err(Fault(Reason::FlowControl, "more data than the connection's window has room for"));
         }
@@ -487,47 +477,45 @@ impl Session {
             // This is no offence: the client may have sent it before it learned that the stream was closed. A request
             // that came after our GOAWAY gets no reset, so that the client repeats it elsewhere.
             if frame.stream <= self.last_taken {
-                self.put(frames::RST_STREAM, 0, frame.stream, &(Reason::StreamClosed as u32).to_be_bytes());
+                self.put_reset(frame.stream, Reason::StreamClosed);
             }
-            return if data.len() < UPLOAD_BYTES_MIN { self.late() } else { Ok(Step::Nothing) };
+            return if data.len() < UPLOAD_BYTES_MIN { self.idle() } else { Ok(Step::Nothing) };
         };
         if !stream.is_read {
             return self.refuse(frame.stream, Fault(Reason::StreamClosed, "data behind the end of a request"));
         }
-        let Some(window) = stream.window.checked_sub(length) else {
+        stream.granted -= i64::from(length);
+        // A client may send before it has read the SETTINGS that narrow its windows.
+        if stream.granted < -i64::from(self.wide_window) {
             return self.refuse(frame.stream, Fault(Reason::FlowControl, "more data than the window has room for"));
-        };
-        stream.window = window;
+        }
         let ended = frame.has(END_STREAM);
         if !stream.expects(data.len(), ended) {
             return self.refuse(frame.stream, WRONG_LENGTH);
         }
         stream.is_read = !ended;
         let reader = stream.reader.take();
+        if reader.as_ref().is_some_and(Reader::returns) {
+            stream.untaken += data.len() as i64;
+        }
         self.held_bytes -= std::mem::take(&mut stream.held_bytes);
         if length == 0 && !ended {
             self.idle()?;
         } else {
             self.idle_frames.earn(1);
         }
-        if !ended {
-            // Padding counts against the window too, and no reader ever sees it.
-            let later = if reader.as_ref().is_some_and(Reader::returns) { data.len() } else { 0 };
-            self.give_back(frame.stream, frame.payload.len() - later);
+        if reader.is_none() {
+            self.open_window(frame.stream);
         }
         Ok(Step::Body { stream: frame.stream, reader, data, ended })
     }
 
-    /// Return consumed bytes to a stream's receive window.
+    /// The reader has taken all that it held. Return these bytes to the stream's receive window.
     pub fn give_back(&mut self, id: u32, bytes: usize) {
-        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.is_read) else { return };
-        stream.unreturned += u32::try_from(bytes).expect("no more than the window");
-        if stream.width == Width::Narrow && stream.unreturned > NARROW_WINDOW_BYTES / 4 * 3 {
-            self.widen(id);
-        } else if stream.unreturned >= STREAM_WINDOW_BYTES / 2 {
-            let more = std::mem::take(&mut stream.unreturned);
-            stream.window += more;
-            self.put(frames::WINDOW_UPDATE, 0, id, &more.to_be_bytes());
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.untaken -= bytes as i64;
+            self.held_bytes -= std::mem::take(&mut stream.held_bytes);
+            self.open_window(id);
         }
     }
 
@@ -607,18 +595,15 @@ impl Session {
         if !head.is_too_large() && !head.is_request() {
             return self.refuse(id, Fault(Reason::Protocol, "a malformed request"));
         }
-        self.idle_frames.earn(1);
+        self.idle_frames.earn(LATE_FRAMES);
         let stream = Stream {
             reader: None,
             is_read: !ended,
-            window: STREAM_WINDOW_BYTES,
-            unreturned: 0,
-            width: self.first_width,
+            granted: 0,
+            untaken: 0,
             held_bytes: 0,
             expected_bytes: None,
-            began: self.core.last_read,
             credit: 0,
-            is_answered: false,
             is_bodiless: head.method == b"HEAD",
             flow: None,
         };
@@ -629,11 +614,8 @@ impl Session {
     fn reset_by_client<'a>(&mut self, frame: &Frame<'a>) -> Result<Step<'a>, Fault> {
         frame.number()?;
         self.is_known(frame.stream)?;
-        let now = self.core.last_read;
-        let Some(stream) = self.forget(frame.stream) else { return self.late() };
-        let is_hasty = !stream.is_answered && now.saturating_duration_since(stream.began) < HASTE;
-        if is_hasty && !self.hasty_resets.spend(now) {
-            return Err(Fault(Reason::EnhanceYourCalm, "too many requests taken back at once"));
+        if self.forget(frame.stream).is_none() {
+            return self.idle();
         }
         Ok(Step::Gone { stream: frame.stream, refused: None })
     }
@@ -695,6 +677,8 @@ impl Session {
             return Err(Fault(Reason::FrameSize, "SETTINGS"));
         }
         if frame.has(ACK) {
+            self.unacknowledged_settings = self.unacknowledged_settings.saturating_sub(1);
+            self.admission.is_unasked &= self.unacknowledged_settings > 0;
             return Ok(());
         }
         let window_before = self.initial_window;

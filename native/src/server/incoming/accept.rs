@@ -73,6 +73,9 @@ pub async fn serve(wire: Rc<Wire>, door: Door) -> io::Result<()> {
     loop {
         match listener.accept().await {
             Ok((socket, address)) => {
+                if wire.limits.response_bytes > 0 {
+                    socket.keep_little_unsent();
+                }
                 // While all seats are busy, further connections wait in the kernel.
                 let ticket = wire.seats.admit().await;
                 let number = lanes::choose(&wire.lanes);

@@ -20,7 +20,7 @@ use crate::server::http2::frames::{Fault, Frame, Reason, HEADER_BYTES, PAYLOAD_B
 use crate::server::http2::head::Head;
 use crate::server::http2::session::{Session, Step};
 use crate::server::transport::door::Serves;
-use crate::server::transport::io::{linger, Core, READ_BYTES, TURN_BYTES};
+use crate::server::transport::io::{linger, Core, LINGER, READ_BYTES, TURN_BYTES};
 
 /// The bytes that one connection may make us decompress before it gives way to the others.
 const WORK_BYTES_PER_POLL: usize = 2 << 20;
@@ -94,7 +94,7 @@ pub async fn serve(wire: Rc<Wire>, core: Core, connection: Rc<Connection>, serve
     poll_fn(|cx| driver.poll(cx)).await;
     drop(driver);
     if !connection.hung_up.get() {
-        linger(|cx| connection.session().core.poll_goodbye(cx)).await;
+        linger(LINGER, |cx| connection.session().core.poll_goodbye(cx)).await;
     }
 }
 
@@ -118,7 +118,8 @@ impl Driver {
             self.wire.refusals.note(fault.1, &self.connection.peer.address);
             self.session().give_up(fault);
         }
-        self.session().admit();
+        self.session().admit(cx, self.wire.limits.request_bytes);
+        self.session().open_connection();
         over = over.map(|over| over | (self.connection.hung_up.get() || self.write(cx)));
         let mut session = self.session();
         session.account();
@@ -147,7 +148,11 @@ impl Driver {
     fn read_at(&mut self, desk: &mut Desk, cx: &mut Context<'_>) -> Result<bool, Fault> {
         let mut read_bytes = 0;
         self.work.set(0);
-        while read_bytes < TURN_BYTES && self.work.get() < WORK_BYTES_PER_POLL {
+        while self.session().may_read(cx, self.wire.limits.request_bytes) {
+            if read_bytes >= TURN_BYTES || self.work.get() >= WORK_BYTES_PER_POLL {
+                self.session().core.give_way(cx);
+                break;
+            }
             if !self.wire.has_room(cx.waker()) || self.session().core.unwritten_bytes() >= UNWRITTEN_BYTES_MAX {
                 return Ok(false);
             }
@@ -160,7 +165,6 @@ impl Driver {
             read_bytes += used;
             self.session().core.keep(&desk.input[used..filled]);
         }
-        self.session().core.give_way(cx);
         Ok(false)
     }
 
@@ -283,16 +287,12 @@ impl Driver {
                 }
                 continue;
             }
-            if self.session().admission.deadline() == Some(deadline) {
-                self.session().admit();
+            if self.session().admission.deadline == Some(deadline) {
+                self.session().admit(cx, self.wire.limits.request_bytes);
                 if self.write(cx) {
                     return true;
                 }
                 continue;
-            }
-            if self.session().patience(&self.wire.limits).is_some_and(|end| now >= end) {
-                self.wire.refusals.note("answers that nobody takes", &self.connection.peer.address);
-                return true;
             }
             match self.farewell {
                 Some(farewell) if now >= farewell => {
@@ -333,8 +333,9 @@ impl Driver {
             Some(sent) => Some(sent + limits.keepalive_timeout),
             None => self.keepalive_interval().map(|interval| last_read + interval),
         };
-        let others = [self.farewell, session.patience(limits), session.pings.deadline(), session.admission.deadline()];
-        [headers, ping].into_iter().chain(others).flatten().min()
+        let others = [self.farewell, session.pings.deadline(), session.admission.deadline];
+        // A client whose socket is not read cannot answer in time.
+        [headers, ping].into_iter().filter(|_| !session.admission.is_paused()).chain(others).flatten().min()
     }
 
     fn keepalive_interval(&self) -> Option<Duration> {

@@ -17,10 +17,12 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use tokio::sync::oneshot;
-use tokio::time::{sleep_until, Instant, Sleep};
+use tokio::time::{sleep_until, timeout_at, Instant, Sleep};
 
 use super::upgrade;
+use crate::server::accounting::gate;
 use crate::server::accounting::seats::Charge;
+use crate::server::accounting::usage::{Portion, LIGHT_BYTES};
 use crate::server::calls::connection::Connection;
 use crate::server::calls::outflow::{response, whole, Aborted, Answer, OutBody};
 use crate::server::calls::{NewCall, Sink, Wire};
@@ -28,11 +30,14 @@ use crate::server::handover::backlog::Backlog;
 use crate::server::handover::body::Body;
 use crate::server::handover::meta::{listed, memory_of, Content, Description, Received, Request, Slot};
 use crate::server::handover::queues::{Event, Payload, HTTP};
-use crate::server::transport::io::{linger, Core, Io};
+use crate::server::transport::io::{linger, Core, Io, LINGER};
 
 /// How long a GET or HEAD may take after the client has half-closed, which we cannot tell from a disconnect. Other
 /// requests are cancelled at once, as in etcd, because an abandoned request must not take effect later.
 const HALF_CLOSED_MAX: Duration = Duration::from_secs(2);
+
+/// How long the client of a websocket has to read what the kernel still holds. A ping after that causes a reset.
+const UPGRADED_LINGER: Duration = Duration::from_secs(60);
 
 /// Open a call for a plain HTTP request and queue its event. Returns the call's ID.
 pub fn announce(
@@ -70,20 +75,35 @@ impl Drop for Pending<'_> {
     }
 }
 
-async fn collect(mut body: Incoming, limit: usize, charge: &mut Charge) -> Result<Received, Aborted> {
-    let mut whole = BytesMut::new();
+/// Read a whole body. As soon as it proves to be large, it waits for the gate.
+async fn collect(wire: &Wire, mut body: Incoming, charge: &mut Charge) -> Result<Received, Aborted> {
+    let (seat, limit, most) = (charge.seat().clone(), wire.limits.request_bytes, wire.limits.http_body_bytes);
+    let (mut whole, mut arriving) = (BytesMut::new(), Portion::new(&seat.usage.arriving, 0));
+    let (length, mut must_ask, mut reserved) = (body.size_hint().exact(), limit > 0, None);
     loop {
-        match poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
-            None => return Ok(Received::Whole(whole.freeze())),
-            Some(Err(_)) => return Err(Aborted),
-            Some(Ok(frame)) => {
-                if let Ok(data) = frame.into_data() {
-                    if whole.len() + data.len() > limit {
-                        return Ok(Received::Cut(whole.len() + data.len()));
-                    }
-                    whole.extend_from_slice(&data);
-                    charge.set(whole.len());
+        if must_ask && length.unwrap_or(whole.len() as u64) > LIGHT_BYTES as u64 {
+            if seat.all.totals.requests.heavy() >= limit {
+                seat.note_wait(gate::NO_MEMORY);
+            }
+            let portion = gate::message_turn(seat.clone(), gate::expected_bytes(length, most), limit).await;
+            (must_ask, reserved) = (false, Some((portion, Instant::now() + gate::RESERVED_FOR)));
+        }
+        arriving.set(if must_ask { 0 } else { whole.len() });
+        let frame = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx));
+        let frame = match &reserved {
+            Some((_, end)) => timeout_at((Instant::now() + gate::SILENCE).min(*end), frame).await,
+            None => Ok(frame.await),
+        };
+        match frame {
+            Err(_) => reserved = None,
+            Ok(None) => return Ok(Received::Whole(whole.freeze())),
+            Ok(Some(frame)) => {
+                let data = frame.map_err(|_| Aborted)?.into_data().unwrap_or_default();
+                if whole.len() + data.len() > most {
+                    return Ok(Received::Cut(whole.len() + data.len()));
                 }
+                whole.extend_from_slice(&data);
+                charge.set(whole.len());
             }
         }
     }
@@ -108,7 +128,7 @@ async fn handle(
         return Ok(response(answer, core));
     }
     let mut charge = Charge::new(&connection.seat, 0);
-    let body = collect(body, wire.limits.http_body_bytes, &mut charge).await?;
+    let body = collect(&wire, body, &mut charge).await?;
     wire.room().await;
     drop(charge); // from here on, the call has the charge
     let answer = match body {
@@ -197,7 +217,6 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
     let mut served = http.serve_connection(Io(core.clone()), service);
     let mut timer: Pin<Box<Sleep>> = Box::pin(sleep_until(Instant::now()));
     let mut stopping = false;
-    let (mut sent_bytes, mut last_sent) = (0, Instant::now());
     // hyper's buffer grows to hold the longest head, and stays that large.
     let (mut buffer, mut head_began, mut longest_head) = (Charge::new(&connection.seat, 0), 0, 0);
     poll_fn(|cx| {
@@ -238,25 +257,19 @@ pub async fn serve(wire: Rc<Wire>, core: Rc<RefCell<Core>>, connection: Rc<Conne
                 Ok(true) | Err(_) => return Poll::Ready(()),
             }
         };
-        if core.written_bytes != sent_bytes || !core.has_unwritten() {
-            (sent_bytes, last_sent) = (core.written_bytes, Instant::now());
-        }
-        let patience = wire.limits.patience(connection.seat.usage.responses.own(), last_sent);
-        if patience.is_some_and(|end| Instant::now() >= end) {
-            wire.refusals.note("answers that nobody takes", &connection.peer.address);
-            return Poll::Ready(());
-        }
-        let Some(deadline) = deadline.into_iter().chain(patience).min() else { return Poll::Pending };
+        let Some(deadline) = deadline else { return Poll::Pending };
         timer.as_mut().reset(deadline);
         timer.as_mut().poll(cx)
     })
     .await;
     let upgrade = connection.upgrade.borrow_mut().take();
+    let time = if upgrade.is_some() { UPGRADED_LINGER } else { LINGER };
     if let Some((call, out)) = upgrade {
+        connection.unread.set(true);
         let head = served.into_parts().read_buf;
         upgrade::serve(&wire, &core, &connection, call, out, head).await;
     }
     if connection.unread.get() && !connection.hung_up.get() {
-        linger(|cx| core.borrow_mut().poll_goodbye(cx)).await;
+        linger(time, |cx| core.borrow_mut().poll_goodbye(cx)).await;
     }
 }

@@ -16,6 +16,8 @@ use http::{HeaderMap, Method, Request, StatusCode, Uri, Version};
 
 use super::http1;
 use crate::grpc::{self, Messages, Status};
+use crate::server::accounting::gate;
+use crate::server::accounting::usage::FREE_BYTES;
 use crate::server::calls::connection::Connection;
 use crate::server::calls::inflow::Source;
 use crate::server::calls::outflow;
@@ -30,8 +32,6 @@ use crate::server::http2::reader::{Opening, Plain, Reader, SharedBody};
 use crate::server::transport::door::Serves;
 use crate::server::transport::io::FORGOTTEN_BYTES_MAX;
 
-/// Smaller messages are not charged to the seat, which spares most calls that work.
-const CHARGED_BYTES_MIN: usize = 4 << 10;
 const TOO_MUCH: &str = "the requests of this connection hold too much memory";
 
 /// Where a request came in.
@@ -55,11 +55,11 @@ impl Origin<'_> {
 
     /// Whether the connection holds too much to be charged for this message.
     fn lacks_room_for(&self, message: &[u8]) -> bool {
-        message.len() >= CHARGED_BYTES_MIN && self.connection.session().is_full()
+        message.len() > FREE_BYTES && self.connection.session().is_full()
     }
 
     fn charge(&self, call: u64, message_bytes: usize) {
-        if message_bytes >= CHARGED_BYTES_MIN {
+        if message_bytes > FREE_BYTES {
             self.wire.charge(call, message_bytes);
         }
     }
@@ -162,7 +162,8 @@ fn begin_plain(origin: &Origin<'_>, head: &Head) -> Option<Reader> {
         return None;
     };
     let head_bytes = head.path.len() + authority.len() + memory_of(&parts.headers);
-    let plain = Plain { parts, authority, head_bytes, whole: BytesMut::new(), length: 0 };
+    let expected_bytes = gate::expected_bytes(head.content_length, origin.wire.limits.http_body_bytes);
+    let plain = Plain { parts, authority, head_bytes, whole: BytesMut::new(), length: 0, expected_bytes };
     if !origin.wire.streams_body(&plain.parts) {
         return Some(Reader::Plain(Box::new(plain)));
     }
@@ -223,6 +224,7 @@ impl Opening {
 
 impl Plain {
     fn announce(&self, origin: &Origin<'_>, body: Received) -> u64 {
+        origin.connection.session().admission.end(origin.stream);
         http1::announce(origin.wire, origin.connection, origin.stream, &self.parts, &self.authority, body, Sink::H2)
     }
 }
@@ -247,7 +249,7 @@ impl Reader {
                     }
                     Ok(Some(message)) => {
                         let Self::Unary { opening, .. } = self else { unreachable!("matched above") };
-                        origin.connection.session().note_arrived(origin.stream);
+                        origin.connection.session().admission.end(origin.stream);
                         opening.announce(origin, UNARY, Payload::Bytes(message), None);
                         return;
                     }

@@ -66,6 +66,7 @@ pub async fn serve(
             if core.flush(cx).is_err() {
                 return Poll::Ready(());
             }
+            connection.note_transfer(&core, true);
             if core.has_given_way() {
                 wire.queues.ring_if_news();
             }

@@ -32,7 +32,7 @@ const WRITE_BYTES_MAX: usize = 256 << 10;
 /// A write buffer larger than this is not kept while idle.
 const WRITE_BYTES_KEPT: usize = 32 << 10;
 /// How long we wait for a client to close after we have, and how many of its bytes we discard meanwhile.
-const LINGER: Duration = Duration::from_secs(1);
+pub const LINGER: Duration = Duration::from_secs(1);
 pub const FORGOTTEN_BYTES_MAX: u64 = 32 << 20;
 
 /// A socket together with the bytes that were read to detect its protocol.
@@ -364,8 +364,8 @@ impl Core {
 }
 
 /// Drain a connection before closing it. Unread input would cause a reset, and the client could lose our last response.
-pub async fn linger(mut say_goodbye: impl FnMut(&mut Context<'_>) -> Poll<io::Result<()>>) {
-    let _ = timeout(LINGER, poll_fn(|cx| say_goodbye(cx))).await;
+pub async fn linger(time: Duration, mut say_goodbye: impl FnMut(&mut Context<'_>) -> Poll<io::Result<()>>) {
+    let _ = timeout(time, poll_fn(|cx| say_goodbye(cx))).await;
 }
 
 /// The HTTP library's end of a connection.

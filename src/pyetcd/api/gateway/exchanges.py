@@ -25,6 +25,7 @@ from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.gateway.status import http_status, status_json
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
+from pyetcd.containers.turns import LIGHT_BYTES
 from pyetcd.former_names import renamed
 from pyetcd.member.jobs import JobHandle, Jobs
 from pyetcd.proto.errors import (
@@ -105,8 +106,8 @@ class Exchange(ABC):
 
     # Helpers for subclasses
 
-    def _open_call(self) -> int:
-        self._call = self._parts.outbox.local.open(self)
+    def _open_call(self, takes_parts: bool = False) -> int:
+        self._call = self._parts.outbox.local.open(self, self._http, takes_parts)
         return self._call
 
     def _tell(self, kind: int, payload: bytes | None = None) -> None:
@@ -166,8 +167,10 @@ class Exchange(ABC):
         except FAILURES as error:
             self._failed(error)
         else:
-            jobs, meta = self._parts.jobs, self._meta
-            self._running = jobs.start(job, finished, self._failed, meta=meta, kept_bytes=kept_bytes)
+            jobs, meta, is_large = self._parts.jobs, self._meta, kept_bytes > LIGHT_BYTES
+            self._running = jobs.start(
+                job, finished, self._failed, meta=meta, kept_bytes=kept_bytes, queues=is_large
+            )
 
     def _failed(self, error: Exception) -> None:
         """Cancel the call and report the error of a failed conversion."""

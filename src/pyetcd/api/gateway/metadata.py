@@ -85,6 +85,7 @@ def meta_of(headers: Sequence[tuple[str, str]], meta: Meta) -> Meta:
         headers=passed,
         timeout_seconds=timeout or None,  # to Go, 0 means no timeout
         certificate_names=meta.certificate_names,
+        beside=meta,
     )
 
 

@@ -70,12 +70,23 @@ class ResponseHalf(Exchange):
     def sent(self, body: Body) -> int:
         data = joined(body)
         self._waiting.append(data)
-        self._waiting_bytes += len(data)
+        self._count_waiting(len(data))
         self._convert()
         backlog = self._unsent + self._waiting_bytes
+        if self._waiting and not self._parts.jobs.budget.has_room(self._meta):
+            backlog += BACKLOG_BYTES
         if backlog > BACKLOG_BYTES:
             self._is_full = True
         return backlog if self._is_open else -1
+
+    def _count_waiting(self, change: int) -> None:
+        if self._is_open:
+            self._waiting_bytes += change
+            self._parts.jobs.budget.keep(self._meta, change)
+
+    def _let_go(self) -> None:
+        self._count_waiting(-self._waiting_bytes)
+        super()._let_go()
 
     def ended(self, code: int, message: str) -> None:
         self._call = 0
@@ -109,7 +120,9 @@ class ResponseHalf(Exchange):
         except FAILURES as error:  # the sender serves other clients too, and must not be re-entered
             self._parts.loop.call_soon(self._failed, error)
         else:
-            self._running = self._parts.jobs.start(job, self._converted_later, self._failed)
+            self._running = self._parts.jobs.start(
+                job, self._converted_later, self._failed, meta=self._meta, queues=False
+            )
 
     def _converted_later(self, pieces: list[bytes]) -> None:
         self._running = None
@@ -119,7 +132,7 @@ class ResponseHalf(Exchange):
 
     def _converted(self, pieces: list[bytes]) -> None:
         self._converting = False
-        self._waiting_bytes -= len(self._waiting.popleft())
+        self._count_waiting(-len(self._waiting.popleft()))
         if not self._has_begun:
             self._has_begun = True
             self._begin(200, (*self._headers, *FROM_GRPC, *JSON))

@@ -1,13 +1,20 @@
-"""Serves gateway requests whose response is a single message."""
+"""Serves gateway requests whose response is a single message.
+
+A large list comes in parts: its header, runs of records, and its count. Each leaves as a chunk of one object.
+"""
 
 from __future__ import annotations
 
-from pyetcd._native import UNARY, Meta
-from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, ExchangeParts, first_message
+from pyetcd._native import UNARY, WRITABLE, Meta
+from pyetcd.api.gateway.encode import json_of
+from pyetcd.api.gateway.exchanges import FROM_GRPC, JSON, LATE, Exchange, ExchangeParts, first_message, joined
 from pyetcd.api.gateway.paths import GatewayMethod
 from pyetcd.api.local.calls import Body
 from pyetcd.api.plain_http.reply import Headers
-from pyetcd.proto.errors import EtcdError
+from pyetcd.mvcc.answer import finish
+from pyetcd.proto.errors import OK, EtcdError
+
+_RECORDS = b'{"kvs":['
 
 
 class Unary(Exchange):
@@ -17,15 +24,19 @@ class Unary(Exchange):
         self, parts: ExchangeParts, http: int, rpc: GatewayMethod, meta: Meta, headers: Headers, body: bytes
     ) -> None:
         super().__init__(parts, http, rpc, meta, headers)
+        self._parts_sent = 0
         self._run(first_message(rpc.request, body, parts.message_bytes_max), self._ask)
 
     def _ask(self, payload: bytes) -> None:
-        self._open_call()
+        self._open_call(takes_parts=True)
         self._tell(UNARY, payload)
 
     def replied(self, body: Body) -> None:
         self._call = 0
-        self._run_json(body, self._answer)
+        if self._parts_sent:
+            self._end_body(OK)
+        else:
+            self._run_json(body, self._answer)
 
     def _answer(self, pieces: list[bytes]) -> None:
         self._let_go()
@@ -37,8 +48,33 @@ class Unary(Exchange):
         error = EtcdError(LATE.code, LATE.message) if self._is_overdue() else EtcdError(code, message)
         self.refuse(error)
 
+    def refuse(self, error: EtcdError) -> None:
+        if self._parts_sent:
+            self._end_body(error.code)
+        else:
+            super().refuse(error)
+
+    def _end_body(self, code: int) -> None:
+        """Any code but OK breaks the body off, so that the client sees that it is incomplete."""
+        self._let_go()
+        self._parts.server.finish_many([(self._http, code, "")])
+
     def on_writable(self) -> None:
-        raise AssertionError("the answer is sent as a whole")
+        if self._call:
+            self._tell(WRITABLE)
 
     def sent(self, body: Body) -> int:
-        raise AssertionError("a unary call sends nothing before its answer")
+        text = b"".join(finish(json_of(self._rpc.response, joined(body))))
+        self._parts_sent += 1
+        if self._parts_sent == 1:
+            if self._timer is not None:  # as in etcd, the timeout does not cover the download
+                self._timer.cancel()
+            self._parts.server.http_reply(
+                self._http, 200, (*self._headers, *FROM_GRPC, *JSON), b"", end=False
+            )
+            chunk = [text[:-1], b",", _RECORDS[1:]]
+        elif text.startswith(_RECORDS):
+            chunk = [b"," if self._parts_sent > 2 else b"", text[len(_RECORDS) : -len(b"]}")]]
+        else:
+            chunk = [b"],", text[1:]]
+        return self._parts.server.send_many([(self._http, chunk)])[0]

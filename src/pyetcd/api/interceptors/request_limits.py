@@ -20,6 +20,7 @@ from pyetcd.api.dispatch import Admit, OpenStream, Outbox, Stream
 from pyetcd.api.interceptors.stream_interceptor import StreamInterceptor
 from pyetcd.former_names import renamed
 from pyetcd.member.client_requests.identity import Identity
+from pyetcd.member.telemetry.flow_reasons import Reasons
 from pyetcd.proto.errors import RESOURCE_EXHAUSTED, EtcdError
 
 HEALTH: Final = "/grpc.health.v1.Health/"
@@ -70,7 +71,9 @@ class RequestLimits:
         identity: Identity,
         outbox: Outbox,
         clock: Callable[[], float],
+        refusals: Reasons | None = None,
     ) -> None:
+        self._refusals = refusals or Reasons()
         self._users = TokenBuckets(per_user, "user", clock) if per_user else None
         self._connections = TokenBuckets(per_connection, "connection", clock) if per_connection else None
         self._identity = identity
@@ -104,12 +107,14 @@ class RequestLimits:
 
     def take(self, meta: Meta) -> None:
         """Count one request. Raise EtcdError if it exceeds a limit."""
-        if self._connections is not None:
-            self._connections.take(meta.peer)
-        if self._users is not None:
-            name = self._user(meta)
-            if name:
+        try:
+            if self._connections is not None:
+                self._connections.take(meta.peer)
+            if self._users is not None and (name := self._user(meta)):
                 self._users.take(name)
+        except EtcdError:
+            self._refusals.note("a limit on the request rate", meta)
+            raise
 
     def _user(self, meta: Meta) -> str:
         """Return the caller's name, or "" without valid credentials, which the handler will report."""

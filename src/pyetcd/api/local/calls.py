@@ -7,6 +7,7 @@ native server to divert those messages. While no local call is open, this costs 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
@@ -35,10 +36,23 @@ class LocalReceiver(Protocol):
 class _Open:
     """An open call, with the details needed to count and report it when it ends."""
 
-    __slots__ = ("began", "caller", "meta", "method", "payload", "reads")
+    __slots__ = (
+        "began",
+        "caller",
+        "http",
+        "meta",
+        "method",
+        "parts_bytes",
+        "payload",
+        "reads",
+        "takes_parts",
+    )
 
-    def __init__(self, caller: LocalReceiver) -> None:
+    def __init__(self, caller: LocalReceiver, http: int, takes_parts: bool) -> None:
         self.caller = caller
+        self.http = http
+        self.takes_parts = takes_parts
+        self.parts_bytes = 0
         self.method = -1  # the wire's method index; -1 unless the call has reached the dispatcher
         self.payload: bytes | None = None  # of a unary call
         self.meta: Meta | None = None
@@ -64,10 +78,21 @@ class LocalCalls:
     def __len__(self) -> int:
         return len(self._open)
 
-    def open(self, caller: LocalReceiver) -> int:
+    def open(self, caller: LocalReceiver, http: int = 0, takes_parts: bool = False) -> int:
+        """`http` is the wire's call that carries this one. With `takes_parts`, a large response may go to
+        `sent` in parts, and `replied` then only ends it."""
         self._last -= 1
-        self._open[self._last] = _Open(caller)
+        self._open[self._last] = _Open(caller, http, takes_parts)
         return self._last
+
+    def takes_parts(self, call: int) -> bool:
+        return call in self._open and self._open[call].takes_parts
+
+    def is_sending_parts(self) -> bool:
+        return any(known.parts_bytes for known in self._open.values())
+
+    def http_of(self, call: int) -> int:
+        return self._open[call].http if call in self._open else 0
 
     def came(self, kind: int, call: int, method: int, payload: bytes | None, meta: Meta | None) -> None:
         """Note an event that the dispatcher is about to handle."""
@@ -104,7 +129,9 @@ class LocalCalls:
         known = self._open.get(call)
         if known is None:
             return -1
-        if known.method >= 0:
+        if known.takes_parts:
+            known.parts_bytes += _size(body)
+        elif known.method >= 0:
             self.counts.sent(known.method, _size(body))
         return known.caller.sent(body)
 
@@ -114,7 +141,7 @@ class LocalCalls:
             return known
         seconds = self._clock() - known.began
         if body is not None:
-            self.counts.sent(known.method, _size(body))
+            self.counts.sent(known.method, known.parts_bytes or _size(body))
         if known.reads:
             self.counts.read_to_end(known.method)
         self.counts.ended(known.method, code, seconds)
@@ -154,6 +181,11 @@ class CallRouter:
         if self._holds:
             self._holds = False
             self._server.release()
+
+    def stalled_seconds(self, call: int) -> float:
+        """As `Server.stalled_seconds`."""
+        on_wire = call if call >= 0 else self._local.http_of(call)
+        return self._server.stalled_seconds(on_wire) if on_wire else math.inf
 
     def send_many(self, messages: Sequence[tuple[int, Body]]) -> list[int]:
         """As `Server.send_many`."""

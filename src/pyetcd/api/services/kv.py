@@ -2,8 +2,9 @@
 
 Writes go through the raft log. Range and read-only Txn are answered from the store; a linearizable one first
 waits until this member has applied every acknowledged write. A small read is answered in the turn in which it
-arrives. A read of many keys runs as a job, and a large list is sent in pieces. If the connection has no room
-for responses, or the turn has read enough, a read of any size waits for its connection's turn.
+arrives. A read of many keys runs as a job, and a large list is sent in pieces. If the turn has read enough, a
+read waits for its connection's turn. A response's size shows only by reading it. So one that finds no room is
+dropped, and read again by a job that waits for memory.
 """
 
 from __future__ import annotations
@@ -18,12 +19,14 @@ from pyetcd._native import FAILURES, Meta
 from pyetcd.api.dispatch import Body, OpenStream, Outbox, Unary
 from pyetcd.api.services.range_stream import RangeStream
 from pyetcd.api.services.reply_in_pieces import ReplyInPieces
+from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.auth.caller import NOBODY, Caller
+from pyetcd.containers.turns import FREE_BYTES, LIGHT_BYTES, SMALL_BYTES
 from pyetcd.member.client_requests.quota import cost_of, put_cost, txn_cost
 from pyetcd.member.client_requests.requests import Done
 from pyetcd.member.member import Member
 from pyetcd.mvcc import checks
-from pyetcd.mvcc.answer import Answer
+from pyetcd.mvcc.answer import Answer, Job, Work
 from pyetcd.mvcc.listing import LeftOut
 from pyetcd.proto import deep, errors, strict
 from pyetcd.proto.plain_put import PlainGet, plain_get, plain_put, plain_puts, plain_update
@@ -79,41 +82,82 @@ class Read:
         member = self._member
         if member.responses.admits(self._meta):
             self._read()
-        elif member.jobs.is_full_for(self._meta):
-            self._fail(errors.TOO_MANY_REQUESTS())
         else:
-            member.jobs.in_turn(self._read, self._fail, self._meta, self._call)
+            request = self._request
+            is_one = isinstance(request, PlainGet) or (
+                isinstance(request, RangeRequest) and not request.range_end
+            )
+            member.jobs.in_turn(self._read, self._fail, self._meta, self._call, is_one)
 
     def _read(self) -> None:
-        member, request = self._member, self._request
-        store = member.store
-        cost, kept = store.cost_bytes, store.kept_bytes
+        member, meta = self._member, self._meta
+        kept = member.store.kept_bytes
         try:
-            if member.auth.enabled:
-                self._check_permission()
-            member.samples.read(self._meta, self._caller, request)
-            if isinstance(request, PlainGet):  # compiled, only a check for one of our classes is cheap
-                work = store.range(request)
-            elif isinstance(request, TxnRequest):
-                work = store.txn_read(request)
-            else:
-                if request.range_end and self._call >= 0:  # the gateway needs the whole response
-                    self._left_out = LeftOut(partial(member.responses.has_room, self._meta))
-                work = store.range(request, self._left_out)
+            work = self._begin_reading(is_first=True)
         except FAILURES as error:
             self._fail(error)
             return
-        member.responses.spend(store.cost_bytes - cost)
         if isinstance(work, Answer):
-            self._succeed(work)
-        elif member.jobs.is_full_for(self._meta):
-            work.close()
-            self._fail(errors.TOO_MANY_REQUESTS())
-        else:
-            kept = store.kept_bytes - kept
+            size = 0
+            for part in work.body:
+                size += len(part)
+            if size <= FREE_BYTES or member.responses.has_room(meta, 0, size <= SMALL_BYTES):
+                self._succeed(work)
+            else:
+                self._read_later(size <= SMALL_BYTES, 0)
+            return
+        kept = member.store.kept_bytes - kept
+        if kept <= LIGHT_BYTES or member.responses.has_room(meta, kept):
+            is_whole = self._left_out is None
             member.jobs.start(
-                work, self._after_job, self._fail, call=self._call, meta=self._meta, kept_bytes=kept
+                work,
+                self._after_job,
+                self._fail,
+                call=self._call,
+                meta=meta,
+                kept_bytes=kept,
+                queues=is_whole,
             )
+        else:
+            work.close()
+            self._read_later(False, kept)
+
+    def _begin_reading(self, is_first: bool) -> Work:
+        member, request = self._member, self._request
+        store = member.store
+        cost = store.cost_bytes
+        if member.auth.enabled:
+            self._check_permission()
+        if is_first:
+            member.samples.read(self._meta, self._caller, request)
+        if isinstance(request, PlainGet):  # compiled, only a check for one of our classes is cheap
+            work = store.range(request)
+        elif isinstance(request, TxnRequest):
+            work = store.txn_read(request)
+        else:
+            if request.range_end and (self._call >= 0 or self._outbox.local.takes_parts(self._call)):
+                self._left_out = LeftOut(partial(member.responses.has_room, self._meta))
+            work = store.range(request, self._left_out)
+        member.responses.spend(store.cost_bytes - cost)
+        return work
+
+    def _read_later(self, is_small: bool, wanted_bytes: int) -> None:
+        job, call, meta = self._read_again(), self._call, self._meta
+        self._member.jobs.start(
+            job,
+            self._after_job,
+            self._fail,
+            call=call,
+            meta=meta,
+            is_small=is_small,
+            wanted_bytes=wanted_bytes,
+        )
+
+    def _read_again(self) -> Job[Answer]:
+        work = self._begin_reading(is_first=False)
+        if isinstance(work, Answer):
+            return work
+        return (yield from work)
 
     def _check_permission(self) -> None:
         member, request = self._member, self._request
@@ -151,7 +195,8 @@ class Read:
         if left_out is None or not left_out.size_bytes:
             self._outbox.reply(self._call, member.encode(answer))
         else:
-            reply = ReplyInPieces(member.jobs, self._outbox, self._call, self._meta, left_out, answer.body)
+            outbox, readers = self._outbox, SlowReaders(member, self._outbox)
+            reply = ReplyInPieces(member.jobs, outbox, self._call, self._meta, left_out, answer.body, readers)
             reply.begin(member.header(answer.revision))
 
     def _message(self) -> RangeRequest | TxnRequest:

@@ -18,7 +18,8 @@ from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import RangeRequest
 from pyetcd.proto.splice import varint
 
-BACKLOG_BYTES = 4 << 20  # unsent bytes beyond which reading waits for the client
+BACKLOG_BYTES = 1 << 20  # unsent bytes beyond which reading waits for the client
+AHEAD_BYTES = 4 << 20  # the same while memory is plentiful; etcd is two messages ahead
 _RANGE_RESPONSE = b"\x0a"  # field 1 of RangeStreamResponse
 
 
@@ -49,9 +50,6 @@ class RangeStream(OneRequest[RangeRequest]):
 
     def _read_from_store(self, request: RangeRequest) -> None:
         if self._is_cancelled:
-            return
-        if self._member.jobs.is_full_for(self._meta):
-            self._fail(errors.TOO_MANY_REQUESTS())
             return
         auth = self._member.auth
         if auth.enabled:
@@ -84,7 +82,9 @@ class RangeStream(OneRequest[RangeRequest]):
                 backlog = self._outbox.server.send_many([(self._call, body)])[0]
                 if backlog < 0:  # the client has gone
                     return True
-                if backlog > BACKLOG_BYTES:
+                if backlog > (
+                    AHEAD_BYTES if self._member.responses.has_plenty(self._meta) else BACKLOG_BYTES
+                ):
                     return False
             yield
         return True

@@ -25,7 +25,7 @@ from pyetcd.proto.splice import field_bytes, field_head, field_varint
 
 CHUNK_BYTES: Final = 32 << 10  # per message, as in etcd
 READ_BYTES: Final = 256 << 10  # read, verified and hashed in one step: about 1 ms
-BACKLOG_BYTES: Final = 4 << 20  # unsent bytes beyond which reading waits for the client
+BACKLOG_BYTES: Final = 1 << 20  # unsent bytes beyond which reading waits for the client
 
 _log = logs.get("api")
 
@@ -55,6 +55,8 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
         self._writable.set()
 
     async def _answer(self) -> None:
+        if self._meta is not None and self._member.jobs.waits_for_room(self._meta, self.on_writable):
+            await self._writable.wait()
         try:
             database = await self._member.upkeep.open_database()
             try:
@@ -94,8 +96,5 @@ class SnapshotStream(OneRequest[SnapshotRequest]):
         """Send messages and wait for room for more. If the client has gone, `on_cancel` ends the wait."""
         self._writable.clear()
         backlog = self._outbox.server.send_many([(self._call, message) for message in messages])[-1]
-        if backlog < 0 or backlog > BACKLOG_BYTES or self._waits_for_room():
+        if backlog < 0 or backlog > BACKLOG_BYTES:
             await self._writable.wait()
-
-    def _waits_for_room(self) -> bool:
-        return self._meta is not None and self._member.jobs.waits_for_room(self._meta, self.on_writable)

@@ -14,6 +14,7 @@ from pyetcd import logs
 from pyetcd._native import Meta
 from pyetcd.api.dispatch import OpenStream
 from pyetcd.api.interceptors.leadership import Leadership
+from pyetcd.api.services.slow_readers import SlowReaders
 from pyetcd.mvcc.watch.group import Shape, WatchStream
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.mvcc.watch.index import FROM_KEY
@@ -58,6 +59,7 @@ class Watch:
         finish: Finish,
         permit: Permit,
         waits_for_room: WaitsForRoom = lambda meta, resume: False,
+        slow_readers: SlowReaders | None = None,
     ) -> None:
         self._waits_for_room = waits_for_room
         self._hub = hub
@@ -68,6 +70,8 @@ class Watch:
         self.streams: Mapping[str, OpenStream] = {"/etcdserverpb.Watch/Watch": self.watch}
         hub.set_overrun(self._overrun)
         hub.set_must_wait(self._must_wait)
+        if slow_readers is not None:
+            hub.set_clients(_Clients(self._open, slow_readers))
 
     def watch(self, call: int, meta: Meta) -> WatchCall:
         self._leadership.admit(call, meta, lambda error: self.end(call, error.code, error.message))
@@ -88,8 +92,13 @@ class Watch:
             self._hub.close(stream.watchers)
 
     def _must_wait(self, call: int) -> bool:
+        """Only a stream's first large message waits. Each later one replaces one that has been read."""
         stream = self._open.get(call)
-        return stream is not None and self._waits_for_room(stream.meta, lambda: self._resume(call))
+        return (
+            stream is not None
+            and not stream.has_begun
+            and self._waits_for_room(stream.meta, lambda: self._resume(call))
+        )
 
     def _resume(self, call: int) -> None:
         stream = self._open.get(call)
@@ -104,7 +113,7 @@ class Watch:
 class WatchCall:
     """One open stream."""
 
-    __slots__ = ("_call", "_hub", "_permit", "_service", "meta", "watchers")
+    __slots__ = ("_call", "_hub", "_permit", "_service", "has_begun", "meta", "watchers")
 
     def __init__(self, service: Watch, hub: WatchHub, permit: Permit, call: int, meta: Meta) -> None:
         self._service = service
@@ -112,6 +121,7 @@ class WatchCall:
         self._permit = permit
         self._call = call
         self.meta = meta
+        self.has_begun = False  # it has waited for memory, or has been full
         self.watchers: WatchStream = hub.open(call, meta.connection)
 
     def on_message(self, payload: bytes) -> None:
@@ -161,7 +171,27 @@ class WatchCall:
         self._service.closed(self._call)
 
     def on_writable(self) -> None:
+        self.has_begun = True
         self._hub.writable(self.watchers)
+
+
+class _Clients:
+    """A `mvcc.watch.seams.Clients`. A watcher inside this process has no stream here, and no budget."""
+
+    def __init__(self, streams: Mapping[int, WatchCall], slow_readers: SlowReaders) -> None:
+        self._streams = streams
+        self._slow_readers = slow_readers
+
+    def has_plenty(self, call: int) -> bool:
+        stream = self._streams.get(call)
+        return stream is None or self._slow_readers.has_plenty(stream.meta)
+
+    def may_send_ahead(self, call: int) -> bool:
+        stream = self._streams.get(call)
+        return stream is not None and self._slow_readers.may_send_ahead(stream.meta)
+
+    def holds_history(self, call: int) -> bool:
+        return self._slow_readers.is_read(call) and self._slow_readers.has_space()
 
 
 def _fields_of(request: WatchCreateRequest) -> PlainWatch:

@@ -1,7 +1,8 @@
-"""Reports input that the wire refuses before it reaches Python: malformed requests, broken frames, floods.
+"""Reports why clients were refused or had to wait, on the wire or in the member.
 
-Each reason is a row of `pyetcd_wire_refusals_total`. The rows that have grown are logged once a minute, so
-that an operator can find a client that gets nothing but errors.
+Each reason is a row of `pyetcd_flow_control_total`. The wire's refusals, which include malformed input, are
+also rows of `pyetcd_wire_refusals_total`. The rows that have grown are logged every `SECONDS`, so that an
+operator can find the client.
 """
 
 from __future__ import annotations
@@ -13,7 +14,10 @@ from typing import Final
 from pyetcd import logs
 from pyetcd.metrics import Registry
 
-SECONDS: Final = 60.0
+SECONDS: Final = 10.0
+
+Counts = Callable[[], Sequence[tuple[str, int, str]]]
+"""Returns each reason with its count and the address of the latest client."""
 
 _log = logs.get("api")
 
@@ -24,10 +28,12 @@ class Refusals:
     def __init__(
         self,
         registry: Registry,
-        counts: Callable[[], Sequence[tuple[str, int, str]]],
+        counts: Counts,
         loop: asyncio.AbstractEventLoop,
+        member_refusals: Counts = list,
+        waits: Counts = list,
     ) -> None:
-        self._counts = counts
+        self._counts = (("refused", counts), ("refused", member_refusals), ("waited", waits))
         self._loop = loop
         self._told: dict[str, int] = {}
         registry.rows(
@@ -36,19 +42,32 @@ class Refusals:
             "Requests and connections refused by the wire itself, by reason.",
             ("reason",),
         ).rows = lambda: [((reason,), count) for reason, count, _ in counts()]
+        registry.rows(
+            "pyetcd_flow_control_total",
+            "counter",
+            "Waits and refusals of clients' calls.",
+            ("outcome", "reason"),
+        ).rows = lambda: [((outcome, reason), count) for outcome, reason, count, _ in self._rows()]
         self._timer = loop.call_later(SECONDS, self._look)
+
+    def _rows(self) -> list[tuple[str, str, int, str]]:
+        return [(outcome, *row) for outcome, counts in self._counts for row in counts()]
 
     def _look(self) -> None:
         self._timer = self._loop.call_later(SECONDS, self._look)
         self.tell()
 
     def tell(self) -> None:
-        """Log the refusals since the last call."""
-        for reason, count, peer in self._counts():
+        """Log the refusals and waits since the last call."""
+        for outcome, reason, count, peer in self._rows():
             more = count - self._told.get(reason, 0)
             if more:
                 self._told[reason] = count
-                _log.warn("refused clients", {"reason": reason, "times": more, "latest-remote-addr": peer})
+                fields = {"reason": reason, "times": more, "latest-remote-addr": peer}
+                if outcome == "refused":
+                    _log.warn("refused clients", fields)
+                else:
+                    _log.info("clients had to wait", fields)
 
     def close(self) -> None:
         self._timer.cancel()

@@ -99,7 +99,9 @@ class Reads:
 
     def abandon(self, calls: Collection[int]) -> None:
         """End the reads of calls whose clients have gone, with CANCELED."""
-        for reader in self._round + self._gathering:
+        readers = self._round + self._gathering
+        self._gathering = [reader for reader in self._gathering if reader.call not in calls]
+        for reader in readers:
             if reader.call in calls:
                 fail, reader.run, reader.fail = reader.fail, lambda: None, lambda error: None
                 fail(errors.CANCELED())

@@ -11,7 +11,6 @@ Rules that hold here:
 * Every waiter is called exactly once: with the answer, an error or a timeout. The exception is one marked by
   `outlast`, which is called again if this member applies its entry after it has failed.
 * No waiter outlives its client's deadline.
-* The waiters are bounded in number and in bytes. Beyond that, requests get etcd's "too many requests".
 """
 
 from __future__ import annotations
@@ -22,15 +21,13 @@ from typing import Any, Final, Generic, TypeVar
 from pyetcd._native import Meta
 from pyetcd.auth.caller import Caller
 from pyetcd.mvcc.answer import Answer
-from pyetcd.proto import errors
 from pyetcd.proto.plain_put import Request
 from pyetcd.proto.splice import MORE, SMALL, varint, varint_end, varint_of
 
 Token = TypeVar("Token")
 Done = Callable[[Token, Answer | None, Exception | None], None]
 
-MAX_WAITING = 100_000
-MAX_WAITING_BYTES = 512 << 20
+MAX_WAITING = 100_000  # beyond it, `Writes` refuses senders that have a backlog
 LASTING_MAX: Final = 1000  # failed waiters that still want their entry's answer
 YOUNG_SECONDS: Final = 0.1  # deadlines of younger waiters are not checked
 
@@ -76,7 +73,7 @@ class LoggedRequest:
 class Waiter(LoggedRequest, Generic[Token]):
     """A request that this member has proposed, and the callback that waits for its answer."""
 
-    __slots__ = ("done", "lasts", "meta", "since", "token")
+    __slots__ = ("done", "lasts", "meta", "moved", "since", "token")
 
     def __init__(
         self,
@@ -94,6 +91,7 @@ class Waiter(LoggedRequest, Generic[Token]):
         self.done = done
         self.token = token
         self.since = since  # loop time, seconds
+        self.moved = since  # the request timeout counts from here
         self.caller = caller
         self.meta = meta  # of the client's call
         self.lasts = False
@@ -135,10 +133,7 @@ class Waiters:
         caller: Caller | None = None,
         meta: Meta | None = None,
     ) -> bytes:
-        """Register a request and return the entry's data. `tag` is the encoded tag of its field. Raises
-        TOO_MANY_REQUESTS."""
-        if len(self._by_header) >= MAX_WAITING or self.bytes > MAX_WAITING_BYTES:
-            raise errors.TOO_MANY_REQUESTS
+        """Register a request and return the entry's data. `tag` is the encoded tag of its field."""
         header = _ID_TAG + self._ids.next_varint()
         if caller is not None:
             header += caller.encoded
@@ -189,6 +184,9 @@ class Waiters:
         waiting = self._by_header.values()
         return {each.data for each in waiting if isinstance(each.token, int) and each.token in calls}
 
+    def find(self, data: bytes) -> Waiter[Any] | None:
+        return self._by_header.get(_header_of(data))
+
     def expire(self, now: float, error: Callable[[Waiter[Any]], Exception]) -> list[bytes]:
         """Fail the waiters past the request timeout or their client's. Return their entries' data."""
         late: list[Waiter[Any]] = []
@@ -196,7 +194,7 @@ class Waiters:
             waited = now - waiter.since
             if waited < YOUNG_SECONDS:
                 break
-            if waited >= self._timeout_seconds or waiter.is_too_late(waited):
+            if now - waiter.moved >= self._timeout_seconds or waiter.is_too_late(waited):
                 late.append(waiter)
         for waiter in late:
             self.drop(waiter.data, error(waiter))

@@ -3,8 +3,8 @@ leaves or its time runs out.
 
 The queue goes to raft at the end of the turn (`turn.py`). The answer comes from `apply.py`.
 
-The wire makes heavy gRPC connections wait, so the queue rarely fills. If it does, connections with a backlog
-are refused first, then large requests, and small ones of other connections last (`requests.py`).
+The wire makes heavy connections wait, so the queue rarely fills. If it does, senders with a backlog are
+refused. A write does not time out in a queue that moves.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from pyetcd._native import Meta
 from pyetcd.auth.caller import Caller
 from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
+from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
 from pyetcd.member.admin.reconfigure import connected_since
 from pyetcd.member.applying.state import (
     ReplicatedState,
@@ -27,9 +28,10 @@ from pyetcd.member.background import Background
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.quota import Quota
 from pyetcd.member.client_requests.requests import MAX_WAITING, Done, Token, Waiter, Waiters
+from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
-from pyetcd.member.replication.fair_queue import LIGHT_BYTES
 from pyetcd.member.replication.proposals import THIS_MEMBER
+from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.member.turn import Turn
@@ -46,6 +48,7 @@ from pyetcd.raft import AnyConfChange, Message, ProposalDropped
 MAX_APPLY_GAP = 5000  # requests are refused while more committed entries are unapplied, as in etcd
 MAX_PRIORITY_GAP = 2 * MAX_APPLY_GAP  # the same limit for priority requests
 PUBLISH_RETRY_SECONDS: Final = 0.1
+QUEUE_LOOK_SECONDS: Final = 0.5
 
 _log = logs.get("member")
 _RAFT = InternalRaftRequest
@@ -68,11 +71,14 @@ class Writes:
         samples: RequestSamples,
         background: Background,
         loop: asyncio.AbstractEventLoop,
+        reasons: FlowReasons | None = None,
     ) -> None:
         self.leads_since = -math.inf  # loop time at which this member last became leader
         self._config = config
         self._max_request_bytes = config.max_request_bytes
-        self._budget_bytes = config.effective_memory_budget_bytes
+        self._pending_bytes_max = MemoryShares(config.effective_memory_budget_bytes).pending_writes
+        self._reasons = reasons or FlowReasons()
+        self._looked = (0.0, 0)  # at the queue: loop time and applied index
         self._id = consensus.node.id
         self._node = consensus.node
         self._backend = state.backend
@@ -113,12 +119,13 @@ class Writes:
         called later with the answer or error. `meta` identifies the caller and has its deadline."""
         if cost and not self._quota.has_room(cost):
             self._raise_no_space()
+            self._reasons.refusals.note("the database has reached its quota", meta)
             raise errors.NO_SPACE
         gap = self._node.committed_index - self._position.index
         if gap > MAX_APPLY_GAP and not (kind == self._before_others and gap <= MAX_PRIORITY_GAP):
-            raise errors.TOO_MANY_REQUESTS
+            raise self._too_many("too many entries are not applied yet", meta)
         if self._backend.full:
-            self._wait_for_backend()
+            self._wait_for_backend(meta)
         caller = None
         size = len(payload) + 32
         if self._auth.enabled and meta is not None:
@@ -129,24 +136,27 @@ class Writes:
             self._samples.write(meta, caller, request, size)
         if size > self._max_request_bytes:
             self._check_size(kind, payload, caller)
-        connection = THIS_MEMBER if meta is None else meta.connection
-        if self._waiters.bytes > self._budget_bytes // 4 or len(self._waiters) > MAX_WAITING // 2:
-            self._check_share(connection, size)
+        sender = THIS_MEMBER if meta is None else sender_of(meta.connection, size <= SMALL_BYTES)
+        is_full = self._waiters.bytes > self._pending_bytes_max or len(self._waiters) >= MAX_WAITING
+        if is_full and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
+            raise self._too_many("too many pending writes", meta)
         if self._quota.admit is not None:
-            self._quota.admit(request)
+            try:
+                self._quota.admit(request)
+            except EtcdError:
+                self._reasons.refusals.note("the autopilot or a prefix quota bounds the growth", meta)
+                raise
         tag = self._tags.get(kind)
         if tag is None:
             tag = self._tags[kind] = varint(kind << 3 | 2)
         now = self._clock()
         data = self._waiters.add(kind, tag, payload, request, done, token, now, caller, meta)
-        self._consensus.propose(data, connection)
+        self._consensus.propose(data, sender)
         return data
 
-    def _check_share(self, connection: int, size: int) -> None:
-        if self._consensus.backlog_bytes(connection) > LIGHT_BYTES:
-            raise errors.TOO_MANY_REQUESTS
-        if size > LIGHT_BYTES and self._waiters.bytes > self._budget_bytes:
-            raise errors.TOO_MANY_REQUESTS
+    def _too_many(self, reason: str, meta: Meta | None) -> EtcdError:
+        self._reasons.refusals.note(reason, meta)
+        return errors.TOO_MANY_REQUESTS()
 
     def ended(self, calls: Collection[int]) -> None:
         """Abandon the requests of calls whose clients have gone. Each call ID is its request's `token`."""
@@ -163,15 +173,20 @@ class Writes:
         """Queue a follower's proposal. Raise ProposalDropped if our own clients would be refused too."""
         if self._backend.full:
             try:
-                self._wait_for_backend()
+                self._wait_for_backend(None)
             except errors.EtcdError:
                 raise ProposalDropped from None
-        self._consensus.forward(message)
+        try:
+            self._consensus.forward(message)
+        except ProposalDropped:
+            self._reasons.refusals.note("a follower's proposal was dropped", None)
+            raise
 
-    def _wait_for_backend(self) -> None:
+    def _wait_for_backend(self, meta: Meta | None) -> None:
         """Hold proposals until the database has caught up. Raise TOO_MANY_REQUESTS if that may take long."""
         if self._backend.is_held:
-            raise errors.TOO_MANY_REQUESTS
+            raise self._too_many("the write buffer is full while commits are paused", meta)
+        self._reasons.waits.note("a commit of the database", meta)
         if not self._waits_for_backend:
             self._waits_for_backend = True
             self._background.spawn(self._go_on_when_drained())
@@ -249,9 +264,23 @@ class Writes:
 
     def end_late(self) -> None:
         """Fail the requests that have timed out, and withdraw those still queued."""
-        late = self._waiters.expire(self._clock(), lambda waiter: self.timed_out(waiter.since))
+        now = self._clock()
+        if now >= self._looked[0] + QUEUE_LOOK_SECONDS:
+            if self._position.index > self._looked[1]:
+                self._note_progress(now)
+            self._looked = (now, self._position.index)
+        late = self._waiters.expire(now, lambda waiter: self.timed_out(waiter.since))
         if late:
             self._consensus.withdraw(set(late))
+
+    def _note_progress(self, now: float) -> None:
+        """Restart the timeouts of the writes that only wait for their turn."""
+        for data in self._consensus.held_back():
+            waiter = self._waiters.find(data)
+            if waiter is not None:
+                if waiter.moved == waiter.since:
+                    self._reasons.waits.note("room in raft's window", waiter.meta)
+                waiter.moved = now
 
     def timed_out(self, since: float) -> EtcdError:
         """Return the error for a proposal made at `since` that has timed out (etcd's parseProposeCtxErr)."""

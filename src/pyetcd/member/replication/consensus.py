@@ -28,6 +28,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, Protocol
 
+from pyetcd.containers.turns import connection_of
 from pyetcd.member.replication.pacing import Pacing
 from pyetcd.member.replication.proposals import THIS_MEMBER, Proposals, follower
 from pyetcd.member.replication.slow_disks import SlowDisks
@@ -156,7 +157,14 @@ class Consensus:
 
     def waiting_by_connection(self) -> dict[int, int]:
         """The size of the queued proposals of each client connection. This visits them all."""
-        return {sender: size for sender, size in self._queue.bytes_by_sender().items() if sender > 0}
+        sizes: dict[int, int] = {}
+        for sender, size in self._queue.bytes_by_sender().items():
+            if sender > 0:
+                sizes[connection_of(sender)] = sizes.get(connection_of(sender), 0) + size
+        return sizes
+
+    def held_back(self) -> list[bytes]:
+        return self._queue.held_back()
 
     # Inputs
 

@@ -50,6 +50,7 @@ from pyetcd.cluster.v2store import membership_json
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.logs.gotext import duration
 from pyetcd.member.bootstrap.roster import conf_state_of
+from pyetcd.member.memory_shares import MemoryShares
 from pyetcd.member.replication.consensus import Consensus
 from pyetcd.raft import Compacted, Entry, MemoryStorage, Node
 from pyetcd.raft import Snapshot as RaftSnapshot
@@ -108,6 +109,7 @@ class Retention:
     ) -> None:
         """`in_flight` returns the size of a snapshot that is being sent, or 0."""
         self._config = config
+        self._shares = MemoryShares(config.effective_memory_budget_bytes)
         self._local_id = local_id
         self._storage = storage
         self._consensus = consensus
@@ -206,7 +208,7 @@ class Retention:
 
     def _is_overfull(self) -> bool:
         excess = self._storage.size_bytes - CACHE_BYTES_MAX
-        return excess > 0 and excess > min(self._in_flight(), 2 * self._config.effective_memory_budget_bytes)
+        return excess > 0 and excess > min(self._in_flight(), self._shares.log_for_snapshot)
 
     def _compact(self, index: int) -> None:
         """Forget entries up to `index` at most. A snapshot takes their place for whoever still needs them."""

@@ -16,7 +16,8 @@ Rules that hold here:
 * Compacted history is never skipped silently. No compaction overtakes a watcher in a round (`is_reading`).
   One that has been overtaken elsewhere is canceled when its turn comes. As in etcd, the compact revision
   itself is still readable.
-* A short history is sent as one message, as in etcd. A long one is flushed every few slices.
+* A short history is sent as one message, as in etcd. A long one is flushed every few slices. While memory
+  is short, a message has about `LIGHT_BYTES`.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from collections.abc import Callable
 from itertools import islice
 from operator import attrgetter
 
+from pyetcd.containers.turns import LIGHT_BYTES, Turns
 from pyetcd.mvcc.change import Change
 from pyetcd.mvcc.watch.group import Audience, Group, Watcher
 from pyetcd.mvcc.watch.places import CATCHING_UP, QUEUED
@@ -99,7 +101,8 @@ class CatchUp:
         self._compacted = compacted
         self._stall = stall
         self._queue: dict[Watcher, None] = {}
-        self._rounds: list[Round] = []  # in the order of their turns
+        self._rounds: list[Round] = []
+        self._turns: Turns[Round] = Turns()
         self._scheduled = False
 
     def __len__(self) -> int:
@@ -118,7 +121,10 @@ class CatchUp:
 
     def has_queued(self, revision: int) -> bool:
         """Like `is_reading`, for the watchers that wait for a round."""
-        return any(watcher.needs(revision) for watcher in self._queue)
+        return bool(self.queued_before(revision))
+
+    def queued_before(self, revision: int) -> list[Watcher]:
+        return [watcher for watcher in self._queue if watcher.needs(revision)]
 
     def add(self, watcher: Watcher) -> None:
         """Let a watcher catch up from its `next_revision`."""
@@ -136,7 +142,7 @@ class CatchUp:
 
     def restart(self) -> None:
         """Queue every watcher again at its first unsent revision, after the history was replaced."""
-        rounds, self._rounds = self._rounds, []
+        rounds, self._rounds, self._turns = self._rounds, [], Turns()
         for each in rounds:
             for group in list(each.audience):
                 for watcher in list(group.watchers()):
@@ -156,17 +162,15 @@ class CatchUp:
         self._scheduled = False
         self._admit()
         read = not self._rounds
-        for each in self._rounds.copy():
-            self._send_back(each)
-            read = self._slice(each)
-            if read:
-                break
+        served: list[Round] = []
+        while len(self._turns) and not read:
+            served.append(self._turns.pop())
+            read = self._slice(served[-1])
+        for each in served:
+            if each in self._rounds:
+                self._turns.add(each.connection, ROUND_BYTES, each)
         if self._rounds or self._queue:
             self._schedule(read)
-
-    def _send_back(self, served: Round) -> None:
-        """Move a round to the end of the order, and the other rounds of its connection just before it."""
-        self._rounds.sort(key=lambda each: (each.connection == served.connection) + (each is served))
 
     # Admission
 
@@ -195,6 +199,7 @@ class CatchUp:
         if is_first or count < ROUNDS:
             fresh = Round(self._history, watcher.next_revision, connection)
             self._rounds.append(fresh)
+            self._turns.add(connection, ROUND_BYTES, fresh)
             return fresh
         far = self._history.revision
         able = [each for each in self._rounds if each.takes(watcher, far)]
@@ -215,15 +220,28 @@ class CatchUp:
         if not self._history.has_previous(audience.wanted_with_previous(changes[:end])):
             each.unheard = changes
             return False
+        is_short = self._is_short(audience)
+        if is_short:
+            end = _publish_few(audience, changes[:end])
+        else:
+            audience.publish(changes[:end])
         changes, each.unheard = changes[:end], changes[end:]
-        audience.publish(changes)
         each.slices += 1
         position = each.next_revision
         if position > current:
             self._finish(each, current)
-        elif audience.pending_bytes >= ROUND_BYTES or each.slices % SLICES_PER_FLUSH == 0:
+        elif (
+            audience.pending_bytes >= (LIGHT_BYTES if is_short else ROUND_BYTES)
+            or each.slices % SLICES_PER_FLUSH == 0
+        ):
             self._sender.send(audience, self._stall, before=position)
         return bool(changes) or position > current
+
+    def _is_short(self, audience: Audience) -> bool:
+        """Whether memory is short, judged by the round's first watcher."""
+        clients = self._sender.clients
+        call = next(iter(next(iter(audience)).watchers())).stream.call
+        return clients is not None and not clients.has_plenty(call)
 
     def _finish(self, each: Round, current: int) -> None:
         """End a round that has reached the current revision: flush it and hand over its watchers."""
@@ -234,3 +252,12 @@ class CatchUp:
             each.audience.leave(watcher)
             watcher.next_revision = current + 1
         self._arrived(watchers)
+
+
+def _publish_few(audience: Audience, changes: list[Change]) -> int:
+    """Publish whole revisions until `LIGHT_BYTES` are pending. Return the number of their changes."""
+    for at, change in enumerate(changes):
+        if at and audience.pending_bytes >= LIGHT_BYTES and change.revision != changes[at - 1].revision:
+            return at
+        audience.publish([change])
+    return len(changes)

@@ -29,7 +29,7 @@ from pyetcd.mvcc.watch.catchup import CatchUp
 from pyetcd.mvcc.watch.group import Audience, Shape, Watcher, WatchStream
 from pyetcd.mvcc.watch.places import CATCHING_UP, COMPACTED, FUTURE, GONE, LIVE, QUEUED, STALLED
 from pyetcd.mvcc.watch.progress import ProgressNotices
-from pyetcd.mvcc.watch.seams import Chance, Header, History, Loop, Wire
+from pyetcd.mvcc.watch.seams import Chance, Clients, Header, History, Loop, Wire
 from pyetcd.mvcc.watch.send import Sender, Sent
 from pyetcd.proto.splice import field_bytes, field_varint
 
@@ -127,10 +127,24 @@ class WatchHub:
         return self._catch_up.is_reading(revision)
 
     def are_waiting(self, revision: int) -> bool:
+        return self._catch_up.has_queued(revision) or bool(self._stalled_before(revision))
+
+    def hasten(self, revision: int) -> bool:
+        clients = self._sender.clients
+        if clients is None:
+            return False
+        stalled, queued = self._stalled_before(revision), self._catch_up.queued_before(revision)
+        for stream in stalled:
+            if clients.may_send_ahead(stream.call):
+                self.writable(stream)
+        streams = [*stalled, *[watcher.stream for watcher in queued]]
+        return any(clients.holds_history(stream.call) for stream in streams)
+
+    def _stalled_before(self, revision: int) -> dict[WatchStream, None]:
         kept = self._history.kept_revision  # nothing helps a watcher that an earlier compaction has overtaken
-        return self._catch_up.has_queued(revision) or any(
-            watcher.needs(revision) and watcher.next_revision >= kept for watcher in self._stalled
-        )
+        return {
+            each.stream: None for each in self._stalled if each.needs(revision) and each.next_revision >= kept
+        }
 
     # Streams
 
@@ -141,7 +155,7 @@ class WatchHub:
     def close(self, stream: WatchStream) -> None:
         """Remove a closed stream and its watchers. Call this once per stream."""
         self.streams -= 1
-        self._sender.full.discard(stream.call)
+        self._sender.note_writable(stream.call)
         self._progress.stop(stream)
         self._closing.append(stream)
         if len(self._closing) == 1:
@@ -162,12 +176,15 @@ class WatchHub:
         self._sender.on_overrun = lambda call: self._loop.call_soon(lambda: on_overrun(call))
 
     def set_must_wait(self, must_wait: Callable[[int], bool]) -> None:
-        """Set the question whether a stream with a backlog counts as full already. `writable` must follow."""
+        """Set the question whether a large message from the history must wait. `writable` must follow."""
         self._sender.must_wait = must_wait
+
+    def set_clients(self, clients: Clients) -> None:
+        self._sender.clients = clients
 
     def writable(self, stream: WatchStream) -> None:
         """Resume the stalled watchers of a stream that has become writable, the one furthest behind first."""
-        self._sender.full.discard(stream.call)
+        self._sender.note_writable(stream.call)
         stalled, stream.stalled = stream.stalled, {}
         for watcher in sorted(stalled, key=lambda each: each.next_revision):
             del self._stalled[watcher]

@@ -51,6 +51,19 @@ class Wire(Protocol):
     def send_fanout(self, calls: Sequence[int], body: bytes | Sequence[bytes]) -> list[int]: ...
 
 
+class Clients(Protocol):
+    """What the client port knows about the stream of a call."""
+
+    def has_plenty(self, call: int) -> bool:
+        """Whether there is memory for messages of the usual size."""
+
+    def may_send_ahead(self, call: int) -> bool:
+        """Whether there is memory for more, although it is full."""
+
+    def holds_history(self, call: int) -> bool:
+        """Whether a compaction should wait for it."""
+
+
 class Timer(Protocol):
     def cancel(self) -> None: ...
 

@@ -18,14 +18,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from pyetcd.containers.turns import SMALL_BYTES
 from pyetcd.mvcc.watch.group import Audience, Cohort, EventBatch, Group, Watcher
-from pyetcd.mvcc.watch.seams import Header, Wire
+from pyetcd.mvcc.watch.seams import Clients, Header, Wire
 from pyetcd.proto.splice import field_varint
 
 GATHER_MESSAGES = 256  # messages to single streams in one call of the wire
 GATHER_BYTES = 1 << 20
-FREE_BACKLOG_BYTES = 16 << 10  # a stream asks for room for a larger backlog or message
-# A client that never reads its responses is cut off at this multiple of the backlog limit.
+# A client that reads nothing is cut off once its control messages reach this multiple of the backlog limit.
 OVERRUN_FACTOR: Final = 16
 TIMES_KEPT: Final = 1000
 
@@ -65,7 +65,8 @@ class Sender:
         self._clock = clock
         self.on_overrun: Callable[[int], object] = lambda call: None
         self.must_wait: Callable[[int], bool] = lambda call: False
-        self._free_bytes = min(FREE_BACKLOG_BYTES, backlog_bytes_max)
+        self.clients: Clients | None = None
+        self._control_bytes: dict[int, int] = {}  # by call, since its stream has been full
         self._wire = wire
         self._header = header
         self._backlog_bytes_max = backlog_bytes_max
@@ -78,6 +79,10 @@ class Sender:
     def has_controls(self) -> bool:
         return bool(self._controls)
 
+    def note_writable(self, call: int) -> None:
+        self.full.discard(call)
+        self._control_bytes.pop(call, None)
+
     def control(self, call: int, revision: int, fields: bytes) -> None:
         """Queue a message without events; `fields` follow the header."""
         self._controls.append((call, self._header(revision) + fields))
@@ -88,10 +93,12 @@ class Sender:
             controls, self._controls = self._controls, []
             self.messages_sent += len(controls)
             overrun = self._backlog_bytes_max * OVERRUN_FACTOR
-            for (call, _), backlog in zip(controls, self._wire.send_many(controls), strict=True):
+            for (call, body), backlog in zip(controls, self._wire.send_many(controls), strict=True):
                 if backlog > self._backlog_bytes_max:
                     self.full.add(call)
-                    if backlog > overrun:
+                    unread = self._control_bytes.get(call, self._backlog_bytes_max) + len(body)
+                    self._control_bytes[call] = unread
+                    if unread > overrun:
                         self.on_overrun(call)
             self._note(begun, len(controls), 0)
 
@@ -118,6 +125,8 @@ class Sender:
                 audience.dirty.append(group)
                 audience.pending_bytes += group.batches[0].size
             for at, batch in enumerate(batches):
+                if (revision or before) and batch.size > SMALL_BYTES:  # live events are in memory anyway
+                    self._ask_for_room([watcher.stream.call for watcher in group.watchers()])
                 last = at + 1 == len(batches) and not group.batches
                 self._send_batch(group, batch, (revision if last else 0) or batch.last_revision, stall)
         self._send_singles()
@@ -128,8 +137,6 @@ class Sender:
         group.sent = self.flushes
         if len(group.cohorts) > 1 and len(batch.parts) > 8 and not group.fragment:
             batch.parts = [b"".join(batch.parts)]
-        if batch.size > self._free_bytes:
-            self._ask_for_room([watcher.stream.call for watcher in group.watchers()])
         sole = group.sole
         if sole is not None:
             if sole.stream.call in self.full:
@@ -160,7 +167,7 @@ class Sender:
             return
         self.messages_sent += len(calls)
         backlogs = self._wire.send_fanout(calls, body)
-        if max(backlogs) > self._free_bytes:
+        if max(backlogs) > self._backlog_bytes_max:
             self._note_full(calls, backlogs)
 
     def _send_singles(self) -> None:
@@ -169,13 +176,12 @@ class Sender:
             self._single_bytes = 0
             self.messages_sent += len(single)
             backlogs = self._wire.send_many(single)
-            if max(backlogs) > self._free_bytes:
+            if max(backlogs) > self._backlog_bytes_max:
                 self._note_full([call for call, _ in single], backlogs)
 
     def _note_full(self, calls: Sequence[int], backlogs: Sequence[int]) -> None:
-        sent = list(zip(calls, backlogs, strict=True))
+        sent = zip(calls, backlogs, strict=True)
         self.full.update([call for call, backlog in sent if backlog > self._backlog_bytes_max])
-        self._ask_for_room([call for call, backlog in sent if backlog > self._free_bytes])
 
     def _ask_for_room(self, calls: list[int]) -> None:
         for call in calls:

@@ -1,0 +1,24 @@
+"""Derives every share of `--memory-budget-bytes`. docs/limits.md has the formula for a container's limit."""
+
+from __future__ import annotations
+
+REQUEST_COPIES = 4  # of a write in progress: as received, as parsed, as a log entry and in the log's buffer
+RESPONSE_SHARE = 0.5  # the rest is for requests
+
+
+class MemoryShares:
+    """Sizes in bytes. Those of requests count each once, as it is on the wire."""
+
+    def __init__(self, budget_bytes: int) -> None:
+        # Beyond it, heavy senders wait. As much again is for what they have sent by then.
+        self.requests = budget_bytes // 4 // REQUEST_COPIES
+        # Beyond it, the wire ends streams that are not read.
+        self.responses = int(budget_bytes * RESPONSE_SHARE)
+        # The part of that in which responses are made ahead of their clients. The rest is for small pieces.
+        self.read_ahead = self.responses * 3 // 4
+        # Refusals begin only far above what a client can reach that follows flow control.
+        self.pending_writes = max(budget_bytes // 2, 32 << 20)
+        self.all_connections = max(4 * budget_bytes, 1 << 30)
+        # While commits are paused, and while a follower receives a snapshot.
+        self.paused_writes = budget_bytes
+        self.log_for_snapshot = 2 * budget_bytes
