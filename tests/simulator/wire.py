@@ -293,7 +293,8 @@ class Server:
 
     def has_room(self, meta: Meta) -> bool:
         free = self._limits.read_ahead_bytes - self.held_bytes()[1]
-        return self.unsent_bytes(meta) <= max(free, response_budget.LIGHT_BYTES)
+        light: int = vars(response_budget)["LIGHT_BYTES"]  # as this run has drawn it
+        return self.unsent_bytes(meta) <= max(free, light)
 
     def stalled_seconds(self, call: int) -> float:
         connection = self._calls.get(call)
