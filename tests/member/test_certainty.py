@@ -35,7 +35,7 @@ class Gate:
 
     def _pass(self, running: Any) -> None:
         if self.is_shut:
-            running.turn = self._jobs._turns
+            self._jobs._wake(running)
         else:
             self._slice(running)
 
