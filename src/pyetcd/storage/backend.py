@@ -47,7 +47,7 @@ COMMIT_INTERVAL_SECONDS = 0.1
 COMMIT_WRITES = 10_000
 COMMIT_BYTES = 16 << 20
 FULL_BYTES = 4 * COMMIT_BYTES
-PAUSED_FULL_BYTES = 16 * FULL_BYTES  # unless a member sets its share of the memory budget
+PAUSED_FULL_BYTES = 16 * FULL_BYTES  # the most while commits are paused, whatever the memory budget
 SLICE_SECONDS = 0.001  # of building pages, between turns of the loop
 ROWS_PORTION = 2048  # rows of a `Rows` built in one step of about 2 ms
 WRITE_BEHIND_BYTES = 4 << 20  # built pages go to the executor at this size, which bounds a commit's memory
@@ -237,7 +237,7 @@ class Backend:
             self.commit_soon()
             self._check_at = self._writes + self._commit_writes
             if self._pauses:
-                self.full = self._bytes >= max(self.paused_bytes_max, FULL_BYTES)
+                self.full = self._bytes >= min(max(self.paused_bytes_max, FULL_BYTES), PAUSED_FULL_BYTES)
             else:
                 self.full = self._writes >= self._full_writes or self._bytes >= FULL_BYTES
             return
