@@ -528,7 +528,7 @@ impl Server {
         let Some(backlog) = stream.backlog.as_ref().filter(|backlog| !backlog.is_dead()) else { return -1 };
         let (limit, share) = (self.limits.stream_backlog_bytes, self.limits.read_ahead_bytes);
         let mut unsent = backlog.add(bytes);
-        let seat = stream.seat().filter(|_| share > 0 && unsent > SMALL_BYTES);
+        let seat = if share > 0 && unsent > SMALL_BYTES { stream.seat() } else { None };
         if let Some(seat) = seat.filter(|seat| !seat.usage.responses.large.has_room(unsent, share)) {
             seat.note_wait("memory to send ahead of a client");
             backlog.set_full(SMALL_BYTES.min(limit));

@@ -330,6 +330,7 @@ class ClientServer:
     def _on_wake(self) -> None:
         """Run a turn, because the wire has client events or the log thread has finished an fsync."""
         self._wake.clear()
+        self._member.responses.begin_turn()
         self._member.turn.run(self._dispatcher.handle_events if self._serving else None)
         if self._serving and self._dispatcher.has_more:
             self._loop.call_soon(self._on_wake)

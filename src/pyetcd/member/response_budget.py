@@ -101,7 +101,7 @@ class ResponseBudget:
         before = self.spent_bytes - self._spent_before
         self.spent_bytes += cost_bytes
         if before < TURN_BYTES <= before + cost_bytes:
-            self._loop.call_soon(self._begin_anew)
+            self._loop.call_soon(self.begin_turn)
 
-    def _begin_anew(self) -> None:
+    def begin_turn(self) -> None:
         self._spent_before = self.spent_bytes
