@@ -42,7 +42,7 @@ interpreted: $(STAMP)  ## remove the compiled modules, for a debugger or a profi
 
 # pytest's exit code 5 means that it selected no test.
 test: $(if $(ARGS),current,simulator)  ## run all tests on the full-speed build; ARGS=tests/mvcc runs a part without compiling
-	@$(if $(ARGS),,$(PY) tests/go_programs.py)
+	@$(if $(ARGS),,$(PY) -m tests.go_programs)
 	@$(PY) -m pytest -n $(WORKERS) --dist loadfile -m "not alone" $(ARGS); many=$$?; \
 	if [ $$many != 0 ] && [ $$many != 5 ]; then exit $$many; fi; \
 	$(PY) -m pytest -m alone $(ARGS); alone=$$?; \
@@ -66,24 +66,24 @@ test-arm64: current  ## cross-compile for arm64, and test storage and a member u
 
 fuzz: SECONDS = 60
 fuzz: $(STAMP)  ## fuzz each parser for SECONDS (default 60)
-	$(PY) tests/fuzz $(SECONDS)
+	$(PY) -m tests.fuzz $(SECONDS)
 	scripts/fuzz-native $(SECONDS)
 
 simulate: SECONDS = 60
 simulate: simulator  ## simulate clusters with faults for SECONDS (default 60)
-	$(PY) tests/simulator $(SECONDS) $(ARGS)
+	$(PY) -m tests.simulator $(SECONDS) $(ARGS)
 
 simulate-coverage: $(STAMP)  ## simulate for SECONDS (default 600), and list the branches never taken
-	$(PY) tests/simulator/coverage_report.py $(SECONDS) $(ARGS)
+	$(PY) -m tests.simulator.coverage_report $(SECONDS) $(ARGS)
 
 simulate-proof: simulator  ## check that the simulator finds known defects in a copy of the code
-	$(PY) tests/simulator/proof.py $(ARGS)
+	$(PY) -m tests.simulator.proof $(ARGS)
 
 crowd: setup  ## run random clients against Go etcd and pyetcd, and compare; ARGS="--seeds 1-200" (needs Go)
-	$(PY) tests/crowd $(ARGS)
+	$(PY) -m tests.crowd $(ARGS)
 
 mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that no test notices
-	$(PY) tests/mutation $(ARGS)
+	$(PY) -m tests.mutation $(ARGS)
 
 lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
 	.venv/bin/ruff check src tests bench scripts

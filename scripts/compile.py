@@ -65,9 +65,14 @@ C_FLAGS = ("-fvisibility=hidden", "-fno-plt", "-g0")
 class Group:
     """Modules of one package that are compiled together, into one library that they share."""
 
-    package: Path
+    root: Path  # the folder from which the package is imported
+    name: str
     patterns: tuple[str, ...]
     build: Path
+
+    @property
+    def package(self) -> Path:
+        return self.root.joinpath(*self.name.split("."))
 
     @property
     def made_of(self) -> Path:
@@ -103,8 +108,8 @@ class Group:
                 made.unlink()
 
 
-PRODUCT = Group(SOURCE / "pyetcd", HOT, ROOT / "build" / "compiled")
-SIMULATOR = Group(ROOT / "tests" / "simulator", SIMULATED, ROOT / "build" / "simulator")
+PRODUCT = Group(SOURCE, "pyetcd", HOT, ROOT / "build" / "compiled")
+SIMULATOR = Group(ROOT, "tests.simulator", SIMULATED, ROOT / "build" / "simulator")
 GROUPS = (PRODUCT, SIMULATOR)
 
 
@@ -151,13 +156,12 @@ def build(group: Group) -> None:
             super().build_extension(ext)
 
     os.chdir(ROOT)
-    above = str(group.package.parent.relative_to(ROOT))
+    above = str(group.root.relative_to(ROOT))
     paths = [str(path.relative_to(ROOT)) for path in group.sources()]
-    print(f"compiling {len(paths)} modules of {group.package.name}: this may take minutes", flush=True)
+    print(f"compiling {len(paths)} modules of {group.name}: this may take minutes", flush=True)
     made_of = group.digests()
     # The simulator's other modules are not typed strictly.
     lenient = ["--follow-imports=silent"] if group is SIMULATOR else []
-    os.environ["MYPYPATH"] = "tests/clusters"  # the simulator's `history`
     try:
         with redirect_stdout(io.StringIO()) as messages:
             extensions = mypycify(
@@ -165,7 +169,7 @@ def build(group: Group) -> None:
                 opt_level="3",
                 debug_level="0",
                 multi_file=True,
-                group_name=group.package.name,
+                group_name=group.name,
                 target_dir=str(group.build),
             )
     except SystemExit:
@@ -188,7 +192,7 @@ def main(arguments: list[str]) -> None:
         for group in GROUPS:
             if group.stale():
                 group.remove()
-                print(f"sources have changed, so {group.package.name} runs interpreted for now", flush=True)
+                print(f"sources have changed, so {group.name} runs interpreted for now", flush=True)
     else:
         group = SIMULATOR if "--simulator" in arguments else PRODUCT
         if not group.is_compiled() or group.stale():

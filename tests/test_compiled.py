@@ -23,7 +23,7 @@ def test_each_hot_module_is_the_compiled_one(group: Any) -> None:
         pytest.skip("nothing is compiled: run `make test` without ARGS")
     interpreted = []
     for path in group.sources():
-        parts = path.relative_to(group.package.parent).with_suffix("").parts
+        parts = path.relative_to(group.root).with_suffix("").parts
         module = importlib.import_module(".".join(parts).removesuffix(".__init__"))
         if not str(module.__file__).endswith(".so"):
             interpreted.append(module.__name__)

@@ -10,11 +10,9 @@ import pytest
 from pyetcd.api.interceptors import permissions
 from pyetcd.cli.fast_start import write_cache
 from pyetcd.former_names import MODULES
-
-sys.path.append(str(Path(__file__).parent / "member"))
-import virtual_time
-from member_seams import UnsyncedFiles
-from whole_members import configured, serving
+from tests.member import virtual_time
+from tests.member.member_seams import UnsyncedFiles
+from tests.member.whole_members import configured, serving
 
 
 @pytest.mark.parametrize("former", MODULES)

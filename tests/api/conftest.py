@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "interop"))
-
-from go_programs import go_program
-from scrape import Pair
-from servers import Etcd, GoEtcd
+from tests.api.scrape import Pair
+from tests.go_programs import go_program
+from tests.interop.servers import Etcd, GoEtcd
 
 BUILD_SECONDS = 900
 

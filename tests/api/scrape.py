@@ -11,7 +11,8 @@ from typing import NamedTuple
 import grpc
 from google.protobuf.message import Message
 from prometheus_client.parser import text_string_to_metric_families
-from servers import Server
+
+from tests.interop.servers import Server
 
 WAIT_SECONDS = 10
 LATE_SECONDS = 2  # how far real etcd's counts may lag behind its answers

@@ -7,8 +7,6 @@ from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
-from servers import Etcd, free_port
-
 import pyetcd
 from pyetcd._native import Meta
 from pyetcd.api.telemetry.connection_metrics import HEAVIEST, ConnectionMetrics
@@ -18,6 +16,7 @@ from pyetcd.explore.metrics import fetch
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.metrics import Registry
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse
+from tests.interop.servers import Etcd, free_port
 
 INFO = "pyetcd_connection_info"
 Row = tuple[int, str, int, int, int, int, int]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -12,20 +11,6 @@ from typing import Any
 from unittest import mock
 
 import pytest
-
-sys.path.append(str(Path(__file__).parents[1] / "native"))
-
-from wire_harness import (
-    DATA,
-    END_HEADERS,
-    END_STREAM,
-    HEADERS,
-    RST_STREAM,
-    Raw,
-    frame,
-    listen_tcp,
-    message,
-)
 
 from pyetcd._native import HttpRequest, Limits, Map, Meta, Server, Wake
 from pyetcd.api import failures
@@ -37,6 +22,17 @@ from pyetcd.api.local.counts import LocalCounts
 from pyetcd.api.plain_http.metrics_port import handle_events
 from pyetcd.member.jobs import Jobs
 from pyetcd.metrics import Registry
+from tests.native.wire_harness import (
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    HEADERS,
+    RST_STREAM,
+    Raw,
+    frame,
+    listen_tcp,
+    message,
+)
 
 RANGE, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.Watch/Watch"
 LATER = "/t.T/Later"

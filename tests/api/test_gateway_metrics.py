@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from scrape import Pair, Scrape, scrape, scrape_until
-from servers import Etcd, Server
+
+from tests.api.scrape import Pair, Scrape, scrape, scrape_until
+from tests.interop.servers import Etcd, Server
 
 CANCELED = (
     'grpc_server_handled_total{grpc_code="Canceled",grpc_method="Watch",'

@@ -11,7 +11,6 @@ import urllib.request
 import grpc
 import pytest
 from h2.connection import H2Connection
-from servers import Etcd
 
 from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
@@ -23,6 +22,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
     WatchRequest,
 )
+from tests.interop.servers import Etcd
 
 BUDGET, KEYS, VALUE = 16 << 20, 200, bytes(range(250)) * 400
 SMALL_KEYS = 3000

@@ -6,8 +6,9 @@ import http.client
 import socket
 
 import pytest
-from scrape import Pair
-from servers import Server
+
+from tests.api.scrape import Pair
+from tests.interop.servers import Server
 
 TARGETS = [
     "/version",

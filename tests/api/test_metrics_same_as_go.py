@@ -9,8 +9,6 @@ from collections.abc import Callable
 import grpc
 import pytest
 from google.protobuf.message import Message
-from scrape import Pair, Scrape, scrape, scrape_until, unary
-from servers import Server
 
 from pyetcd.proto.election_pb2 import CampaignRequest, LeaderRequest
 from pyetcd.proto.lock_pb2 import LockRequest, UnlockRequest
@@ -29,6 +27,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchCreateRequest,
     WatchRequest,
 )
+from tests.api.scrape import Pair, Scrape, scrape, scrape_until, unary
+from tests.interop.servers import Server
 
 STORE = (
     "etcd_mvcc_range_total",

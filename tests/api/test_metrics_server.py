@@ -11,10 +11,10 @@ from pathlib import Path
 
 import grpc
 import pytest
-from scrape import Scrape, scrape, scrape_url, unary
-from servers import Etcd, free_port
 
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from tests.api.scrape import Scrape, scrape, scrape_url, unary
+from tests.interop.servers import Etcd, free_port
 
 # Upstream's own test wants these of a member that has had three puts and a get.
 WANTED = Path(__file__).with_name("wanted_families.txt").read_text().split()

@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from servers import Etcd
+
+from tests.interop.servers import Etcd
 
 
 @pytest.fixture(scope="module")

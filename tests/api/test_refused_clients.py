@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import socket
 
-from scrape import scrape
-from servers import Etcd
+from tests.api.scrape import scrape
+from tests.interop.servers import Etcd
 
 MALFORMED = "a malformed HTTP/1.1 request"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
-from cluster import until
+from tests.clusters.cluster import until
 
 SECONDS = 90.0
 

@@ -18,13 +18,13 @@ from pathlib import Path
 from urllib.request import Request, urlopen
 
 import pytest
-from archive_tools import SECONDS
-from cluster import until
-from conda_programs import conda_program
-from ports import free_port
 
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.stores import open_store
+from tests.archive.archive_tools import SECONDS
+from tests.clusters.cluster import until
+from tests.conda_programs import conda_program
+from tests.ports import free_port
 
 BUCKET = "backups"
 

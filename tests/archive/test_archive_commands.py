@@ -12,18 +12,18 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from archive_tools import SECONDS, archived, fetched, report, restored_hash, tool
-from cluster import Cluster, until
-from made_timelines import Made, put
-from ports import free_port
-from programs import GO, OURS
-from servers import Etcd
 
 from pyetcd.archive.catalog import Catalog, read_catalogs
 from pyetcd.archive.objects import open_objects
 from pyetcd.archive.replay import read_range
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse
+from tests.archive.archive_tools import SECONDS, archived, fetched, report, restored_hash, tool
+from tests.archive.made_timelines import Made, put
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.programs import GO, OURS
+from tests.interop.servers import Etcd
+from tests.ports import free_port
 
 QUICK = {"archive_interval": "100ms", "unsafe_no_fsync": "true"}
 

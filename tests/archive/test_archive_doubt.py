@@ -3,11 +3,11 @@
 from pathlib import Path
 
 import pytest
-from made_timelines import Made, put
 
 from pyetcd.archive.catalog import Catalog, find
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.objects import open_objects
+from tests.archive.made_timelines import Made, put
 
 
 @pytest.fixture

@@ -8,8 +8,6 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from archive_tools import tool
-from servers import Etcd
 
 from pyetcd import connect
 from pyetcd.archive import objects
@@ -19,6 +17,8 @@ from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.replay import ArchiveReplay, Wish, rebuild
 from pyetcd.archive.times import parse_time
 from pyetcd.mvcc.answer import finish
+from tests.archive.archive_tools import tool
+from tests.interop.servers import Etcd
 
 KEPT = Path(__file__).parent / "format1"
 STATES = json.loads((KEPT / "states.json").read_text())

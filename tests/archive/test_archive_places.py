@@ -5,8 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from archive_tools import tool
-from made_timelines import DAY, Made, put
 
 from pyetcd.archive.catalog import find, read_catalogs
 from pyetcd.archive.errors import ArchiveError, Unreadable
@@ -17,6 +15,8 @@ from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.replay import read_range
 from pyetcd.archive.tips import check_key
 from pyetcd.config.server_config import ArchiveConfig
+from tests.archive.archive_tools import tool
+from tests.archive.made_timelines import DAY, Made, put
 
 OLD = "0000000000000001-0001"
 

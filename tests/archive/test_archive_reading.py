@@ -7,14 +7,14 @@ import threading
 from pathlib import Path
 
 import pytest
-from archive_tools import SECONDS, tool
-from made_timelines import Made, delete, put
 
 from pyetcd.archive import fetching
 from pyetcd.archive.catalog import read_catalogs
 from pyetcd.archive.errors import Missing
 from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.replay import Wish, rebuild
+from tests.archive.archive_tools import SECONDS, tool
+from tests.archive.made_timelines import Made, delete, put
 
 
 class CountingStore:

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from authority import Authority
-from ports import free_port
-from s3_servers import Scripted, use_only
 
 from pyetcd.archive import s3
 from pyetcd.archive.errors import ArchiveError, Taken
 from pyetcd.archive.s3_errors import cause_of
 from pyetcd.archive.stores import open_store
+from tests.archive.s3_servers import Scripted, use_only
+from tests.interop.authority import Authority
+from tests.ports import free_port
 
 
 def refusal(status: int, code: str) -> tuple[int, bytes]:

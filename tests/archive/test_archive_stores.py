@@ -12,14 +12,14 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-import s3_servers
-from archive_tools import archived, restored_hash, tool
-from servers import Etcd
 
 from pyetcd.archive import objects
 from pyetcd.archive.errors import ArchiveError, Damaged, Missing, Taken, Unreadable
 from pyetcd.archive.objects import Objects, read_key
 from pyetcd.archive.stores import Directory, ObjectStore, open_store
+from tests.archive import s3_servers
+from tests.archive.archive_tools import archived, restored_hash, tool
+from tests.interop.servers import Etcd
 
 KEY = bytes(range(32))
 _prefixes = count()

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from made_timelines import Made, put
-
 from pyetcd.archive.batches import Moment, fingerprint_of
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.layout import SegmentHeader, Timeline, timeline_name
 from pyetcd.archive.objects import Objects, open_objects
 from pyetcd.archive.tips import find_tips
 from pyetcd.archive.twins import Twins
+from tests.archive.made_timelines import Made, put
 
 
 def second_reaches(place: Objects, number: int, index: int, entry: bytes) -> None:

@@ -6,10 +6,10 @@ import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
-from control_plane import Namespace
-from helm import selects
-from pod_network import PodNetwork
-from pod_processes import Pod
+from tests.chart.control_plane import Namespace
+from tests.chart.helm import selects
+from tests.chart.pod_network import PodNetwork
+from tests.chart.pod_processes import Pod
 
 POLL_SECONDS = 0.3
 

@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from conda_programs import conda_program
+
+from tests.conda_programs import conda_program
 
 CHART = Path(__file__).parents[2] / "packaging/helm/pyetcd"
 SECONDS = 400

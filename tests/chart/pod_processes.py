@@ -17,9 +17,9 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from control_plane import Namespace
-from helm import Object
-from pod_network import PodNetwork
+from tests.chart.control_plane import Namespace
+from tests.chart.helm import Object
+from tests.chart.pod_network import PodNetwork
 
 PATH = f"{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin"
 HIDDEN = ("/run/", "/var/lib/", "/mnt/")  # empty for a pod, so that no mount point is made on the machine

@@ -6,7 +6,6 @@ import json
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from itertools import count
 from pathlib import Path
@@ -14,15 +13,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in ("interop", "clusters"))
-
-from authority import Authority
-from cluster import until
-from control_plane import Namespace, control_plane
-from fake_kubelet import Kubelet
-from helm import CHART, EVERYTHING, Object, Refused, helm, render
-from kube_apiserver import ApiServer
-from pod_processes import claimed_folder
+from tests.chart.control_plane import Namespace, control_plane
+from tests.chart.fake_kubelet import Kubelet
+from tests.chart.helm import CHART, EVERYTHING, Object, Refused, helm, render
+from tests.chart.pod_processes import claimed_folder
+from tests.clusters.cluster import until
+from tests.clusters.kube_apiserver import ApiServer
+from tests.interop.authority import Authority
 
 SECONDS = 180
 PASSWORD = "it's $(NAME): two words"

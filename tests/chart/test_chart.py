@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 import yaml
-from helm import CHART, EVERYTHING, Object, Refused, helm, render, selects
-from ports import free_port
 
 from pyetcd.config.flag_table import FLAGS
+from tests.chart.helm import CHART, EVERYTHING, Object, Refused, helm, render, selects
+from tests.ports import free_port
 
 DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())

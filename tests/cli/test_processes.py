@@ -13,9 +13,8 @@ from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "interop"))
-from ports import free_port
-from servers import ETCD, Etcd
+from tests.interop.servers import ETCD, Etcd
+from tests.ports import free_port
 
 NOT_LISTENED_FOR = ("USR1", "USR2", "ALRM", "VTALRM", "XCPU", "IO", "PWR", "RTMIN", "RTMAX")
 

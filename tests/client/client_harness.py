@@ -8,9 +8,9 @@ import time
 from contextlib import contextmanager, suppress
 
 import pytest
-from ports import free_port
 
 import pyetcd
+from tests.ports import free_port
 
 PATIENCE = 60.0
 

@@ -4,20 +4,16 @@
 """
 
 import os
-import sys
 from contextlib import ExitStack, closing
 from importlib.resources import files
 from pathlib import Path
 
 import pytest
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in ("interop", "clusters", "native"))
-
-from client_harness import PATIENCE, Driven, Relay, background_loop
-from go_programs import go_program
-from servers import Etcd, RealEtcd
-
 import pyetcd
+from tests.client.client_harness import PATIENCE, Driven, Relay, background_loop
+from tests.go_programs import go_program
+from tests.interop.servers import Etcd, RealEtcd
 
 EXECUTABLES = {
     "etcd3.7": lambda: go_program("etcd"),

@@ -4,13 +4,13 @@ import os
 from contextlib import closing
 
 import pytest
-from client_harness import PATIENCE, until_unavailable_says
-from issued import Form, issue
-from servers import Etcd
 
 import pyetcd
 from pyetcd.client.txn import missing, put, when
 from pyetcd.net import dns
+from tests.client.client_harness import PATIENCE, until_unavailable_says
+from tests.interop.servers import Etcd
+from tests.native.issued import Form, issue
 
 
 @pytest.fixture(autouse=True)

@@ -8,14 +8,14 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from client_harness import only_pyetcd
-from ports import free_port
 
 import pyetcd
 from pyetcd.client import codec, txn
 from pyetcd.client.snapshots import SnapshotDigest
 from pyetcd.client.txn import delete, get, put, value, version, when
 from pyetcd.proto import rpc_pb2
+from tests.client.client_harness import only_pyetcd
+from tests.ports import free_port
 
 
 def keys(items):

@@ -8,18 +8,18 @@ from contextlib import contextmanager, suppress
 
 import grpc
 import pytest
-from client_harness import PATIENCE, only_pyetcd, prefer, until
-from cluster import Cluster
-from go_programs import go_program
-from ports import free_port
-from programs import GO, OURS
-from proxies import State
 
 import pyetcd
 from pyetcd.client import policy
 from pyetcd.client.txn import get, put, when
 from pyetcd.proto.errors import LEADER_CHANGED, NO_LEADER
 from pyetcd.proto.rpc_pb2 import PutResponse, StatusResponse
+from tests.client.client_harness import PATIENCE, only_pyetcd, prefer, until
+from tests.clusters.cluster import Cluster
+from tests.clusters.programs import GO, OURS
+from tests.clusters.proxies import State
+from tests.go_programs import go_program
+from tests.ports import free_port
 
 LONG = 600
 

@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from importlib.resources import files
 
 import pytest
-from client_harness import PATIENCE, only_pyetcd, until
 
 import pyetcd
 from pyetcd.client.txn import put, when
+from tests.client.client_harness import PATIENCE, only_pyetcd, until
 
 LONG = 600  # a TTL that neither expires nor is renewed during a test
 

@@ -9,10 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from client_harness import PATIENCE, only_pyetcd, until
 
 import pyetcd
 from pyetcd.client.blocking import runtime
+from tests.client.client_harness import PATIENCE, only_pyetcd, until
 
 pytestmark = only_pyetcd
 

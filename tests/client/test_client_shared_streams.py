@@ -6,14 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from client_harness import PATIENCE, only_pyetcd, until
-from go_programs import go_program
-from ports import free_port
-from servers import Etcd
 
 import pyetcd
 from pyetcd.client import unread
 from pyetcd.client.blocking import watch_stream
+from tests.client.client_harness import PATIENCE, only_pyetcd, until
+from tests.go_programs import go_program
+from tests.interop.servers import Etcd
+from tests.ports import free_port
 
 LONG = 600
 

@@ -4,14 +4,14 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
 import pytest
-from client_harness import PATIENCE, only_pyetcd, prefer, until
-from servers import Etcd
 
 import pyetcd
 from pyetcd.client.blocking.balancer import Balancer
 from pyetcd.client.blocking.watch import reports_progress_in_order
 from pyetcd.client.config import Config
 from pyetcd.client.txn import put, when
+from tests.client.client_harness import PATIENCE, only_pyetcd, prefer, until
+from tests.interop.servers import Etcd
 
 
 def test_a_watch_starts_at_once_and_honors_its_options(client):

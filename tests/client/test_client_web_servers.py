@@ -11,7 +11,8 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from client_harness import PATIENCE, only_pyetcd, until
+
+from tests.client.client_harness import PATIENCE, only_pyetcd, until
 
 # Each worker serves one request, and is then replaced.
 UWSGI = (

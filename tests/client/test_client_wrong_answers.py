@@ -10,11 +10,11 @@ import h2.config
 import h2.connection
 import h2.events
 import pytest
-from client_harness import PATIENCE, Relay, only_pyetcd, prefer, until, until_unavailable_says
-from ports import free_port
 
 import pyetcd
 from pyetcd.testing import cluster
+from tests.client.client_harness import PATIENCE, Relay, only_pyetcd, prefer, until, until_unavailable_says
+from tests.ports import free_port
 
 
 @contextmanager

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 
 import grpc
 from google.protobuf.message import Message
-from rpc import Client
 
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import (
@@ -33,6 +32,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.clusters.rpc import Client
 
 WAIT_SECONDS = 20.0
 PAGE = 7

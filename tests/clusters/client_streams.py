@@ -9,7 +9,6 @@ from types import TracebackType
 
 import grpc
 from google.protobuf.message import Message
-from members import Member
 
 from pyetcd.proto.rpc_pb2 import (
     LeaseKeepAliveRequest,
@@ -18,6 +17,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.clusters.members import Member
 
 WAIT_SECONDS = 10.0
 

@@ -8,11 +8,11 @@ from pathlib import Path
 from types import TracebackType
 
 import grpc
-from members import READY_SECONDS, Member
-from programs import executable
-from proxies import Network, State
 
 from pyetcd.proto.rpc_pb2 import HashKVResponse
+from tests.clusters.members import READY_SECONDS, Member
+from tests.clusters.programs import executable
+from tests.clusters.proxies import Network, State
 
 SETTLE_SECONDS = 20.0
 POLL_SECONDS = 0.02

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from rpc import Client
-
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -16,6 +14,7 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
+from tests.clusters.rpc import Client
 
 
 def grant(client: Client, seconds: int) -> int:

@@ -15,10 +15,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 import grpc
-from cluster import SETTLE_SECONDS, Cluster, until
 from google.protobuf.message import Message
-from history import Changes, KeyState, Kind, Operation, Outcome, check, merge
-from members import Member
 
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import (
@@ -36,6 +33,9 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.clusters.cluster import SETTLE_SECONDS, Cluster, until
+from tests.clusters.history import Changes, KeyState, Kind, Operation, Outcome, check, merge
+from tests.clusters.members import Member
 
 CLIENTS = 5
 KEYS = 4

@@ -8,17 +8,15 @@ the random ones. `CLUSTERS_ETCD` names an executable to test in place of ours.
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from itertools import cycle, islice
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
-from programs import GO, OURS
 
-sys.path.append(str(Path(__file__).parents[1] / "interop"))  # where certificates are issued
+from tests.clusters.cluster import Cluster
+from tests.clusters.programs import GO, OURS
 
 ROUNDS = int(os.environ.get("CLUSTERS_ROUNDS", "1"))
 SEED = int(os.environ.get("CLUSTERS_SEED", "7"))

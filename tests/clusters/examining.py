@@ -8,10 +8,9 @@ import sys
 import time
 from pathlib import Path
 
-from cluster import Cluster
-
 import pyetcd
 from pyetcd.doctor import Finding, Report, examine
+from tests.clusters.cluster import Cluster
 
 BIN = Path(sys.executable).parent
 FOUND_SECONDS = 60.0

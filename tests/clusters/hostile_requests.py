@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from itertools import repeat
 
-from hostile import LOWEST_VERSION, VERSION, Headers, Pretender, chunked, framed, request
-from hostile_messages import (
+from pyetcd.raft import MessageType, Snapshot
+from tests.clusters.hostile import LOWEST_VERSION, VERSION, Headers, Pretender, chunked, framed, request
+from tests.clusters.hostile_messages import (
     LAST,
     STRANGER,
     WHO,
@@ -18,8 +19,6 @@ from hostile_messages import (
     snapshot_at,
     to_member,
 )
-
-from pyetcd.raft import MessageType, Snapshot
 
 OTHER_CLUSTER = 0xC0FFEE
 MEGABYTE = bytes(1 << 20)

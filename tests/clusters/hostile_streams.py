@@ -10,11 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from itertools import repeat
 
-from hostile import STREAM_HEAD, chunk, framed
-from hostile_messages import LAST, LOCAL, Scene, snapshot_at, to_member
-
 from pyetcd.raft import Message, MessageType
 from pyetcd.raft.codec import encode_message
+from tests.clusters.hostile import STREAM_HEAD, chunk, framed
+from tests.clusters.hostile_messages import LAST, LOCAL, Scene, snapshot_at, to_member
 
 M = MessageType
 Lie = Callable[[str, Scene], Iterable[bytes]]  # by the kind of the stream

@@ -11,12 +11,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 
-from cluster import until
-from conda_programs import conda_program
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from members import STOP_SECONDS
-from ports import free_port
+
+from tests.clusters.cluster import until
+from tests.clusters.members import STOP_SECONDS
+from tests.conda_programs import conda_program
+from tests.ports import free_port
 
 READY_SECONDS = 120.0
 TOKEN = "secret"

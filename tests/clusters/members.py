@@ -17,9 +17,9 @@ import threading
 from collections.abc import Mapping
 from pathlib import Path
 
-from ports import free_port
-from programs import executable
-from rpc import Client
+from tests.clusters.programs import executable
+from tests.clusters.rpc import Client
+from tests.ports import free_port
 
 READY = "ready to serve client requests"
 READY_SECONDS = 30.0

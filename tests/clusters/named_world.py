@@ -1,9 +1,7 @@
 """Runs scenes that need control of DNS, and prints their results as JSON. `test_names_in_certificates` starts
 it in its own network and mount namespaces, where it acts as the name server.
 
-    named_world.py DIRECTORY EXECUTABLES SCENE [KIND …]
-
-EXECUTABLES is a JSON object that maps each kind of member to its executable.
+    named_world.py DIRECTORY SCENE [KIND …]
 """
 
 from __future__ import annotations
@@ -19,16 +17,10 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).parents[1]))
-import programs
-
-programs.executable = lambda kind: Path(json.loads(sys.argv[2])[kind])  # before other modules import it
-sys.path.append(str(Path(__file__).parents[1] / "interop"))
-
-from authority import Authority  # noqa: E402
-from cluster import Cluster, until  # noqa: E402
-from members import Member  # noqa: E402
-from tls_servers import ask, context  # noqa: E402
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.members import Member
+from tests.interop.authority import Authority
+from tests.interop.tls_servers import ask, context
 
 A, PTR, AAAA, SRV = 1, 12, 28, 33
 NO_SUCH_NAME, TRUNCATED = 3, 0x0200
@@ -286,4 +278,4 @@ if __name__ == "__main__":
         "another name": another_name,
         "who comes": who_comes,
     }
-    print(json.dumps(scenes[sys.argv[3]](Path(sys.argv[1]), sys.argv[4:])))
+    print(json.dumps(scenes[sys.argv[2]](Path(sys.argv[1]), sys.argv[3:])))

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from random import Random
 from typing import NamedTuple
 
-from operator_site import NAMES
-from programs import GO, OURS
+from tests.clusters.operator_site import NAMES
+from tests.clusters.programs import GO, OURS
 
 Step = tuple[str, ...]
 STATES = ("new", "existing")

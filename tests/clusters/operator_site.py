@@ -21,12 +21,12 @@ from itertools import count
 from pathlib import Path
 
 import grpc
-from cluster import DONE_ALREADY
-from go_programs import go_program
-from members import READY, Member
-from programs import GO, OUR_ETCD
 
 from pyetcd.proto.rpc_pb2 import SnapshotRequest, SnapshotResponse
+from tests.clusters.cluster import DONE_ALREADY
+from tests.clusters.members import READY, Member
+from tests.clusters.programs import GO, OUR_ETCD
+from tests.go_programs import go_program
 
 NAMES = ("m1", "m2", "m3")
 VALUE, DAMAGED_VALUE = b"a sound value", b"a wrong value"

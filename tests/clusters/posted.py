@@ -13,11 +13,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster
-from members import Member
-
 from pyetcd.raft import Message
 from pyetcd.raft.codec import decode_message
+from tests.clusters.cluster import Cluster
+from tests.clusters.members import Member
 
 UPSTREAM_SECONDS = 20.0
 

@@ -8,7 +8,7 @@ import sys
 from importlib.resources import files
 from pathlib import Path
 
-from go_programs import go_program
+from tests.go_programs import go_program
 
 OURS, GO, GO36, GO35 = "ours", "go", "go 3.6", "go 3.5.1"
 OUR_ETCD = Path(os.environ.get("CLUSTERS_ETCD", Path(sys.executable).parent / "etcd"))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from cluster import Cluster
-from cluster_load import Load
-from conftest import Start, kinds_of
+from tests.clusters.cluster import Cluster
+from tests.clusters.cluster_load import Load
+from tests.clusters.conftest import Start, kinds_of
 
 
 def test_members_on_unix_sockets(mixture: str, start: Start) -> None:

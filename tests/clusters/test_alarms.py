@@ -9,10 +9,7 @@ from dataclasses import dataclass
 
 import grpc
 import pytest
-from conftest import Start
 from google.protobuf.message import Message
-from members import Member
-from programs import GO, OURS
 
 from pyetcd.proto.rpc_pb2 import (
     AlarmRequest,
@@ -42,6 +39,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
 
 LEASE = 77
 WRITE = RequestOp(request_put=PutRequest(key=b"a", value=b"txn"))

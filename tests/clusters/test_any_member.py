@@ -8,12 +8,12 @@ from functools import partial
 
 import grpc
 import pytest
-from cluster import Cluster, until
-from cluster_leases import grant, keep_alive, leases, time_to_live
-from programs import GO
-from rpc import Client
 
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, AlarmType, HashRequest, HashResponse
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.cluster_leases import grant, keep_alive, leases, time_to_live
+from tests.clusters.programs import GO
+from tests.clusters.rpc import Client
 
 
 def test_a_lease_is_granted_by_one_member_kept_alive_by_others_and_ends_on_all(led: Cluster) -> None:

@@ -11,13 +11,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from auth_twins import MORE_PATHS
-from cluster import Cluster, until
-from conftest import Start
 from google.protobuf.message import Message
-from members import Member
-from programs import GO, OURS
-from random_auth import USERS, AuthRequests
 
 from pyetcd.proto.rpc_pb2 import (
     AuthDisableRequest,
@@ -43,6 +37,12 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.schema import AUTH, AUTH_ROLES, AUTH_USERS
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
+from tests.interop.auth_twins import MORE_PATHS
+from tests.interop.random_auth import USERS, AuthRequests
 
 SECONDS = 15
 DENIED = "etcdserver: permission denied"

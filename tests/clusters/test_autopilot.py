@@ -22,18 +22,18 @@ from urllib.request import ProxyHandler, build_opener
 
 import grpc
 import pytest
-from authority import Authority
-from cluster import Cluster, until
-from conftest import Start
-from examining import shell
-from members import Member
-from programs import GO, OURS
-from test_peer_tls import Secured
 
 import pyetcd
 from pyetcd.autopilot.decisions import Claimant
 from pyetcd.autopilot.pleas import PLEA, Plea
 from pyetcd.proto.rpc_pb2 import AlarmRequest, AlarmResponse, DeleteRangeRequest, DeleteRangeResponse
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.examining import shell
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
+from tests.clusters.test_peer_tls import Secured
+from tests.interop.authority import Authority
 
 QUOTA_BYTES = 16 << 20
 VALUE = bytes(100_000)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from cluster import Cluster, until
-from cluster_load import Load
-from conftest import Start
-from members import Member
-from proxies import State
+
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.cluster_load import Load
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.proxies import State
 
 LIMITS = {"snapshot_count": 100, "snapshot_catchup_entries": 10}
 BEHIND = 500  # entries; the log in memory is cut every hundred

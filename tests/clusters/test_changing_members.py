@@ -7,11 +7,12 @@ from collections.abc import Callable
 
 import grpc
 import pytest
-from cluster import Cluster
-from cluster_load import Load
-from conftest import Start
-from members import Member
-from ports import free_port
+
+from tests.clusters.cluster import Cluster
+from tests.clusters.cluster_load import Load
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.ports import free_port
 
 # By strict reconfiguration a change waits until all members have been connected for five seconds; where it
 # is not what is tested it is off.

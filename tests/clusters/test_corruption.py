@@ -7,10 +7,6 @@ import time
 
 import grpc
 import pytest
-from cluster import Cluster, until
-from conftest import Start
-from members import Member
-from programs import GO, OURS
 
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import (
@@ -26,6 +22,10 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
 
 KEYS = 20
 FOUND_SECONDS = 30.0

@@ -11,23 +11,23 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from authority import Authority
-from cluster import Cluster, until
-from conftest import Start
-from examining import BIN, FOUND_SECONDS, found, report_on, shell
-from go_programs import go_program
-from members import Member
-from programs import GO, GO35, GO36, OURS
 from prometheus_client.parser import text_string_to_metric_families
-from proxies import State
-from test_corruption import changed_behind_its_back, with_history
-from test_peer_tls import Secured
-from tls_servers import TlsServer
 
 import pyetcd
 from pyetcd.archive.layout import Timeline, timeline_name, timelines
 from pyetcd.archive.objects import open_objects
 from pyetcd.doctor import Effort, examine, observing
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.examining import BIN, FOUND_SECONDS, found, report_on, shell
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, GO35, GO36, OURS
+from tests.clusters.proxies import State
+from tests.clusters.test_corruption import changed_behind_its_back, with_history
+from tests.clusters.test_peer_tls import Secured
+from tests.go_programs import go_program
+from tests.interop.authority import Authority
+from tests.interop.tls_servers import TlsServer
 
 pytestmark = pytest.mark.timeout(1000)  # Go etcd may have to be built first
 

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 import grpc
 import pytest
-from cluster import Cluster, until
-from cluster_load import Load
-from conftest import Start
-from members import Member
-from programs import GO, GO36, OURS, executable
 
 from pyetcd.proto.rpc_pb2 import DowngradeRequest, DowngradeResponse, StatusResponse
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.cluster_load import Load
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, GO36, OURS, executable
 
 VALIDATE, ENABLE, CANCEL = DowngradeRequest.VALIDATE, DowngradeRequest.ENABLE, DowngradeRequest.CANCEL
 FOLLOWS_SECONDS = 30.0  # versions are looked at every five seconds, by the leader and then by every member

@@ -9,11 +9,12 @@ import time
 from collections.abc import Callable
 
 import pytest
-from cluster import Cluster, until
-from cluster_load import Load
-from conftest import ROUNDS, SEED, Start
-from members import Member
-from proxies import State
+
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.cluster_load import Load
+from tests.clusters.conftest import ROUNDS, SEED, Start
+from tests.clusters.members import Member
+from tests.clusters.proxies import State
 
 Fault = Callable[[Cluster, Member], None]
 

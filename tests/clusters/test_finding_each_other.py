@@ -8,9 +8,6 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from conftest import Start
-from members import Member
-from programs import GO, OURS
 
 from pyetcd.proto.rpc_pb2 import (
     AuthEnableRequest,
@@ -22,6 +19,9 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGrantRoleRequest,
     AuthUserGrantRoleResponse,
 )
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
 
 TOKEN = "a-token"
 PREFIX = f"/_etcd/registry/{TOKEN}"

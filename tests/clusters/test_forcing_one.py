@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, until
-from conftest import Start
-from members import Member
-from programs import GO, OURS
-from rpc import Client
+
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
+from tests.clusters.rpc import Client
 
 
 def fill(cluster: Cluster) -> None:

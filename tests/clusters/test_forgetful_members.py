@@ -7,10 +7,11 @@ import shutil
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
-from conftest import TEST_SECONDS
-from members import Member
-from programs import OURS
+
+from tests.clusters.cluster import Cluster
+from tests.clusters.conftest import TEST_SECONDS
+from tests.clusters.members import Member
+from tests.clusters.programs import OURS
 
 KEYS = [b"key %d" % number for number in range(20)]
 END_SECONDS = 40.0

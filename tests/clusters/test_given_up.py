@@ -11,12 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from cluster import Cluster, until
-from conftest import Start
 from google.protobuf.message import Message
-from members import Member
-from proxies import State
-from rpc import OPTIONS
 
 from pyetcd.proto.election_pb2 import CampaignRequest, CampaignResponse
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
@@ -41,6 +36,11 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.proxies import State
+from tests.clusters.rpc import OPTIONS
 
 PATIENCE_SECONDS = 0.7
 SECONDS = 30.0

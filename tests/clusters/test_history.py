@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from history import Changes, KeyState, Kind, Log, Operation, Outcome, Violation, check, merge
+
+from tests.clusters.history import Changes, KeyState, Kind, Log, Operation, Outcome, Violation, check, merge
 
 A, B = b"k/a", b"k/b"
 FIRST = 10

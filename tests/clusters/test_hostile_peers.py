@@ -18,14 +18,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, until
-from hostile import FakeMember, converse, request
-from hostile_messages import UNSETTLING, Case, Scene, raft_cases
-from hostile_requests import no_request_cases, path_cases, snapshot_cases, stream_cases
-from hostile_streams import ANSWERS, LIES, MESSAGE, MSGAPP
-from members import Member
-from ports import free_port
-from programs import OURS
+
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.hostile import FakeMember, converse, request
+from tests.clusters.hostile_messages import UNSETTLING, Case, Scene, raft_cases
+from tests.clusters.hostile_requests import no_request_cases, path_cases, snapshot_cases, stream_cases
+from tests.clusters.hostile_streams import ANSWERS, LIES, MESSAGE, MSGAPP
+from tests.clusters.members import Member
+from tests.clusters.programs import OURS
+from tests.ports import free_port
 
 CASES = (*raft_cases(), *snapshot_cases(), *stream_cases(), *path_cases(), *no_request_cases())
 GROWTH_BYTES_MAX = 256 << 20  # beyond what a member has before: three bodies of the largest size allowed

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import time
 
-from conftest import Start
-from members import READY_SECONDS
-
 from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest, TxnResponse
+from tests.clusters.conftest import Start
+from tests.clusters.members import READY_SECONDS
 
 LIMITS = {"snapshot_count": 100, "snapshot_catchup_entries": 10}
 RECEIVING, SAVED, APPLYING = (

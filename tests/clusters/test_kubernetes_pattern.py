@@ -9,11 +9,6 @@ from contextlib import ExitStack
 
 import grpc
 import pytest
-from api_server import COMPACT_KEY, Requests, WatchCaches, end_of
-from cluster import Cluster
-from cluster_leases import grant
-from conftest import SEED, Start, kinds_of
-from rpc import Client
 
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import (
@@ -25,6 +20,11 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.clusters.api_server import COMPACT_KEY, Requests, WatchCaches, end_of
+from tests.clusters.cluster import Cluster
+from tests.clusters.cluster_leases import grant
+from tests.clusters.conftest import SEED, Start, kinds_of
+from tests.clusters.rpc import Client
 
 RESOURCES = (b"/registry/pods/", b"/registry/leases/", b"/registry/events/")
 SERVERS = 4  # API servers at each member

@@ -7,13 +7,13 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from cluster import until
-from conftest import TEST_SECONDS
-from posted import Fate, PostedCluster
-from programs import OURS
 
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.raft import Message, MessageType
+from tests.clusters.cluster import until
+from tests.clusters.conftest import TEST_SECONDS
+from tests.clusters.posted import Fate, PostedCluster
+from tests.clusters.programs import OURS
 
 KEYS = [b"key %d" % number for number in range(20)]
 

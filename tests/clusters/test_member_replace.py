@@ -5,10 +5,10 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from cluster import Cluster
-from conftest import Start
-from examining import BIN, environment, found, shell
-from programs import GO, OURS
+from tests.clusters.cluster import Cluster
+from tests.clusters.conftest import Start
+from tests.clusters.examining import BIN, environment, found, shell
+from tests.clusters.programs import GO, OURS
 
 
 def interrupted(cluster: Cluster, at: str, *arguments: str) -> str:

@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, until
-from programs import GO35, OURS
+
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.programs import GO35, OURS
 
 
 def listed(cluster: Cluster) -> list[list[tuple[int, list[str], bool]]]:

@@ -4,11 +4,12 @@ clients see one etcd and all members hold the same data. Where Go is not install
 from __future__ import annotations
 
 import pytest
-from cluster import until
-from cluster_leases import grant, revoke, time_to_live
-from cluster_load import Load
-from conftest import ROUNDS, Start
-from programs import GO, OURS
+
+from tests.clusters.cluster import until
+from tests.clusters.cluster_leases import grant, revoke, time_to_live
+from tests.clusters.cluster_load import Load
+from tests.clusters.conftest import ROUNDS, Start
+from tests.clusters.programs import GO, OURS
 
 both_ways = pytest.mark.parametrize(
     ("some", "other"), [(GO, OURS), (OURS, GO)], ids=["ours joins", "go joins"]

@@ -10,7 +10,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from programs import GO, OURS, executable
+
+from tests.clusters.programs import GO, OURS, executable
 
 WORLD = Path(__file__).parent / "named_world.py"
 SECONDS = 120
@@ -18,7 +19,8 @@ SECONDS = 120
 
 def scene(directory: Path, name: str, kinds: list[str]) -> object:
     """What it found. Skips where there may be no namespaces."""
-    executables = json.dumps({kind: str(executable(kind)) for kind in {*kinds}})
+    for kind in kinds:
+        executable(kind)  # built now, because the namespace has no network
     (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:1 attempts:1\n")
     (directory / "hosts").write_text("127.0.0.1 localhost\n" if name != "who comes" else "")
     mounts = " && ".join(f"mount --bind {directory / file} /etc/{file}" for file in ("resolv.conf", "hosts"))
@@ -28,7 +30,7 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
         pytest.skip("network namespaces need root, and Debian's packages util-linux and iproute2")
     command = f'{begin} && exec "$@"'
     ran = subprocess.run(
-        [*apart, command, "sh", sys.executable, str(WORLD), str(directory), executables, name, *kinds],
+        [*apart, command, "sh", sys.executable, str(WORLD), str(directory), name, *kinds],
         capture_output=True,
         text=True,
         timeout=SECONDS,

@@ -15,11 +15,12 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from conftest import BUILD_SECONDS
-from go_programs import go_program
-from operator_scripts import Step, draw
-from operator_site import NAMES, Site, Stuck
-from programs import GO, OURS
+
+from tests.clusters.conftest import BUILD_SECONDS
+from tests.clusters.operator_scripts import Step, draw
+from tests.clusters.operator_site import NAMES, Site, Stuck
+from tests.clusters.programs import GO, OURS
+from tests.go_programs import go_program
 
 SEEDS = [23, 41]  # absent and late volumes; a rolling restore and a stale URL
 if {"OPERATOR_SEED", "OPERATOR_SCRIPTS"} & os.environ.keys():

@@ -8,11 +8,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from authority import Authority
-from cluster import Cluster, until
-from cluster_load import Load
-from members import Member
-from programs import GO, OURS
+
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.cluster_load import Load
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
+from tests.interop.authority import Authority
 
 REJECTED = "rejected connection on peer endpoint"
 

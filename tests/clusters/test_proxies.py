@@ -8,7 +8,8 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from proxies import Network, State
+
+from tests.clusters.proxies import Network, State
 
 REQUEST = b"GET /raft/stream/message/1 HTTP/1.1\r\nHost: x\r\nX-Server-From: 2A\r\n\r\n"
 QUIET_SECONDS = 0.2

@@ -9,11 +9,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
-from conftest import Start
-from members import Member
-from ports import free_port
-from programs import GO, OURS
+
+from tests.clusters.cluster import Cluster
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
+from tests.ports import free_port
 
 Refusal = Callable[..., str]
 MEMBER = re.compile(r"&\{ID:.*?Attributes:.*?Attributes:.*?\}\}")  # Go tells them in any order

@@ -6,10 +6,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from cluster import until
-from conda_programs import conda_program
-from conftest import ROUNDS, Start
-from kube_apiserver import ApiServer, Creator
+
+from tests.clusters.cluster import until
+from tests.clusters.conftest import ROUNDS, Start
+from tests.clusters.kube_apiserver import ApiServer, Creator
+from tests.conda_programs import conda_program
 
 CREATORS = 10
 CREATED = 200  # objects, before the next restart

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import re
 
-from cluster import Cluster, until
-from conftest import Start
-from examining import found, report_on
-from members import Member
-from programs import GO, OURS
-from test_corruption import alarms, changed_behind_its_back
-
 import pyetcd
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.examining import found, report_on
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
+from tests.clusters.test_corruption import alarms, changed_behind_its_back
 
 ROOT = "root:secret"
 

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import grpc
 import pytest
-from cluster import until
-from conftest import Start
+
+from tests.clusters.cluster import until
+from tests.clusters.conftest import Start
 
 PUTS = 50
 

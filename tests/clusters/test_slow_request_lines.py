@@ -7,10 +7,10 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from cluster import Cluster, until
-from conftest import Start
-from members import Member
-from programs import OURS
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import OURS
 
 PAUSE_SECONDS = 0.4  # of an election timeout of 1
 ETCDS = {"trace_id", "operation", "detail", "duration", "start", "end", "steps", "step_count"}

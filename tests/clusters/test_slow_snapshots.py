@@ -8,15 +8,15 @@ import time
 from pathlib import Path
 
 import grpc
-from cluster import Cluster, until
-from conftest import Start
-from hostile import Pretender
-from members import Member
-from proxies import State
 
 from pyetcd.proto.rpc_pb2 import PutRequest, TxnRequest, TxnResponse
 from pyetcd.raft import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.storage.bolt import meta
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.hostile import Pretender
+from tests.clusters.members import Member
+from tests.clusters.proxies import State
 
 LIMITS = {"snapshot_count": 100, "snapshot_catchup_entries": 10}
 MANY = 300  # entries; the log in memory is cut every hundred

@@ -6,12 +6,12 @@ import signal
 import time
 from contextlib import ExitStack
 
-from client_streams import KeepingAlive, Watching
-from cluster import Cluster, until
-from cluster_leases import grant
-from cluster_load import Load
-from conftest import ROUNDS, Start
-from programs import GO, OURS
+from tests.clusters.client_streams import KeepingAlive, Watching
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.cluster_leases import grant
+from tests.clusters.cluster_load import Load
+from tests.clusters.conftest import ROUNDS, Start
+from tests.clusters.programs import GO, OURS
 
 # Until another leads, and until the process is gone. Real etcd first waits for its clients' connections.
 BOUNDS = {OURS: (0.5, 1.5), GO: (1.5, 3.0)}

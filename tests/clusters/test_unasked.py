@@ -11,10 +11,6 @@ from urllib.request import urlopen
 
 import grpc
 import pytest
-from cluster import Cluster, until
-from conftest import Start
-from members import Member
-from programs import GO, OURS
 
 from pyetcd.member.admin.auto_disarm import ROOM_SHARE
 from pyetcd.proto.rpc_pb2 import (
@@ -31,6 +27,10 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.programs import GO, OURS
 
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
 QUOTA = 4 << 20

@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from conftest import TEST_SECONDS
-from posted import Fate, PostedCluster
-from programs import OURS
 
 from pyetcd.raft import EntryType, Message
+from tests.clusters.conftest import TEST_SECONDS
+from tests.clusters.posted import Fate, PostedCluster
+from tests.clusters.programs import OURS
 
 KEYS = [b"key %d" % number for number in range(20)]
 

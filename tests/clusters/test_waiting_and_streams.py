@@ -7,9 +7,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import grpc
-from conftest import Start
-from members import Member
-from rpc import OPTIONS
 
 from pyetcd.proto.election_pb2 import CampaignRequest, LeaderRequest
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse, UnlockRequest
@@ -21,6 +18,9 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
+from tests.clusters.rpc import OPTIONS
 
 SECONDS = 30
 WANTS_LEADER = (("hasleader", "true"),)

@@ -9,8 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from conftest import Start
-from members import Member
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -25,6 +23,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.clusters.conftest import Start
+from tests.clusters.members import Member
 
 TIMED_OUT = ("UNAVAILABLE", "etcdserver: request timed out")
 NO_LEADER = ("UNAVAILABLE", "etcdserver: no leader")

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-for room in ("interop", "storage"):
-    sys.path.append(str(Path(__file__).parents[1] / room))
-
-import crash_seed  # noqa: E402
-from crash_member import Crashable  # noqa: E402
-from crash_seed import Seed, make_seed  # noqa: E402
+from tests.crash import crash_seed
+from tests.crash.crash_member import Crashable
+from tests.crash.crash_seed import Seed, make_seed
 
 
 @pytest.fixture(scope="session")

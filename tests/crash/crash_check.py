@@ -7,8 +7,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import grpc
-from crash_load import SUM, Effect, Ledger
-from crash_member import Crashable
 
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import (
@@ -20,6 +18,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.crash.crash_load import SUM, Effect, Ledger
+from tests.crash.crash_member import Crashable
 
 WATCH_SECONDS = 30
 

@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 import grpc
-from crash_member import Crashable
 from google.protobuf.message import Message
 
 from pyetcd.proto.rpc_pb2 import (
@@ -36,6 +35,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.crash.crash_member import Crashable
 
 SUM = 2000
 LEASE_SECONDS = 3600

@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
-from crash_fork import ForkedProcess, Prepare
 from google.protobuf.message import Message
-from servers import CHANNEL_OPTIONS, READY_SECONDS, STOP_SECONDS, Etcd, Printed, free_port
+
+from tests.crash.crash_fork import ForkedProcess, Prepare
+from tests.interop.servers import CHANNEL_OPTIONS, READY_SECONDS, STOP_SECONDS, Etcd, Printed, free_port
 
 ROUNDS = int(os.environ.get("CRASH_ROUNDS", "1"))  # multiplies the number of rounds
 SEED = int(os.environ.get("CRASH_SEED", "20"))

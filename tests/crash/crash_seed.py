@@ -9,9 +9,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from crash_member import Crashable
-from direct_storage import DirectAppender, close_now
-
 from pyetcd.cluster.bootstrap import read_metadata
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.restore import restore
@@ -31,6 +28,8 @@ from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import HardState, LogEntry, Wal, read_only
+from tests.crash.crash_member import Crashable
+from tests.direct_storage import DirectAppender, close_now
 
 KEYS = 1500
 LATE_KEYS = 40

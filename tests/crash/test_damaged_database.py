@@ -9,8 +9,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from crash_member import ROUNDS, Crashable
-from crash_seed import Seed, copy_file, keys_of, recut
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -28,6 +26,8 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import Database, page
 from pyetcd.storage.files import OsFiles
+from tests.crash.crash_member import ROUNDS, Crashable
+from tests.crash.crash_seed import Seed, copy_file, keys_of, recut
 
 PAGE = 4096
 

@@ -11,15 +11,15 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from crash_member import ROUNDS, Crashable
-from crash_seed import LATE_KEYS, Seed, copy, copy_file, keys_of
-from direct_storage import close_now
 
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.wal import LogEntry, Replay, read_only
 from pyetcd.storage.wal.tail import SECTOR_BYTES
+from tests.crash.crash_member import ROUNDS, Crashable
+from tests.crash.crash_seed import LATE_KEYS, Seed, copy, copy_file, keys_of
+from tests.direct_storage import close_now
 
 
 @pytest.fixture

@@ -18,11 +18,11 @@ from pathlib import Path
 
 import grpc
 import pytest
-from crash_member import Crashable
-from crash_seed import Seed, keys_of
-from servers import READY_SECONDS
 
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest, TxnResponse
+from tests.crash.crash_member import Crashable
+from tests.crash.crash_seed import Seed, keys_of
+from tests.interop.servers import READY_SECONDS
 
 ROOM = 32 << 20  # of the small disk
 VALUE = b"v" * 100_000

@@ -7,9 +7,9 @@ import signal
 import threading
 from pathlib import Path
 
-from crash_check import check
-from crash_load import Ledger, Load
-from crash_member import ROUNDS, SEED, Crashable
+from tests.crash.crash_check import check
+from tests.crash.crash_load import Ledger, Load
+from tests.crash.crash_member import ROUNDS, SEED, Crashable
 
 KILLS = 12
 SEGMENT_BYTES = 128 << 10

@@ -9,9 +9,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import grpc
-from crash_member import ROUNDS, SEED, Crashable
-from crash_seed import MANY_KEYS as KEYS
-from crash_seed import REVISED_KEYS, REVISIONS, copy
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -26,6 +23,9 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage import schema
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
+from tests.crash.crash_member import ROUNDS, SEED, Crashable
+from tests.crash.crash_seed import MANY_KEYS as KEYS
+from tests.crash.crash_seed import REVISED_KEYS, REVISIONS, copy
 
 
 def kill_amid(member: Crashable, seconds: float, work: Callable[[], None]) -> bool:

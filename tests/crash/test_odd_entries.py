@@ -12,8 +12,6 @@ from dataclasses import dataclass
 
 import grpc
 import pytest
-from crash_member import ROUNDS, SEED, Crashable
-from crash_seed import Seed, append, edit, keys_of
 from google.protobuf.message import Message
 
 from pyetcd.proto.lease_pb2 import Lease
@@ -36,6 +34,8 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.raft import EntryType
 from pyetcd.storage.schema import revision_key
+from tests.crash.crash_member import ROUNDS, SEED, Crashable
+from tests.crash.crash_seed import Seed, append, edit, keys_of
 
 COMPLAINTS = (
     "skipped an invalid or unknown log entry",

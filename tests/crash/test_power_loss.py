@@ -17,8 +17,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from crash_member import ROUNDS, SEED
-from crash_power import Image, PowerAppender, PowerFiles
 from google.protobuf.message import Message
 
 from pyetcd.cluster.datadir import DataDirError
@@ -44,6 +42,8 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.storage.bolt import DatabaseError
 from pyetcd.storage.wal import WalError
+from tests.crash.crash_member import ROUNDS, SEED
+from tests.crash.crash_power import Image, PowerAppender, PowerFiles
 
 SEGMENT_BYTES = 16 << 10
 GENERATIONS = 3

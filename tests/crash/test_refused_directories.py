@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from crash_member import Crashable, contents
-from crash_seed import Seed, copy, edit, keys_of
+
+from tests.crash.crash_member import Crashable, contents
+from tests.crash.crash_seed import Seed, copy, edit, keys_of
 
 NOBODY = 65534
 

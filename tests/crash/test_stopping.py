@@ -12,11 +12,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from crash_check import check
-from crash_load import Ledger, Load
-from crash_member import ROUNDS, Crashable
-from crash_seed import MANY_KEYS as KEYS
-from crash_seed import Seed, copy, keys_of
 from google.protobuf.message import Message
 
 from pyetcd.proto.rpc_pb2 import (
@@ -37,6 +32,11 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.crash.crash_check import check
+from tests.crash.crash_load import Ledger, Load
+from tests.crash.crash_member import ROUNDS, Crashable
+from tests.crash.crash_seed import MANY_KEYS as KEYS
+from tests.crash.crash_seed import Seed, copy, keys_of
 
 STOP_SECONDS = 2.0
 GRACE_SECONDS = 3.0  # for calls that are under way

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from crash_member import Crashable
-from crash_seed import Seed, edit
+
+from tests.crash.crash_member import Crashable
+from tests.crash.crash_seed import Seed, edit
 
 
 def last_segment(data: Path) -> Path:

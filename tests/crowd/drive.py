@@ -9,12 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-import programs
-from go_programs import build
-
-from crowd.plan import Plan
-from crowd.running import GUARD_SECONDS, run, run_on_go
-from crowd.verdict import Verdict
+from tests.clusters import programs
+from tests.crowd.plan import Plan
+from tests.crowd.running import GUARD_SECONDS, run, run_on_go
+from tests.crowd.verdict import Verdict
+from tests.go_programs import build
 
 
 def main(arguments: list[str]) -> int:

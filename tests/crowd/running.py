@@ -13,12 +13,11 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from cluster import Cluster
-from go_programs import REPOSITORY, go_program
-from members import Member
-from programs import GO
-
-from crowd.plan import Plan
+from tests.clusters.cluster import Cluster
+from tests.clusters.members import Member
+from tests.clusters.programs import GO
+from tests.crowd.plan import Plan
+from tests.go_programs import REPOSITORY, go_program
 
 KEPT = REPOSITORY / "build" / "crowd"
 GUARD_SECONDS = 120

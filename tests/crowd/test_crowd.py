@@ -6,11 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from programs import OURS
 
-from crowd.plan import Plan
-from crowd.running import COMPACTED, LAST_RESORT, Outcome, Run, run, run_on_go
-from crowd.verdict import Verdict
+from tests.clusters.programs import OURS
+from tests.crowd.plan import Plan
+from tests.crowd.running import COMPACTED, LAST_RESORT, Outcome, Run, run, run_on_go
+from tests.crowd.verdict import Verdict
 
 # Choose them anew if the drawing changes.
 SEEDS = {

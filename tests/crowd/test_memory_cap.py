@@ -7,11 +7,11 @@ import runpy
 from contextlib import ExitStack, suppress
 
 import pytest
-from go_programs import REPOSITORY
-from programs import OURS
 
-from crowd.plan import Plan
-from crowd.running import run
+from tests.clusters.programs import OURS
+from tests.crowd.plan import Plan
+from tests.crowd.running import run
+from tests.go_programs import REPOSITORY
 
 BUDGET_MIB = 64
 CONNECTIONS = 300

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from crowd.running import Run
+from tests.crowd.running import Run
 
 
 class Verdict:

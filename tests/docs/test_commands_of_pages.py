@@ -12,8 +12,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from console import Console, Step, blocks, steps
-from go_programs import go_program
+
+from tests.docs.console import Console, Step, blocks, steps
+from tests.go_programs import go_program
 
 ROOT = Path(__file__).parents[2]
 BIN = Path(sys.executable).parent

@@ -11,10 +11,8 @@ from collections.abc import Iterator
 
 import grpc
 import pytest
-from compatibility import Row, table
 from reference.markdown import read_table
 from reference.support_page import DIFFERENCES, names_of_etcd, pairs_of_etcd
-from servers import Etcd
 
 from pyetcd.api import routes
 from pyetcd.api.gateway.paths import PATHS
@@ -23,6 +21,8 @@ from pyetcd.config import no_effect
 from pyetcd.config.features import FEATURES
 from pyetcd.config.flag_table import BY_NAME, FLAGS, ValueKind
 from pyetcd.proto import election_pb2, health_pb2, lock_pb2, rpc_pb2
+from tests.docs.compatibility import Row, table
+from tests.interop.servers import Etcd
 
 REAL_FLAGS = set(names_of_etcd("flags"))  # the flags that Go etcd accepts
 REAL_FAMILIES = pairs_of_etcd("families")

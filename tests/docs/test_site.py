@@ -11,8 +11,6 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
-from compatibility import table
-from console import blocks
 
 from pyetcd.api.gateway.paths import PATHS
 from pyetcd.api.server import STREAMS, UNARY
@@ -22,6 +20,8 @@ from pyetcd.cli.etcdctl import tree as etcdctl_tree
 from pyetcd.cli.etcdutl import tree as etcdutl_tree
 from pyetcd.config.flag_table import FLAGS, ValueKind
 from pyetcd.proto.errors import EtcdError
+from tests.docs.compatibility import table
+from tests.docs.console import blocks
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]

@@ -7,7 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from ports import free_port
+
+from tests.ports import free_port
 
 HEAD = """
 import os, socket, sys

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import grpc
 import pytest
-from ports import free_port
 
 from pyetcd import OutcomeUnknown, embed, logs, testing
 from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
+from tests.ports import free_port
 
 SECONDS = 20
 

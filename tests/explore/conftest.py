@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in ("interop", "clusters", "cli/etcdctl"))
-
-from go_programs import go_program
-from servers import Etcd, RealEtcd
-
 from pyetcd.client.blocking.client import Client, connect
+from tests.go_programs import go_program
+from tests.interop.servers import Etcd, RealEtcd
 
 BUILD_SECONDS = 900
 FLAGS = {"unsafe_no_fsync": "true", "bcrypt_cost": 4, "max_txn_ops": 100}  # fewer than `write` tries

@@ -1,4 +1,4 @@
-"""Times `pyetcd.explore` on a million keys: `python tests/explore/million_keys.py [ETCD_EXECUTABLE]`."""
+"""Times `pyetcd.explore` on a million keys: `python -m tests.explore.million_keys [ETCD_EXECUTABLE]`."""
 
 import resource
 import sys
@@ -7,12 +7,9 @@ from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-sys.path += [str(Path(__file__).parents[1] / room) for room in ("", "interop")]
-
-from explore_data import fill
-from servers import ETCD, RealEtcd
-
 from pyetcd import connect, explore
+from tests.explore.explore_data import fill
+from tests.interop.servers import ETCD, RealEtcd
 
 
 def main(executable: Path) -> None:

@@ -7,12 +7,12 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from cluster import until
-from ctl_runner import Etcdctl
-from explore_data import CONFIG_MAP, contents, fill
-from servers import Etcd
 
 from pyetcd.client.blocking.client import Client, connect
+from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.clusters.cluster import until
+from tests.explore.explore_data import CONFIG_MAP, contents, fill
+from tests.interop.servers import Etcd
 
 PATIENT = {"ETCDCTL_COMMAND_TIMEOUT": "50s"}
 

@@ -10,10 +10,6 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, until
-from explore_data import fill, listed
-from programs import OURS
-from servers import Etcd
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client, connect
@@ -21,6 +17,10 @@ from pyetcd.client.errors import PermissionDenied, Unavailable
 from pyetcd.client.results import RangeResult
 from pyetcd.explore import Usage, cursor, finish
 from pyetcd.explore.metrics import fetch
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.programs import OURS
+from tests.explore.explore_data import fill, listed
+from tests.interop.servers import Etcd
 
 
 @pytest.fixture

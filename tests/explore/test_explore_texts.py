@@ -5,12 +5,12 @@ from __future__ import annotations
 from contextlib import suppress
 
 import pytest
-from explore_data import CONFIG_MAP
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd import explore
 from pyetcd.explore import Refused, parse_import
+from tests.explore.explore_data import CONFIG_MAP
 
 FILES = {
     "json": '{\n"db": {"host": "é", "v": 1.10}\n}\n',

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from explore_data import CONFIG_MAP, contents, fill
 
 from pyetcd import explore
 from pyetcd.client.blocking.client import Client
 from pyetcd.explore import Change, Conflict, Refused, finish
+from tests.explore.explore_data import CONFIG_MAP, contents, fill
 
 
 def compared(client: Client, items: dict[bytes, bytes]) -> list[Change]:

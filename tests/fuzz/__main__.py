@@ -1,4 +1,4 @@
-"""Fuzzes the parsers that are written in Python, with atheris: `python tests/fuzz SECONDS [TARGET …]`.
+"""Fuzzes the parsers that are written in Python, with atheris: `python -m tests.fuzz SECONDS [TARGET …]`.
 
 Each target runs for SECONDS in a process of its own, on an interpreted copy of the code, because atheris
 follows bytecode. Its corpus and its output stay in `build/fuzz`. A failing input is written to `found`.
@@ -14,10 +14,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parents[1]
-sys.path[:1] = [str(TESTS / folder) for folder in ("", "native", "storage")]
+from tests.fuzz.target import FOUND, traced, within_bounds
 
-from fuzz.target import FOUND, traced, within_bounds  # noqa: E402
+TESTS = Path(__file__).resolve().parents[1]
+
 
 KEPT = TESTS.parent / "build" / "fuzz"
 HANGS_SECONDS = 20
@@ -32,7 +32,7 @@ def main() -> int:
     arguments = parser.parse_args()
     if arguments.here:
         _fuzz_here(arguments.targets[0], arguments.seconds)
-    from fuzz.targets import TARGETS
+    from tests.fuzz.targets import TARGETS
 
     if unknown := set(arguments.targets) - set(TARGETS):
         parser.error(f"no target {', '.join(sorted(unknown))}; there are {', '.join(TARGETS)}")
@@ -47,7 +47,7 @@ def main() -> int:
 def _passes(name: str, seconds: int, copy: str) -> bool:
     output = KEPT / f"{name}.log"
     with output.open("w") as file:
-        command = [sys.executable, str(TESTS / "fuzz"), "--here", str(seconds), name]
+        command = [sys.executable, "-m", "tests.fuzz", "--here", str(seconds), name]
         environment = {**os.environ, "PYTHONPATH": copy, "TMPDIR": copy}
         code = subprocess.run(command, stdout=file, stderr=file, env=environment, check=False).returncode
     lines = output.read_text(errors="replace").splitlines()
@@ -62,8 +62,8 @@ def _fuzz_here(name: str, seconds: int) -> None:
     """Hand this process over to libFuzzer, which ends it."""
     import atheris
 
-    with atheris.instrument_imports(include=["pyetcd", "fuzz"], enable_loader_override=False):
-        from fuzz.targets import TARGETS
+    with atheris.instrument_imports(include=["pyetcd", "tests.fuzz"], enable_loader_override=False):
+        from tests.fuzz.targets import TARGETS
 
     from pyetcd import logs
 

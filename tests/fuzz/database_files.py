@@ -11,8 +11,6 @@ from contextlib import closing, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from fuzz.target import Target
-
 from pyetcd._native import fnv64a
 from pyetcd.mvcc.record import first_record, tombstone_record
 from pyetcd.mvcc.restore import restore
@@ -22,6 +20,7 @@ from pyetcd.storage import schema
 from pyetcd.storage.bolt import Database, DatabaseError, meta, page
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.inspection import Inspection
+from tests.fuzz.target import Target
 
 PAGE_BYTES = meta.MIN_PAGE_SIZE
 _META_FIELDS = slice(page.HEADER_SIZE, page.HEADER_SIZE + 56)

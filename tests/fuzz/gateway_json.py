@@ -10,7 +10,6 @@ import json
 from collections.abc import Generator
 from typing import TypeVar
 
-from fuzz.target import Target
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
@@ -20,6 +19,7 @@ from pyetcd.api.gateway.json_tokens import UnfitValue
 from pyetcd.api.gateway.json_values import BadJson, value_end
 from pyetcd.api.gateway.paths import GatewayMethod, rpcs
 from pyetcd.proto import rpc_pb2
+from tests.fuzz.target import Target
 
 Result = TypeVar("Result")
 

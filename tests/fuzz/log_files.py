@@ -8,10 +8,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from direct_storage import DirectAppender
-from fuzz.target import Target
-from wal_disk import MemoryFiles
-
 from pyetcd._native import crc32c
 from pyetcd.proto.splice import field_bytes, field_varint
 from pyetcd.raft import Entry
@@ -30,6 +26,9 @@ from pyetcd.storage.wal.frames import (
 )
 from pyetcd.storage.wal.segments import segment_name
 from pyetcd.storage.wal.tail import SECTOR_BYTES
+from tests.direct_storage import DirectAppender
+from tests.fuzz.target import Target
+from tests.storage.wal_disk import MemoryFiles
 
 SEPARATOR = b"\xfe\xfe"
 NEXT_SEGMENT, AS_IT_IS, LOST_SECTOR, OVERWRITE, SNAP_FILE, STEPS = range(6, 12)  # below: a kind of record

@@ -9,8 +9,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from fuzz.target import Target
-
 from pyetcd.peer import lease_batch, place_release
 from pyetcd.peer.frames import LINK_HEARTBEAT, BadStream, MessageDecoder, MessageEncoder
 from pyetcd.peer.msgappv2 import Batches, MsgAppV2Decoder, MsgAppV2Encoder
@@ -24,6 +22,7 @@ from pyetcd.raft.codec import (
     entry_head,
     read_entry,
 )
+from tests.fuzz.target import Target
 
 LIMIT_BYTES = 1 << 16
 _UNKNOWN_FIELD = b"\xf8\x01\x00"  # at the start, it leaves a message to protobuf

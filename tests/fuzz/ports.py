@@ -18,10 +18,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtensionOID, NameOID
-from fuzz.target import Target
-from wire_harness import Harness, listen_tcp
 
 from pyetcd._native import Limits, Tls
+from tests.fuzz.target import Target
+from tests.native.wire_harness import Harness, listen_tcp
 
 SECONDS = 5.0
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fuzz.target import Target
 from google.protobuf.message import DecodeError, Message
 
 from pyetcd.proto import deep, election_pb2, lock_pb2, plain_put, rpc_pb2, strict
@@ -22,6 +21,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchCreateRequest,
     WatchRequest,
 )
+from tests.fuzz.target import Target
 
 Parsed = tuple[Message, bytes]  # a request, and its bytes in the log
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fuzz import database_files, gateway_json, log_files, peer_frames, ports, protobuf_requests, texts
+from tests.fuzz import database_files, gateway_json, log_files, peer_frames, ports, protobuf_requests, texts
 
 TARGETS = {
     "requests": protobuf_requests.requests,

@@ -5,15 +5,12 @@ from __future__ import annotations
 import subprocess
 import sys
 from itertools import count
-from pathlib import Path
 
 import pytest
 
-sys.path.extend(str(Path(__file__).parents[1] / folder) for folder in ("", "native", "storage"))
-
-from fuzz import target as bounds
-from fuzz.target import FOUND, Target, failed_once, stretched, traced, within_bounds, within_memory
-from fuzz.targets import TARGETS
+from tests.fuzz import target as bounds
+from tests.fuzz.target import FOUND, Target, failed_once, stretched, traced, within_bounds, within_memory
+from tests.fuzz.targets import TARGETS
 
 
 @pytest.mark.parametrize("name", TARGETS)

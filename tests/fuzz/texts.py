@@ -8,13 +8,13 @@ import time
 
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from fuzz.target import Target
 
 from pyetcd.auth.signed_tokens import signed_tokens
 from pyetcd.auth.simple_tokens import SimpleTokens
 from pyetcd.cli.etcdctl.formats import json as output_json
 from pyetcd.cli.etcdctl.formats import yaml as output_yaml
 from pyetcd.decoding import kubernetes
+from tests.fuzz.target import Target
 
 
 def tokens() -> Target:

@@ -6,12 +6,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from google.protobuf.message import Message
-from random_kv import History
-from servers import Etcd, GoEtcd
-from twins import PATHS, Metadata, Twins, mask, outcome_of, settle_clock, shown, unary_call
 
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse
+from tests.interop.random_kv import History
+from tests.interop.servers import Etcd, GoEtcd
+from tests.interop.twins import PATHS, Metadata, Twins, mask, outcome_of, settle_clock, shown, unary_call
 
 AUTH = "/etcdserverpb.Auth/"
 MORE_PATHS: dict[type[Message], tuple[str, type[Message]]] = {

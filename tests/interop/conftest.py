@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from go_programs import go_program
-from servers import Etcd
+
+from tests.go_programs import go_program
+from tests.interop.servers import Etcd
 
 PROGRAMS = {"goetcd", "mainetcd", "full_goetcd", "gobolt", "gowal", "goclient"}
 BUILD_SECONDS = 900

@@ -8,9 +8,10 @@ import socket
 from types import TracebackType
 from typing import Any
 
-from servers import Server
 from wsproto.connection import Connection, ConnectionType
 from wsproto.events import CloseConnection, Event, Pong, TextMessage
+
+from tests.interop.servers import Server
 
 SECONDS = 20
 KEY = "dGhlIHNhbXBsZSBub25jZQ=="

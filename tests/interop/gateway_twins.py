@@ -13,7 +13,7 @@ import socket
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from servers import Etcd, Server
+from tests.interop.servers import Etcd, Server
 
 SECONDS = 20
 TRANSPORT = ("Date", "Content-Length", "Transfer-Encoding")

@@ -20,7 +20,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from servers import free_port
+
+from tests.interop.servers import free_port
 
 DEBIAN = Path("/usr/lib/postgresql")
 OWNER = "postgres"

@@ -9,7 +9,6 @@ import json
 import random
 from collections.abc import Callable
 
-from gateway_twins import Asked
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from pyetcd.proto.rpc_pb2 import (
@@ -24,6 +23,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     TxnRequest,
 )
+from tests.interop.gateway_twins import Asked
 
 KINDS: dict[str, type] = {
     "/v3/kv/range": RangeRequest,

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import random
 
-from random_kv import MAX_INT64, MIN_INT64, History, Requests
-
 from pyetcd.proto.rpc_pb2 import WatchCreateRequest
+from tests.interop.random_kv import MAX_INT64, MIN_INT64, History, Requests
 
 CHOSEN_IDS = (3, 7, 100, -5, MAX_INT64, MIN_INT64)
 

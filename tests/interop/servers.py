@@ -19,7 +19,6 @@ from pathlib import Path
 
 import grpc
 from google.protobuf.message import Message
-from ports import free_port
 
 from pyetcd.proto.rpc_pb2 import (
     HashKVRequest,
@@ -29,6 +28,7 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from tests.ports import free_port
 
 ETCD = Path(sys.executable).parent / "etcd"
 READY = "ready to serve client requests"

@@ -12,8 +12,6 @@ from pathlib import Path
 import grpc
 import pytest
 from google.protobuf.message import Message
-from servers import ETCD, Etcd, free_port
-from two_users import TWO_USERS
 
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.rpc_pb2 import (
@@ -29,6 +27,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.interop.servers import ETCD, Etcd, free_port
+from tests.interop.two_users import TWO_USERS
 
 Line = dict[str, object]
 SECONDS = 10.0

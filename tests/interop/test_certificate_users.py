@@ -11,11 +11,11 @@ from pathlib import Path
 
 import grpc
 import pytest
-from authority import Authority
-from tls_servers import TlsServer, context
 
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthenticateResponse, PutRequest
+from tests.interop.authority import Authority
+from tests.interop.tls_servers import TlsServer, context
 
 SECONDS = 10.0
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import grpc
 import pytest
-from authority import Authority
-from tls_servers import TlsServer, ask, connected, context, knock
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from tests.interop.authority import Authority
+from tests.interop.tls_servers import TlsServer, ask, connected, context, knock
 
 SOON_SECONDS = 1.0
 

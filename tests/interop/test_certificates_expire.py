@@ -8,14 +8,14 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-from authority import Authority
 from cryptography import x509
-from test_certificates_change import within
-from tls_servers import TlsServer, ask, connected, context
 
 from pyetcd.doctor.scrapes import scrape
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target
+from tests.interop.authority import Authority
+from tests.interop.test_certificates_change import within
+from tests.interop.tls_servers import TlsServer, ask, connected, context
 
 HOSTS = ["127.0.0.1", "localhost"]
 PATIENCE_SECONDS = 60.0

@@ -10,8 +10,6 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from gateway_twins import Asked, ask
-from servers import Etcd, GoEtcd, RealEtcd
 
 from pyetcd.proto.health_pb2 import HealthCheckRequest, HealthCheckResponse
 from pyetcd.proto.rpc_pb2 import (
@@ -27,6 +25,8 @@ from pyetcd.proto.rpc_pb2 import (
     StatusResponse,
 )
 from pyetcd.storage.defrag import PREFIX
+from tests.interop.gateway_twins import Asked, ask
+from tests.interop.servers import Etcd, GoEtcd, RealEtcd
 
 FIELDS = [
     "path",

@@ -6,21 +6,17 @@ import base64
 import json
 import socket
 import ssl
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1] / "native"))
-
-from gateway_twins import Asked, ask
-from servers import Etcd, RealEtcd, Server, free_port
-from tls_servers import TlsServer, context
-from wire_harness import GOAWAY, HEADERS, PING, Raw, frame
-
 from pyetcd.api.plain_http.metrics_port import CONNECTIONS_MAX
+from tests.interop.gateway_twins import Asked, ask
+from tests.interop.servers import Etcd, RealEtcd, Server, free_port
+from tests.interop.tls_servers import TlsServer, context
+from tests.native.wire_harness import GOAWAY, HEADERS, PING, Raw, frame
 
 
 def chunks(server: Server, path: str, body: bytes) -> Iterator[bytes]:

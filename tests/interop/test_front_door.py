@@ -11,14 +11,14 @@ from pathlib import Path
 
 import grpc
 import pytest
-from gateway_twins import Asked, GatewayTwins
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import Event, ResponseReceived, StreamEnded, TrailersReceived
-from servers import Server
-from twins import Pool, Twins, mask
 
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest, AuthStatusResponse
+from tests.interop.gateway_twins import Asked, GatewayTwins
+from tests.interop.servers import Server
+from tests.interop.twins import Pool, Twins, mask
 
 SECONDS = 20
 AUTH = "/etcdserverpb.Auth/"

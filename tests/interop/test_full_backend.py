@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
-from servers import Etcd
+from tests.interop.servers import Etcd
 
 PUTTERS = 64
 PUTS = 40  # of each

@@ -11,11 +11,12 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from gateway_streams import Lines
-from gateway_twins import Asked, GatewayTwins, Told, ask
-from go_programs import go_program
-from servers import Etcd, RealEtcd, Server, free_port
-from tls_servers import TlsServer, context, knock
+
+from tests.go_programs import go_program
+from tests.interop.gateway_streams import Lines
+from tests.interop.gateway_twins import Asked, GatewayTwins, Told, ask
+from tests.interop.servers import Etcd, RealEtcd, Server, free_port
+from tests.interop.tls_servers import TlsServer, context, knock
 
 RANGE = "/v3/kv/range"
 BODY = b'{"key":"YQ=="}'

@@ -10,9 +10,9 @@ from types import TracebackType
 from typing import Any
 
 import pytest
-from servers import Etcd
 
 from pyetcd.proto.rpc_pb2 import LeaseGrantRequest, LeaseGrantResponse
+from tests.interop.servers import Etcd
 
 SECONDS = 20
 

@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from gateway_streams import Lines
-from patroni_nodes import Nodes, eventually, what_is_missing
-from servers import Etcd, GoEtcd, Server
+
+from tests.interop.gateway_streams import Lines
+from tests.interop.patroni_nodes import Nodes, eventually, what_is_missing
+from tests.interop.servers import Etcd, GoEtcd, Server
 
 PREFIX = "/service/demo/"
 LEADER = PREFIX + "leader"

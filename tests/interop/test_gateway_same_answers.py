@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from gateway_twins import Asked, GatewayTwins, ask
-from random_gateway import RandomRequests
-from servers import Etcd, GoEtcd
+
+from tests.interop.gateway_twins import Asked, GatewayTwins, ask
+from tests.interop.random_gateway import RandomRequests
+from tests.interop.servers import Etcd, GoEtcd
 
 SEEDS = (1, 2, 3)
 REQUESTS = 400

@@ -14,10 +14,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from gateway_streams import ACCEPT, Lines, Socket
-from gateway_twins import comparable
-from servers import Etcd, GoEtcd, Server
 from wsproto.events import CloseConnection, Ping, Pong, TextMessage
+
+from tests.interop.gateway_streams import ACCEPT, Lines, Socket
+from tests.interop.gateway_twins import comparable
+from tests.interop.servers import Etcd, GoEtcd, Server
 
 WAIT_SECONDS = 10
 REVISION = re.compile(r'("(?:(?:|create_|mod_)revision|rev)":)"([0-9]+)"')

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from ports import free_port
-from tls_servers import TlsServer
+
+from tests.interop.tls_servers import TlsServer
+from tests.ports import free_port
 
 
 def test_a_generated_certificate_names_hosts_with_and_without_a_port(

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from servers import Etcd
+from tests.interop.servers import Etcd
 
 REPORT_SECONDS = 60
 STEPS = 20

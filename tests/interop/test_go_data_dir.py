@@ -23,8 +23,6 @@ from typing import TypeVar
 import grpc
 import pytest
 from google.protobuf.message import Message
-from ports import free_port
-from servers import ETCD, Etcd, GoEtcd, Server
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -58,6 +56,8 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.storage.bolt import database
 from pyetcd.storage.files import OsFiles
+from tests.interop.servers import ETCD, Etcd, GoEtcd, Server
+from tests.ports import free_port
 
 SEGMENT_BYTES = 64 << 10
 LIMITS = {"snapshot_count": 50, "snapshot_catchup_entries": 100}

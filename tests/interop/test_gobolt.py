@@ -8,10 +8,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from direct_storage import close_now
 
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.direct_storage import close_now
 
 Content = dict[bytes, dict[bytes, bytes]]
 FREE_LISTS = ("none", "array", "map")  # how Go writes down what is free; etcd does not

@@ -10,7 +10,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from direct_storage import DirectAppender
 
 from pyetcd.cluster.members import Member, from_json, to_json
 from pyetcd.cluster.v2store import membership_json
@@ -19,6 +18,7 @@ from pyetcd.proto.raft_pb2 import ConfState
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.snap import Snapshot, Snapshots
 from pyetcd.storage.wal import HardState, LogEntry, Marker, Wal, WalCorrupt
+from tests.direct_storage import DirectAppender
 
 CONF_STATE = ConfState(voters=[7]).SerializeToString()
 

@@ -7,9 +7,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from go_programs import go_program
-from servers import Etcd
-from tls_servers import TlsServer
+
+from tests.go_programs import go_program
+from tests.interop.servers import Etcd
+from tests.interop.tls_servers import TlsServer
 
 BUILD_SECONDS = 900
 # One case is skipped: it needs a server that announces a limit on streams.

@@ -13,11 +13,12 @@ from pathlib import Path
 
 import pytest
 import requests
-from authority import Authority
 from etcd3gw.client import Etcd3Client
 from etcd3gw.types import Event
 from etcd3gw.watch import Watcher
-from tls_servers import TlsServer
+
+from tests.interop.authority import Authority
+from tests.interop.tls_servers import TlsServer
 
 SECONDS = 30
 

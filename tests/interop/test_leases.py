@@ -10,8 +10,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from direct_storage import close_now
-from servers import Etcd, GoEtcd, Server
 
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import (
@@ -38,6 +36,8 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.direct_storage import close_now
+from tests.interop.servers import Etcd, GoEtcd, Server
 
 DEADLINE_SECONDS = 20.0
 MIN_TTL = 2

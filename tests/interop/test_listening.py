@@ -10,9 +10,9 @@ from pathlib import Path
 
 import grpc
 import pytest
-from servers import Etcd, free_port
 
 from pyetcd.proto.rpc_pb2 import PutRequest
+from tests.interop.servers import Etcd, free_port
 
 CERTS = Path(__file__).parents[1] / "native" / "certs"
 CA = (CERTS / "ca.pem").read_bytes()

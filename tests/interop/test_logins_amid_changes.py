@@ -5,8 +5,6 @@ from __future__ import annotations
 import threading
 from pathlib import Path
 
-from servers import Etcd
-
 from pyetcd.proto.rpc_pb2 import (
     AuthEnableRequest,
     AuthEnableResponse,
@@ -19,6 +17,7 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGrantRoleRequest,
     AuthUserGrantRoleResponse,
 )
+from tests.interop.servers import Etcd
 
 
 def test_a_login_needs_no_pause_between_changes_of_roles(tmp_path: Path) -> None:

@@ -17,9 +17,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from direct_storage import close_now
 from google.protobuf.message import Message
-from servers import CHANNEL_OPTIONS, Etcd
 
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.restore import restore
@@ -34,6 +32,8 @@ from pyetcd.proto.rpc_pb2 import (
 )
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.direct_storage import close_now
+from tests.interop.servers import CHANNEL_OPTIONS, Etcd
 
 KEYS = 1_000_000
 OVERWRITTEN = 500_000

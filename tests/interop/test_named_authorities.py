@@ -8,9 +8,9 @@ from pathlib import Path
 
 import grpc
 import pytest
-from servers import Etcd, GoEtcd, Server
 
 from pyetcd.proto.rpc_pb2 import PutRequest, WatchRequest, WatchResponse
+from tests.interop.servers import Etcd, GoEtcd, Server
 
 SECRET = "hunter2"
 LINE = re.compile(

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import grpc
 import pytest
-from servers import Etcd
-from test_same_auth import with_root
 
 from pyetcd.proto.rpc_pb2 import AuthenticateRequest
+from tests.interop.servers import Etcd
+from tests.interop.test_same_auth import with_root
 
 COST = 9  # about 25 ms
 LOGINS = 15

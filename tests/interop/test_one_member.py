@@ -6,7 +6,6 @@ import signal
 
 import grpc
 import pytest
-from servers import Etcd
 
 from pyetcd.proto.rpc_pb2 import (
     Compare,
@@ -17,6 +16,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.interop.servers import Etcd
 
 
 def test_puts_ranges_transactions_and_deletions_answer_as_etcd_does(etcd: Etcd) -> None:

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from servers import Etcd, Server
 
 from pyetcd.proto.rpc_pb2 import (
     AuthenticateRequest,
@@ -19,6 +18,7 @@ from pyetcd.proto.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
+from tests.interop.servers import Etcd, Server
 
 SECRET = b"hunter2"
 

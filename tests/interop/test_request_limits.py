@@ -12,7 +12,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from servers import CHANNEL_OPTIONS, Etcd
 
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.rpc_pb2 import (
@@ -21,6 +20,7 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseKeepAliveRequest,
     RangeRequest,
 )
+from tests.interop.servers import CHANNEL_OPTIONS, Etcd
 
 A_SECOND = 20
 SECONDS = 10.0

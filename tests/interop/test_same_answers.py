@@ -13,9 +13,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from random_kv import Requests, ends_go
-from servers import Server
-from twins import CALL_SECONDS, PATHS, Pool, Twins, outcome_of
 
 from pyetcd.proto.rpc_pb2 import (
     CORRUPT,
@@ -41,6 +38,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 from pyetcd.proto.splice import field_bytes
+from tests.interop.random_kv import Requests, ends_go
+from tests.interop.servers import Server
+from tests.interop.twins import CALL_SECONDS, PATHS, Pool, Twins, outcome_of
 
 FIRST_SEED = int(os.environ.get("INTEROP_SEED", "1"))
 SEQUENCES = int(os.environ.get("INTEROP_SEQUENCES", "12"))

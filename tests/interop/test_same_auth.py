@@ -14,10 +14,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from auth_twins import MORE_PATHS, AuthTwins, MainGoEtcd
-from random_auth import ODD_PASSWORDS, PASSWORDS, USERS, AuthRequests
-from servers import Etcd, Server
-from twins import outcome_of, unary_call
 
 from pyetcd.proto.auth_pb2 import User
 from pyetcd.proto.rpc_pb2 import (
@@ -37,6 +33,10 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.schema import AUTH, AUTH_ROLES, AUTH_USERS
+from tests.interop.auth_twins import MORE_PATHS, AuthTwins, MainGoEtcd
+from tests.interop.random_auth import ODD_PASSWORDS, PASSWORDS, USERS, AuthRequests
+from tests.interop.servers import Etcd, Server
+from tests.interop.twins import outcome_of, unary_call
 
 FIRST_SEED = int(os.environ.get("INTEROP_SEED", "1"))
 SEQUENCES = int(os.environ.get("INTEROP_SEQUENCES", "6"))

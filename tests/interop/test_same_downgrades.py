@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from servers import Server
-from twins import Twins
 
 from pyetcd.proto.rpc_pb2 import DowngradeRequest, StatusRequest, StatusResponse
+from tests.interop.servers import Server
+from tests.interop.twins import Twins
 
 VALIDATE, ENABLE, CANCEL = DowngradeRequest.VALIDATE, DowngradeRequest.ENABLE, DowngradeRequest.CANCEL
 TARGETS = ("3.6", "3.6.0", "3.6.7", "3.6.0-rc.1", "3.5", "3.7", "3.8", "2.6", "", "3", "odd", "3.6.x")

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from twins import Twins
 
 from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
@@ -19,6 +18,7 @@ from pyetcd.proto.rpc_pb2 import (
     WatchCreateRequest,
     WatchRequest,
 )
+from tests.interop.twins import Twins
 
 REQUEST_BYTES = 1000
 MESSAGE_BYTES = REQUEST_BYTES + (512 << 10)  # what the gRPC layer lets through

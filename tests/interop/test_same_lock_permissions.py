@@ -9,11 +9,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from auth_twins import AuthTwins
 from google.protobuf.message import Message
-from servers import Server
-from twins import CALL_SECONDS, Outcome, outcome_of
-from two_users import TWO_USERS
 
 from pyetcd.proto.election_pb2 import (
     CampaignRequest,
@@ -39,6 +35,10 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from tests.interop.auth_twins import AuthTwins
+from tests.interop.servers import Server
+from tests.interop.twins import CALL_SECONDS, Outcome, outcome_of
+from tests.interop.two_users import TWO_USERS
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
 PATHS: dict[type[Message], str] = {

@@ -11,11 +11,7 @@ from typing import TypeVar
 
 import grpc
 import pytest
-from gateway_streams import Lines
-from gateway_twins import Asked, GatewayTwins
 from google.protobuf.message import Message
-from servers import Etcd, Server
-from twins import CALL_SECONDS, Pool, Twins, mask
 
 from pyetcd.proto.election_pb2 import (
     CampaignRequest,
@@ -36,6 +32,10 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from tests.interop.gateway_streams import Lines
+from tests.interop.gateway_twins import Asked, GatewayTwins
+from tests.interop.servers import Etcd, Server
+from tests.interop.twins import CALL_SECONDS, Pool, Twins, mask
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
 METHODS: dict[type[Message], tuple[str, type[Message]]] = {

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from servers import GoEtcd
 
 from pyetcd.cluster.members import Member
 from pyetcd.peer.calls import PeerHash, Versions
@@ -29,6 +28,7 @@ from pyetcd.proto.rpc_pb2 import (
     PutRequest,
     PutResponse,
 )
+from tests.interop.servers import GoEtcd
 
 LEASE = 77
 TTL = 5000

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from twins import Pool, Twins
+
+from tests.interop.twins import Pool, Twins
 
 SECOND = b"GET /version HTTP/1.1\r\nHost: h\r\n\r\n"
 BODY = b'{"key":"a"}'

@@ -11,10 +11,8 @@ from pathlib import Path
 
 import jwt
 import pytest
-from auth_twins import AuthTwins
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
-from servers import ETCD, free_port
 
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.rpc_pb2 import (
@@ -32,6 +30,8 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
+from tests.interop.auth_twins import AuthTwins
+from tests.interop.servers import ETCD, free_port
 
 Start = Callable[..., AuthTwins]
 METHODS = ("RS256", "RS512", "PS256", "PS384", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS512")

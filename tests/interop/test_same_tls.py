@@ -13,9 +13,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
-from authority import Authority
-from servers import free_port
-from tls_servers import TlsServer, context, knock
+
+from tests.interop.authority import Authority
+from tests.interop.servers import free_port
+from tests.interop.tls_servers import TlsServer, context, knock
 
 Both = Callable[..., list[TlsServer]]
 

@@ -7,10 +7,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from authority import Authority
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from servers import ETCD, free_port
+
+from tests.interop.authority import Authority
+from tests.interop.servers import ETCD, free_port
 
 END_SECONDS = 30
 # Real etcd's gateway fails as well, and its monitor of versions may run before the first entry is applied.

@@ -14,8 +14,6 @@ from typing import TypeVar
 import grpc
 import pytest
 from google.protobuf.message import Message
-from servers import CHANNEL_OPTIONS, Etcd, GoEtcd, Server
-from twins import Metadata, mask
 
 from pyetcd.proto.election_pb2 import (
     CampaignRequest,
@@ -47,6 +45,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.interop.servers import CHANNEL_OPTIONS, Etcd, GoEtcd, Server
+from tests.interop.twins import Metadata, mask
 
 SECONDS = 20
 PATHS: dict[type[Message], tuple[str, type[Message]]] = {

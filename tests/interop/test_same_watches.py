@@ -12,10 +12,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from random_kv import Requests
-from random_watch import Watches
-from twins import Pool, Twins
-from watch_twins import SETTLE_SECONDS, TwinStreams, wait_for_watchers
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -30,6 +26,10 @@ from pyetcd.proto.rpc_pb2 import (
     WatchProgressRequest,
     WatchRequest,
 )
+from tests.interop.random_kv import Requests
+from tests.interop.random_watch import Watches
+from tests.interop.twins import Pool, Twins
+from tests.interop.watch_twins import SETTLE_SECONDS, TwinStreams, wait_for_watchers
 
 FIRST_SEED = int(os.environ.get("INTEROP_SEED", "1"))
 SEQUENCES = int(os.environ.get("INTEROP_WATCH_SEQUENCES", "16"))

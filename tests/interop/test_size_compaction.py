@@ -4,10 +4,9 @@ import time
 from contextlib import closing
 from pathlib import Path
 
-from servers import Etcd
-
 from pyetcd import connect
 from pyetcd.member.admin.compactor import SIZE_CHECK_SECONDS
+from tests.interop.servers import Etcd
 
 
 def test_a_stalled_snapshot_does_not_cost_the_history_that_fits(tmp_path: Path) -> None:

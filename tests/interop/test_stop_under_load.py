@@ -6,9 +6,9 @@ import threading
 from pathlib import Path
 
 import grpc
-from servers import Etcd
 
 from pyetcd.proto.rpc_pb2 import PutRequest
+from tests.interop.servers import Etcd
 
 CLIENTS = 8
 

@@ -11,10 +11,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from collector import Collector, Seen
-from go_programs import go_program
 from google.protobuf.message import Message
-from servers import Etcd, GoEtcd, Server, free_port
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -31,6 +28,9 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.go_programs import go_program
+from tests.interop.collector import Collector, Seen
+from tests.interop.servers import Etcd, GoEtcd, Server, free_port
 
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 PARENT = "b7ad6b7169203331"

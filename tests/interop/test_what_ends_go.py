@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import grpc
 import pytest
-from servers import Etcd
-from twins import outcome_of, unary_call
 
 from pyetcd.proto.rpc_pb2 import (
     AlarmRequest,
@@ -24,6 +22,8 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from pyetcd.proto.splice import field_bytes
+from tests.interop.servers import Etcd
+from tests.interop.twins import outcome_of, unary_call
 
 FROM_A = RequestOp(request_delete_range=DeleteRangeRequest(key=b"a", range_end=b"\0"))
 KEEP_VALUE = RequestOp(request_put=PutRequest(key=b"b", ignore_value=True))

@@ -11,10 +11,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from collector import Collector
-from servers import Etcd
-from twins import Outcome, outcome_of
-from two_users import TWO_USERS
 
 from pyetcd.api.gateway.paths import PATHS
 from pyetcd.api.interceptors.permissions import RPCS, Need
@@ -34,6 +30,10 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.interop.collector import Collector
+from tests.interop.servers import Etcd
+from tests.interop.twins import Outcome, outcome_of
+from tests.interop.two_users import TWO_USERS
 
 FOREIGN = b"secret"  # a key that the low user may not touch
 FOREIGN_LEASE, OWN_LEASE = 11, 12

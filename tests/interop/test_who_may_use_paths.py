@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from authority import Authority
-from ports import free_port
-from servers import Etcd, RealEtcd
-from tls_servers import TlsServer, context, knock
-from two_users import TWO_USERS
 
 from pyetcd import embed, logs
 from pyetcd.api.interceptors import permissions
 from pyetcd.api.routes import ARCHIVE_REPORT, PATHS, Need, Port
 from pyetcd.logs.sinks import DescriptorSink
 from pyetcd.proto.rpc_pb2 import AuthEnableRequest
+from tests.interop.authority import Authority
+from tests.interop.servers import Etcd, RealEtcd
+from tests.interop.tls_servers import TlsServer, context, knock
+from tests.interop.two_users import TWO_USERS
+from tests.ports import free_port
 
 SECONDS = 30
 LEVEL = "/config/local/log"

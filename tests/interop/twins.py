@@ -16,8 +16,6 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 from google.protobuf.text_format import MessageToString
-from random_kv import History
-from servers import Etcd, GoEtcd, Server
 
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import (
@@ -56,6 +54,8 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.interop.random_kv import History
+from tests.interop.servers import Etcd, GoEtcd, Server
 
 CALL_SECONDS = 20
 SORTED_BY_INSERTION = 12  # Go sorts so few rows stably

@@ -18,8 +18,6 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 import grpc
-from servers import Server
-from twins import Twins, shown
 
 from pyetcd.proto.rpc_pb2 import (
     WatchCancelRequest,
@@ -28,6 +26,8 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.interop.servers import Server
+from tests.interop.twins import Twins, shown
 
 WATCH = "/etcdserverpb.Watch/Watch"
 SETTLE_SECONDS = 15.0

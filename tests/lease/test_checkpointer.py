@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from lease_fakes import World
-
 from pyetcd.lease.checkpointer import BATCH_MAX, Checkpointer, Done
 from pyetcd.lease.lessor import CHECKPOINT_INTERVAL_SECONDS, NotRenewed
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import LeaseCheckpointRequest
+from tests.lease.lease_fakes import World
 
 TTL = 10 * CHECKPOINT_INTERVAL_SECONDS
 SOON = CHECKPOINT_INTERVAL_SECONDS + 0.2

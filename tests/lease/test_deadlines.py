@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hypothesis import given
 from hypothesis import strategies as st
-from lease_fakes import VirtualLoop
 
 from pyetcd.lease.deadlines import SWEEP_MIN, TICK_SECONDS, Deadlines, WakeUp, tick_of
+from tests.lease.lease_fakes import VirtualLoop
 
 TIMES = st.floats(min_value=0, max_value=10**10, allow_nan=False)
 STEPS = st.lists(

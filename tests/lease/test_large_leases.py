@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Generator
 
 import pytest
-from lease_fakes import Bucket
 
 from pyetcd.containers.key_list import KeyList
 from pyetcd.containers.shards import Shards
@@ -13,6 +12,7 @@ from pyetcd.lease.deadlines import TICK_LEASES, TICK_SECONDS, Deadlines
 from pyetcd.lease.lease import MANY_KEYS
 from pyetcd.lease.lessor import SLICE_LEASES, Held, Job, Lessor
 from pyetcd.mvcc.answer import finish
+from tests.lease.lease_fakes import Bucket
 
 
 class Sliced:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from lease_fakes import MIN_TTL, World
 
 from pyetcd.lease.lessor import CHECKPOINT_INTERVAL_SECONDS, NotRenewed
+from tests.lease.lease_fakes import MIN_TTL, World
 
 
 def test_a_lease_that_its_client_has_revoked_is_not_due_when_its_time_comes() -> None:

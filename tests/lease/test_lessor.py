@@ -5,13 +5,13 @@ from __future__ import annotations
 import math
 
 import pytest
-from lease_fakes import MIN_TTL, World
 
 from pyetcd.lease.lease import MAX_TTL_SECONDS, BadLease
 from pyetcd.lease.lessor import CHECKPOINT_INTERVAL_SECONDS, SCAN_MAX, SLICE_LEASES, NotRenewed
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import Lease as Record
+from tests.lease.lease_fakes import MIN_TTL, World
 
 
 def ids(world: World, cost_max: int = 1 << 30) -> list[int]:

@@ -13,7 +13,6 @@ from itertools import pairwise
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
-from lease_fakes import MIN_TTL, World
 
 from pyetcd.lease.deadlines import TICK_SECONDS
 from pyetcd.lease.lease import Lease
@@ -22,6 +21,7 @@ from pyetcd.lease.revoker import Revoker
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import Lease as Record
+from tests.lease.lease_fakes import MIN_TTL, World
 
 LEASES = st.integers(1, 6)
 KEYS = st.sampled_from([b"a", b"b", b"c", b"d"])

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import deque
 
 import pytest
-from lease_fakes import World
 
 from pyetcd.lease.lease import Lease
 from pyetcd.lease.revoker import BATCH_MAX, BATCH_MIN, COMMIT_WINDOW, Revoker
 from pyetcd.proto import errors
+from tests.lease.lease_fakes import World
 
 RETRY_SECONDS = 7.0
 WINDOW = 2 * BATCH_MIN

@@ -11,7 +11,6 @@ import time
 from pathlib import Path
 
 import pytest
-from direct_storage import close_now
 
 from pyetcd.lease.lease import Lease
 from pyetcd.mvcc.record import first_record
@@ -20,6 +19,7 @@ from pyetcd.proto.splice import varint
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.direct_storage import close_now
 
 LEASE = 7
 COMMIT_KEYS = 100_000

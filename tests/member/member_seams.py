@@ -18,10 +18,7 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 from unittest import mock
 
-from direct_storage import DirectAppender
 from google.protobuf.message import Message as Request
-from simulator.surroundings import idle_process
-from simulator.wire import GrpcCall, Server, Wake
 
 from pyetcd._native import CANCEL, UNARY, Meta
 from pyetcd.api import server as server_module
@@ -40,6 +37,9 @@ from pyetcd.peer.wire import PeerWire
 from pyetcd.proto.errors import OK, EtcdError
 from pyetcd.raft import InvalidMessage, Message, MessageType, ProposalDropped
 from pyetcd.storage.files import Files, OsFiles
+from tests.direct_storage import DirectAppender
+from tests.simulator.surroundings import idle_process
+from tests.simulator.wire import GrpcCall, Server, Wake
 
 CHUNK_BYTES = 16 << 10
 

@@ -7,7 +7,6 @@ import random
 from base64 import b64encode
 from collections.abc import Callable
 
-from driven_members import Log
 from google.protobuf.message import Message
 
 from pyetcd.auth.caller import Caller
@@ -52,6 +51,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
 )
 from pyetcd.raft import EntryType
+from tests.member.driven_members import Log
 
 KEYS = 30
 LEASES = 5

@@ -9,8 +9,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from small_cluster import Buckets, member
-from test_reconfiguration import LEARNER, World
 
 from pyetcd._native import Meta
 from pyetcd.auth.simple_tokens import SimpleTokens
@@ -33,6 +31,8 @@ from pyetcd.raft import (
     Snapshot,
     SnapshotMetadata,
 )
+from tests.member.admin.test_reconfiguration import LEARNER, World
+from tests.member.small_cluster import Buckets, member
 
 
 @pytest.mark.parametrize("setting", ["listen_client_urls", "listen_client_http_urls", "listen_metrics_urls"])

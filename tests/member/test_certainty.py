@@ -10,14 +10,14 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-import virtual_time
-from member_seams import UnsyncedFiles
-from whole_members import configured, put, serving, voting
 
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest
+from tests.member import virtual_time
+from tests.member.member_seams import UnsyncedFiles
+from tests.member.whole_members import configured, put, serving, voting
 
 MANY = 3000  # keys that a condition looks at in several turns
 TXN = InternalRaftRequest.TXN_FIELD_NUMBER

@@ -7,8 +7,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from member_seams import UnsyncedFiles
-from whole_members import configured, put, serving
+from tests.member.member_seams import UnsyncedFiles
+from tests.member.whole_members import configured, put, serving
 
 
 class Watched(UnsyncedFiles):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-import virtual_time
 
 from pyetcd.member.jobs import MAX_RUNNING, Job, Jobs
+from tests.member import virtual_time
 
 SLICES = 5
 

@@ -9,13 +9,13 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
-from member_seams import InPlace, UnsyncedFiles
-from virtual_time import run
-from whole_members import configured, put, serving
 
 from pyetcd.member.lost_files import LOOK_SECONDS, FilesLost
 from pyetcd.member.member import Member
 from pyetcd.storage.files import Files
+from tests.member.member_seams import InPlace, UnsyncedFiles
+from tests.member.virtual_time import run
+from tests.member.whole_members import configured, put, serving
 
 NOTICE_SECONDS = 2.1 * LOOK_SECONDS
 

@@ -11,10 +11,6 @@ from typing import TypeVar
 
 import pytest
 from google.protobuf.message import Message
-from member_seams import InPlace, UnsyncedFiles
-from simulator.pages import ColdMap, watched_lookups
-from watching_clients import Streams
-from whole_members import configured, content, put, serving
 
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer
@@ -33,6 +29,10 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage import paging as paging_module
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.paging import Paging
+from tests.member.member_seams import InPlace, UnsyncedFiles
+from tests.member.watching_clients import Streams
+from tests.member.whole_members import configured, content, put, serving
+from tests.simulator.pages import ColdMap, watched_lookups
 
 T = TypeVar("T")
 

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from member_seams import LaterAppender, UnsyncedFiles
-from power_loss import Operation, Past, RecordingFiles, place
-from whole_members import configured, content, delete, put, serving
 
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage.bolt import database
+from tests.member.member_seams import LaterAppender, UnsyncedFiles
+from tests.member.power_loss import Operation, Past, RecordingFiles, place
+from tests.member.whole_members import configured, content, delete, put, serving
 
 SETTINGS = {
     "snapshot_count": 8,

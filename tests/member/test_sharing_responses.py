@@ -6,12 +6,12 @@ import asyncio
 from collections import Counter
 
 import pytest
-import virtual_time
 
 from pyetcd._native import Meta
 from pyetcd.member.jobs import Jobs
 from pyetcd.member.response_budget import STALLED_SECONDS, TURN_BYTES, ResponseBudget
 from pyetcd.proto import errors
+from tests.member import virtual_time
 
 MIB = 1 << 20
 ROOM = 64 * MIB

@@ -17,14 +17,14 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from loop_steps import LEASE, Steps, fill, key
-from member_seams import LaterAppender, Network, UnsyncedFiles
-from whole_members import ask, configured, leading, learner_of, level, put, running, serving
 
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.replication import snapshot_out
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest
+from tests.member.loop_steps import LEASE, Steps, fill, key
+from tests.member.member_seams import LaterAppender, Network, UnsyncedFiles
+from tests.member.whole_members import ask, configured, leading, learner_of, level, put, running, serving
 
 KEYS = int(os.environ.get("STEPS_KEYS", "120000"))
 BACKLOG = 4500  # entries; beyond 5,000 a snapshot goes out instead

@@ -7,11 +7,19 @@ from math import inf
 from pathlib import Path
 
 import pytest
-from driven_members import Log, bare, fed
-from member_seams import UnsyncedFiles
-from test_old_members import OTHER, OWN, THIRD, write
-from virtual_time import run
-from whole_members import (
+
+from pyetcd.cluster import changes
+from pyetcd.cluster.members import Member
+from pyetcd.member.admin.compactor import REVISION_INTERVAL_SECONDS
+from pyetcd.member.bootstrap.opening import CannotOpen
+from pyetcd.proto.errors import EtcdError
+from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
+from pyetcd.raft import EntryType, MessageType
+from tests.member.bootstrap.test_old_members import OTHER, OWN, THIRD, write
+from tests.member.driven_members import Log, bare, fed
+from tests.member.member_seams import UnsyncedFiles
+from tests.member.virtual_time import run
+from tests.member.whole_members import (
     ELECTION_MS,
     LEARNER_URL,
     SEGMENT_BYTES,
@@ -22,14 +30,6 @@ from whole_members import (
     until,
     voting,
 )
-
-from pyetcd.cluster import changes
-from pyetcd.cluster.members import Member
-from pyetcd.member.admin.compactor import REVISION_INTERVAL_SECONDS
-from pyetcd.member.bootstrap.opening import CannotOpen
-from pyetcd.proto.errors import EtcdError
-from pyetcd.proto.rpc_pb2 import AuthRoleAddRequest
-from pyetcd.raft import EntryType, MessageType
 
 
 def test_a_forced_snapshot_is_taken_though_no_entry_follows(tmp_path: Path) -> None:

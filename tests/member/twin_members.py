@@ -19,18 +19,15 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in ("", "peer"))
-
-import virtual_time
-from driven_members import FedMember, Log, fed, leases_of
-from random_log import Author
-
 from pyetcd.member.member import Member
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.mvcc.change import Change, Span
 from pyetcd.raft import Entry
 from pyetcd.storage import schema
 from pyetcd.storage.paging import Paging
+from tests.member import virtual_time
+from tests.member.driven_members import FedMember, Log, fed, leases_of
+from tests.member.random_log import Author
 
 SMALL_BUCKETS = [bucket for bucket in schema.ALL_BUCKETS if bucket not in (schema.KEY, schema.META)]
 

@@ -7,9 +7,9 @@ from collections.abc import Coroutine
 from math import inf
 from typing import Any, TypeVar, cast
 
-from member_seams import InPlace
-from simulator.loop import Loop
-from simulator.world import World
+from tests.member.member_seams import InPlace
+from tests.simulator.loop import Loop
+from tests.simulator.world import World
 
 Result = TypeVar("Result")
 

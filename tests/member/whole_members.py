@@ -19,20 +19,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from direct_storage import DirectAppender
 from google.protobuf.message import Message as Request
-from member_seams import (
-    Clients,
-    InPlace,
-    LaterAppender,
-    Line,
-    Network,
-    PeerRequests,
-    SlowDisk,
-    UnsyncedFiles,
-    silent_wire,
-)
-from simulator.loop import Loop
 
 from pyetcd._native import Appender
 from pyetcd.cluster.bootstrap import Beginning, NewCluster
@@ -52,6 +39,19 @@ from pyetcd.proto.rpc_pb2 import (
     RangeResponse,
 )
 from pyetcd.storage.files import Files
+from tests.direct_storage import DirectAppender
+from tests.member.member_seams import (
+    Clients,
+    InPlace,
+    LaterAppender,
+    Line,
+    Network,
+    PeerRequests,
+    SlowDisk,
+    UnsyncedFiles,
+    silent_wire,
+)
+from tests.simulator.loop import Loop
 
 SEGMENT_BYTES = 4 << 10
 HEARTBEAT_MS = 100

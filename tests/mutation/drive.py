@@ -13,9 +13,9 @@ from itertools import islice
 from pathlib import Path
 from queue import SimpleQueue
 
-from mutation.equivalent import EQUIVALENT
-from mutation.mutants import Mutant, named, sample
-from mutation.trials import Copy, Steps, reaching, within
+from tests.mutation.equivalent import EQUIVALENT
+from tests.mutation.mutants import Mutant, named, sample
+from tests.mutation.trials import Copy, Steps, reaching, within
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 PACKAGES = ("raft", "member", "mvcc", "lease", "auth", "peer")

@@ -21,7 +21,8 @@ from typing import TypedDict
 
 import pytest
 from hypothesis import Phase, settings
-from tracing import Tracer
+
+from tests.tracing import Tracer
 
 MEMORY_BYTES = 2 << 30  # an endless loop may also allocate
 START = "start"  # the step before the first: imports, and the collection of tests
@@ -78,10 +79,9 @@ class Probe:
         return pytest.main([*options, *([] if self._tracer else ["-x"]), *self._order["files"]], [self])
 
     def run_seeds(self) -> int:
-        sys.path.append(str(self._home / "tests" / "clusters"))
         with self.step(START):
-            from simulator.patches import install, prepare
-            from simulator.run import Run
+            from tests.simulator.patches import install, prepare
+            from tests.simulator.run import Run
 
             install()
             prepare()

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1]))
-
-from mutation import drive, trials
-from mutation.mutants import Mutant, mutants_of, named, sample
-from mutation.probe import Reach
+from tests.mutation import drive, trials
+from tests.mutation.mutants import Mutant, mutants_of, named, sample
+from tests.mutation.probe import Reach
 
 MODULE = "lease/clock.py"
 TEXT = '''\
@@ -130,6 +127,7 @@ def test_only_a_failure_that_the_mutant_causes_kills_it(
         (tmp_path / name).write_text(text)
     shutil.copytree(Path(__file__).parent, tmp_path / "tests" / "mutation")
     shutil.copy(Path(__file__).parents[1] / "tracing.py", tmp_path / "tests")
+    (tmp_path / "tests" / "__init__.py").touch()
     [excused] = named(tmp_path / "src" / "pyetcd", f"{MODULE}:excused")
     monkeypatch.setattr(drive, "EQUIVALENT", {excused.name: "nobody calls it"})
     monkeypatch.setattr(trials, "LIMIT_SECONDS", 1.0)

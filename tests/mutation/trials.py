@@ -20,8 +20,8 @@ from importlib.util import cache_from_source
 from itertools import accumulate
 from pathlib import Path
 
-from mutation.mutants import Mutant
-from mutation.probe import START, Order, Reach
+from tests.mutation.mutants import Mutant
+from tests.mutation.probe import START, Order, Reach
 
 COPIED = ("src", "tests", "scripts")
 LINKED = ("pyproject.toml", "bench", "build/go", ".venv")
@@ -134,13 +134,13 @@ class Copy:
         """Return the step in which the probe failed, or an empty string."""
         (self.root / "order.json").write_text(json.dumps(order))
         (self.root / "step").write_text(START)
-        path = os.pathsep.join(str(self.root / name) for name in ("src", "tests"))
+        path = os.pathsep.join(str(self.root / name) for name in ("src", "."))
         environment = {**os.environ, "PYTHONPATH": path, "PYTHONHASHSEED": "0"}
         environment |= {"PYTHONDONTWRITEBYTECODE": "", "TMPDIR": str(self.root / "tmp")}
         environment.setdefault("RAFT_VECTORS", str(self._vectors))
         with (self.root / "output").open("w") as output:
             process = subprocess.Popen(
-                [sys.executable, "-m", "mutation.probe"],
+                [sys.executable, "-m", "tests.mutation.probe"],
                 cwd=self.root,
                 env=environment,
                 stdin=subprocess.DEVNULL,

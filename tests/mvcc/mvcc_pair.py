@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from google.protobuf.message import Message
-from mvcc_fakes import Background, Book, MemoryBackend
-from mvcc_twin import Twin
 
 from pyetcd.containers import key_list
 from pyetcd.mvcc import checks, deletion, ranges, reader, sorting, stream, txn, writer
@@ -30,6 +28,8 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
+from tests.mvcc.mvcc_twin import Twin
 
 LEASES = (7, 1 << 62)
 TINY = (

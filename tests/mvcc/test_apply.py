@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.mvcc.change import Change
@@ -24,6 +23,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 
 class Member:

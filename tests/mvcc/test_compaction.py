@@ -6,7 +6,6 @@ import asyncio
 import copy
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.compaction import CompactionConfig, decimal_size
@@ -16,6 +15,7 @@ from pyetcd.mvcc.store import Store
 from pyetcd.proto.errors import COMPACTED, FUTURE_REVISION
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest
 from pyetcd.storage import schema
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 
 def fresh(backend: MemoryBackend, batch_limit: int = 3, sleep_seconds: float = 0.0) -> Store:

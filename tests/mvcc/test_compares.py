@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
-from mvcc_pair import decode
 
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import Compare, TxnRequest, TxnResponse
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
+from tests.mvcc.mvcc_pair import decode
 
 
 @pytest.mark.parametrize(

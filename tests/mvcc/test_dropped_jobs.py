@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.mvcc.answer import Answer, Job, Unfinished, finish
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import Compare, DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 KEYS = 2500
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}

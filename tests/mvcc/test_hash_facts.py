@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 
-from mvcc_fakes import Background, Book, MemoryBackend
-
 from pyetcd.mvcc.answer import finish
 from pyetcd.mvcc.compaction import CompactionConfig
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 LEASE = 0x1234567890ABCDE
 Step = PutRequest | DeleteRangeRequest | TxnRequest | int | tuple[str, int]

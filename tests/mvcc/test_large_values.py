@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Callable
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
-from watch_fakes import FakeWire, NoChance, header
 
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.watch.group import Shape
 from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
+from tests.mvcc.watch_fakes import FakeWire, NoChance, header
 
 VALUE, KEYS = bytes(200_000), [b"k%03d" % number for number in range(60)]
 GETS = TxnRequest(success=[RequestOp(request_range=RangeRequest(key=key)) for key in KEYS])

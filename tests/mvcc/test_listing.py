@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.containers.turns import LIGHT_BYTES
 from pyetcd.mvcc.answer import Answer, finish
@@ -14,6 +13,7 @@ from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 ALL = RangeRequest(key=b"k", range_end=b"l")
 

@@ -7,12 +7,12 @@ import time
 from collections.abc import Generator, Iterator
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.record import key_of
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 KEYS = 60_000
 SLICE_SECONDS_MAX = 0.05  # they take 1 to 2 ms on an idle core

@@ -8,7 +8,6 @@ import tracemalloc
 from collections.abc import Callable, Iterator
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.member.telemetry.memory import index_bytes, log_bytes
 from pyetcd.mvcc.answer import finish
@@ -19,6 +18,7 @@ from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest
 from pyetcd.raft.storage import MemoryStorage
 from pyetcd.raft.types import Entry
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 ACCURACY = 0.2  # as docs/troubleshooting.md states it
 KEYS = 2000

@@ -7,7 +7,6 @@ import random
 from collections.abc import Sequence
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.mvcc.compaction import CompactionConfig
@@ -15,6 +14,7 @@ from pyetcd.mvcc.record_cache import RecordCache
 from pyetcd.mvcc.restore import restore
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 LEASE = 7
 

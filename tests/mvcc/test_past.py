@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hypothesis import given
 from hypothesis import strategies as st
-from mvcc_pair import revisions_of
 
 from pyetcd.mvcc.past import Past, first, latest, push
+from tests.mvcc.mvcc_pair import revisions_of
 
 REVISIONS = st.integers(0, (1 << 90) - 1)
 ANY = st.integers(-(1 << 90), (1 << 90) - 1)  # a client may ask for what never was

@@ -3,11 +3,10 @@
 import random
 from functools import partial
 
-from mvcc_pair import LEASES, Pair, decode, outcome
-
 from pyetcd.mvcc.answer import Answer, finish
 from pyetcd.proto.plain_put import PlainGet, PlainPut, PlainPuts, PlainUpdate
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeResponse, TxnResponse
+from tests.mvcc.mvcc_pair import LEASES, Pair, decode, outcome
 
 
 def test_both_forms_of_a_put_and_of_a_get_do_the_same() -> None:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from mvcc_fakes import Background, Book, MemoryBackend
-
 from pyetcd.mvcc.change import UNKNOWN, Change
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 
 def test_a_put_behind_a_deletion_of_the_same_revision_replaces_nothing_seen_live_or_later() -> None:

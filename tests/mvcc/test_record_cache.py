@@ -3,11 +3,11 @@
 import random
 
 import pytest
-from mvcc_pair import Pair, decode
 
 from pyetcd.mvcc import record_cache
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+from tests.mvcc.mvcc_pair import Pair, decode
 
 
 @pytest.mark.parametrize("generation_bytes", [1000, record_cache.GENERATION_BYTES])

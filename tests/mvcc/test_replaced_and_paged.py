@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Sequence
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.containers.key_list import KeyList
 from pyetcd.mvcc.answer import finish
@@ -17,6 +16,7 @@ from pyetcd.mvcc.writer import AT_ONCE_KEYS
 from pyetcd.proto import errors
 from pyetcd.proto.plain_put import PlainPut, PlainPuts, PlainUpdate, Request
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 EVERYTHING = RangeRequest(key=b"\0", range_end=b"\0")
 

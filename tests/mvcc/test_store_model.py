@@ -7,11 +7,11 @@ import asyncio
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from mvcc_pair import TINY, Pair
 
 from pyetcd.mvcc import checks
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from tests.mvcc.mvcc_pair import TINY, Pair
 
 KEYS = st.sampled_from([b"a", b"a\0", b"ab", b"b", b"c", b"cc", b"d", b"e", b"\xff", b"k" * 200])
 ENDS = st.sampled_from([b"", b"\0", b"a", b"b", b"c", b"d", b"e\0", b"\xff\xff"])

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 from google.protobuf.message import Message
-from mvcc_pair import LEASES, TINY, Pair, decode, outcome
 
 from pyetcd.containers.key_list import KeyList
 from pyetcd.mvcc import checks
@@ -25,6 +24,7 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.mvcc.mvcc_pair import LEASES, TINY, Pair, decode, outcome
 
 KEYS = [b"%c%d" % (letter, number) for letter in b"abc" for number in range(12)]
 STEPS = 900

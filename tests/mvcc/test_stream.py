@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from mvcc_fakes import Background, Book, MemoryBackend
 
 from pyetcd.mvcc.large_records import SLICE_BYTES
 from pyetcd.mvcc.reader import Reader
@@ -11,6 +10,7 @@ from pyetcd.mvcc.store import Store
 from pyetcd.mvcc.stream import StreamMessage
 from pyetcd.proto.errors import COMPACTED, FUTURE_REVISION
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
 LIMIT = 1_572_864
 

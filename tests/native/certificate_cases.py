@@ -9,10 +9,11 @@ from itertools import product
 from random import Random
 from typing import Any
 
-import drafts
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
-from drafts import (
+
+from tests.native import drafts
+from tests.native.drafts import (
     FALSE,
     NULL,
     TRUE,
@@ -31,7 +32,7 @@ from drafts import (
     sequence,
     time,
 )
-from issued import element
+from tests.native.issued import element
 
 # What pyetcd alone refuses, in the words of docs/compatibility.md.
 NOT_DER = "a certificate or revocation list that is malformed where Go does not look"

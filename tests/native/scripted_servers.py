@@ -5,7 +5,7 @@ import ssl
 import threading
 from contextlib import contextmanager, suppress
 
-from wire_harness import CERTS
+from tests.native.wire_harness import CERTS
 
 OK = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"
 

@@ -18,11 +18,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from drafts import Draft, Signer, revocation_list
-from issued import BOTH, DAY, HOSTS, Form, Issued, element, elements, issue, named_in, names
-from wire_harness import Harness, Seen, eventually, listen_tcp, serving
 
 from pyetcd._native import ClientTls, Tls
+from tests.native.drafts import Draft, Signer, revocation_list
+from tests.native.issued import BOTH, DAY, HOSTS, Form, Issued, element, elements, issue, named_in, names
+from tests.native.wire_harness import Harness, Seen, eventually, listen_tcp, serving
 
 RSA = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 SHORT = rsa.generate_private_key(public_exponent=65537, key_size=1024)

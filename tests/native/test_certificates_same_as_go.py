@@ -17,14 +17,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import certificate_cases
 import pytest
-from certificate_cases import FAMILIES, NOT_DER, Case
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from go_programs import REPOSITORY, go_program
-from wire_harness import CERTS, Harness, listen_tcp, pem, serving
 
 from pyetcd._native import Channel, RpcError, Tls
+from tests.go_programs import REPOSITORY, go_program
+from tests.native import certificate_cases
+from tests.native.certificate_cases import FAMILIES, NOT_DER, Case
+from tests.native.wire_harness import CERTS, Harness, listen_tcp, pem, serving
 
 SEED = int(os.environ.get("CERTIFICATE_SEED", "0"))
 DAMAGES = int(os.environ.get("CERTIFICATE_DAMAGES", "150"))

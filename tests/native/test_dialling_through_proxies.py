@@ -12,10 +12,10 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from issued import Form, issue
-from wire_harness import Harness, listen_tcp, serving
 
 from pyetcd._native import Channel, ClientTls, RpcError, Tls
+from tests.native.issued import Form, issue
+from tests.native.wire_harness import Harness, listen_tcp, serving
 
 HOST = "member.example"  # nobody knows its address but the proxy
 ROOT = issue(Form("root", authority=True))

@@ -8,9 +8,9 @@ from queue import SimpleQueue
 
 import grpc
 import pytest
-from wire_harness import SETTINGS, Raw, eventually, serving
 
 from pyetcd._native import Limits
+from tests.native.wire_harness import SETTINGS, Raw, eventually, serving
 
 LIMIT = 8 << 20
 INITIAL_WINDOW_SIZE = 4

@@ -8,9 +8,19 @@ from pathlib import Path
 
 import grpc
 import pytest
-from wire_harness import CERTS, DATA, Harness, Raw, listen_tcp, listen_unix, message, pem, serving
 
 from pyetcd._native import Tls
+from tests.native.wire_harness import (
+    CERTS,
+    DATA,
+    Harness,
+    Raw,
+    listen_tcp,
+    listen_unix,
+    message,
+    pem,
+    serving,
+)
 
 AUTHORITIES = {
     "grpc's C core with several endpoints": "127.0.0.1:2379,127.0.0.1:2381",

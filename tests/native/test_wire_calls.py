@@ -7,7 +7,9 @@ from collections.abc import Iterator
 
 import grpc
 import pytest
-from wire_harness import (
+
+from pyetcd._native import Limits
+from tests.native.wire_harness import (
     DATA,
     END_HEADERS,
     END_STREAM,
@@ -22,8 +24,6 @@ from wire_harness import (
     message,
     serving,
 )
-
-from pyetcd._native import Limits
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ from concurrent import futures
 
 import grpc
 import pytest
-from wire_harness import listen_tcp, listen_unix, pem, serving
 
 from pyetcd._native import Channel, Limits, RpcError, Tls
+from tests.native.wire_harness import listen_tcp, listen_unix, pem, serving
 
 PREFIX = "/test.Echo/"
 

@@ -9,7 +9,9 @@ from contextlib import suppress
 from itertools import takewhile
 
 import pytest
-from wire_harness import (
+
+from pyetcd._native import Limits
+from tests.native.wire_harness import (
     ACK,
     CONTINUATION,
     DATA,
@@ -28,8 +30,6 @@ from wire_harness import (
     message,
     serving,
 )
-
-from pyetcd._native import Limits
 
 HELD_BYTES = 4 << 20
 SHARE = 800_000  # below the quarter that one connection may hold

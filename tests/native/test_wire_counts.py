@@ -4,9 +4,9 @@ import time
 
 import grpc
 import pytest
-from wire_harness import DATA, END_STREAM, METHODS, Raw, eventually, frame, message, serving
 
 from pyetcd._native import Limits
+from tests.native.wire_harness import DATA, END_STREAM, METHODS, Raw, eventually, frame, message, serving
 
 SAY, HOLD, FAIL, PARTS, CHAT, DRIP = range(len(METHODS))
 OK, CANCELED, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED = 0, 1, 4, 8

@@ -4,10 +4,10 @@ import socket
 import time
 
 import pytest
-from scripted_servers import OK, closing_after_each_answer, scripted
-from wire_harness import Harness, eventually, listen_tcp, listen_unix, pem, serving
 
 from pyetcd._native import ClientTls, HttpResponse, Limits, Server, Tls, Wake
+from tests.native.scripted_servers import OK, closing_after_each_answer, scripted
+from tests.native.wire_harness import Harness, eventually, listen_tcp, listen_unix, pem, serving
 
 
 @pytest.fixture

@@ -6,7 +6,9 @@ import ssl
 from collections.abc import Iterator
 
 import pytest
-from wire_harness import (
+
+from pyetcd._native import Limits, Tls
+from tests.native.wire_harness import (
     DATA,
     END_HEADERS,
     END_STREAM,
@@ -23,8 +25,6 @@ from wire_harness import (
     pem,
     serving,
 )
-
-from pyetcd._native import Limits, Tls
 
 Headers = list[tuple[str, str]]
 GRPC: Headers = [(":method", "POST"), (":scheme", "http"), (":path", "/test.Echo/Say")]

@@ -8,9 +8,9 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from wire_harness import ACK, DATA, PING, RST_STREAM, Harness, Raw, frame, message, serving
 
 from pyetcd._native import UNARY
+from tests.native.wire_harness import ACK, DATA, PING, RST_STREAM, Harness, Raw, frame, message, serving
 
 
 @pytest.fixture

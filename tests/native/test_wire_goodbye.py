@@ -5,7 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from wire_harness import ACK, DATA, GOAWAY, PING, Harness, Raw, eventually, frame, message, serving
+
+from tests.native.wire_harness import (
+    ACK,
+    DATA,
+    GOAWAY,
+    PING,
+    Harness,
+    Raw,
+    eventually,
+    frame,
+    message,
+    serving,
+)
 
 
 @pytest.fixture

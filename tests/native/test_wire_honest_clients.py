@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from wire_harness import (
+
+from pyetcd._native import Limits
+from tests.native.wire_harness import (
     DATA,
     END_HEADERS,
     END_STREAM,
@@ -24,8 +26,6 @@ from wire_harness import (
     message,
     serving,
 )
-
-from pyetcd._native import Limits
 
 
 @pytest.fixture

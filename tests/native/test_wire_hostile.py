@@ -9,7 +9,9 @@ import struct
 import time
 
 import pytest
-from wire_harness import (
+
+from pyetcd._native import Limits
+from tests.native.wire_harness import (
     ACK,
     COMPRESSION_ERROR,
     CONTINUATION,
@@ -37,8 +39,6 @@ from wire_harness import (
     message,
     serving,
 )
-
-from pyetcd._native import Limits
 
 
 @pytest.fixture(scope="module")

@@ -7,9 +7,19 @@ import time
 
 import grpc
 import pytest
-from wire_harness import DATA, END_HEADERS, END_STREAM, HEADERS, Raw, frame, listen_tcp, listen_unix, serving
 
 from pyetcd._native import HttpRequest, Limits
+from tests.native.wire_harness import (
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    HEADERS,
+    Raw,
+    frame,
+    listen_tcp,
+    listen_unix,
+    serving,
+)
 
 
 @pytest.fixture

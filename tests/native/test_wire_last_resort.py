@@ -1,6 +1,8 @@
 """What a client holds without moving costs little, and is ended only when memory is used up."""
 
-from wire_harness import (
+from pyetcd._native import Limits
+from pyetcd.containers.turns import LIGHT_BYTES
+from tests.native.wire_harness import (
     DATA,
     REFUSED_STREAM,
     RST_STREAM,
@@ -11,9 +13,6 @@ from wire_harness import (
     message,
     serving,
 )
-
-from pyetcd._native import Limits
-from pyetcd.containers.turns import LIGHT_BYTES
 
 MIB, PATIENCE = 1 << 20, 0.2
 LIMITS = Limits(

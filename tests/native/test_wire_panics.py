@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from wire_harness import DATA, RST_STREAM, Harness, Raw, message, serving
 
 from pyetcd._native import Limits, Meta
+from tests.native.wire_harness import DATA, RST_STREAM, Harness, Raw, message, serving
 
 TRIPWIRE = "/trip"
 INTERNAL_ERROR = 2

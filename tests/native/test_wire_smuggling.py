@@ -6,7 +6,8 @@ import socket
 from collections.abc import Iterator
 
 import pytest
-from wire_harness import Harness, serving
+
+from tests.native.wire_harness import Harness, serving
 
 SECOND = b"GET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n"
 HEAD = b"POST /x HTTP/1.1\r\nHost: h\r\n"

@@ -5,9 +5,19 @@ import http.client
 import time
 
 import pytest
-from wire_harness import DATA, END_HEADERS, END_STREAM, HEADERS, RST_STREAM, Raw, eventually, frame, serving
 
 from pyetcd._native import Limits
+from tests.native.wire_harness import (
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    HEADERS,
+    RST_STREAM,
+    Raw,
+    eventually,
+    frame,
+    serving,
+)
 
 AHEAD = 1 << 20
 EVENT = 512 << 10  # more than one event carries

@@ -11,7 +11,13 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
-from wire_harness import (
+
+from pyetcd import embed, logs
+from pyetcd._native import Limits, Server, Tls, Wake, usable_cores
+from pyetcd.api import server as client_port
+from pyetcd.logs.sinks import DescriptorSink
+from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from tests.native.wire_harness import (
     ACK,
     CERTS,
     DATA,
@@ -28,12 +34,6 @@ from wire_harness import (
     pem,
     serving,
 )
-
-from pyetcd import embed, logs
-from pyetcd._native import Limits, Server, Tls, Wake, usable_cores
-from pyetcd.api import server as client_port
-from pyetcd.logs.sinks import DescriptorSink
-from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
 
 THREADS, CONNECTIONS = 3, 24
 LANE_MASK = 3  # of a call's ID (`ids.rs`)

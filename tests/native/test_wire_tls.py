@@ -5,9 +5,9 @@ import ssl
 
 import grpc
 import pytest
-from wire_harness import DATA, Raw, eventually, listen_tcp, listen_unix, pem, serving
 
 from pyetcd._native import Limits, Tls
+from tests.native.wire_harness import CERTS, DATA, Raw, eventually, listen_tcp, listen_unix, pem, serving
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def context(certificate: str | None = None, alpn: str = "h2") -> ssl.SSLContext:
     made = ssl.create_default_context(cadata=pem("ca.pem").decode())
     made.set_alpn_protocols([alpn])
     if certificate is not None:
-        directory = __import__("wire_harness").CERTS
+        directory = CERTS
         made.load_cert_chain(directory / f"{certificate}.pem", directory / f"{certificate}.key")
     return made
 

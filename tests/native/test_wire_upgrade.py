@@ -5,9 +5,9 @@ import ssl
 import time
 
 import pytest
-from wire_harness import CERTS, Harness, eventually, listen_unix, pem
 
 from pyetcd._native import Limits, Meta, Tls
+from tests.native.wire_harness import CERTS, Harness, eventually, listen_unix, pem
 
 HEAD = b"GET /raw HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: raw\r\n\r\n"
 AHEAD_BYTES = 1 << 20  # what the wire reads ahead of Python

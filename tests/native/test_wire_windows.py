@@ -3,7 +3,8 @@
 import struct
 
 import pytest
-from wire_harness import (
+
+from tests.native.wire_harness import (
     ACK,
     DATA,
     END_HEADERS,

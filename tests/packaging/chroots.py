@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from release_scripts import deb, project, tarball
+from release import deb, project, tarball
 
 TARBALL, PACKAGE = tarball.TARBALL, deb.PACKAGE
 DEBIAN = project.ROOT / "build" / "roots" / "debian"

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from chroots import PACKAGE, TARBALL, Machine, booted, debian
-from release_scripts import deb, project, tarball
+from release import deb, project, tarball
+
+from tests.packaging.chroots import PACKAGE, TARBALL, Machine, booted, debian
 
 OURS = "apt-get install --yes --no-install-recommends /srv/pyetcd.deb 2>&1"
 DEBIANS = "cp /srv/etcd-*.deb /var/cache/apt/archives; apt-get install --yes etcd-server etcd-client"

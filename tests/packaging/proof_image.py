@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from chroots import Machine, checked, debian, read_only
-from dockerfile_steps import instructions, of_the_image
-from release_scripts import project
+from release import project
+
+from tests.packaging.chroots import Machine, checked, debian, read_only
+from tests.packaging.dockerfile_steps import instructions, of_the_image
 
 ENTRYPOINT, COMMAND = (json.loads(*of_the_image(word)) for word in ("ENTRYPOINT", "CMD"))
 PKI = "/etc/kubernetes/pki/etcd"

@@ -10,8 +10,9 @@ import stat
 from collections.abc import Iterator
 
 import pytest
-from chroots import TARBALL, Machine, checked, read_only
-from release_scripts import project, tarball
+from release import project, tarball
+
+from tests.packaging.chroots import TARBALL, Machine, checked, read_only
 
 IMPORT_ALL = """
 import importlib, pathlib, sys

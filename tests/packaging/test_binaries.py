@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from release_scripts import elf
+from release import elf
 
 
 def headers(folder: Path, source: str, page_bytes: int) -> str:

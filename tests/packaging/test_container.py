@@ -10,8 +10,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from dockerfile_steps import CONTAINER, instructions, of_the_image
-from ports import free_port
+
+from tests.packaging.dockerfile_steps import CONTAINER, instructions, of_the_image
+from tests.ports import free_port
 
 BIN = Path(sys.executable).parent
 KNOWN = {

@@ -17,9 +17,10 @@ from typing import Any
 
 import pytest
 import yaml
-from dockerfile_steps import instructions
-from ports import free_port
-from release_scripts import launcher, project, tarball
+from release import launcher, project, tarball
+
+from tests.packaging.dockerfile_steps import instructions
+from tests.ports import free_port
 
 LIBPYTHON = Path(*sysconfig.get_config_vars("LIBDIR", "INSTSONAME"))
 SECONDS = 90

@@ -4,15 +4,10 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
-from pathlib import Path
-
-import pytest
-
-sys.path.insert(0, str(Path(__file__).parents[2] / "scripts"))
 
 import man_pages
+import pytest
 
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree import root as etcdctl_root

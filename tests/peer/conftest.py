@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
-from peer_fakes import Net
 
 from pyetcd import logs
-
-sys.path.append(str(Path(__file__).parents[1] / "member"))  # for `virtual_time`
+from tests.peer.peer_fakes import Net
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
-from ports import free_port
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
+from tests.ports import free_port
 
 READY_SECONDS = 60.0
 Answer = TypeVar("Answer", bound=Message)

@@ -8,13 +8,13 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 import pytest
-from test_peer_sockets import CLUSTER_ID, Member, free_port, until
 
 from pyetcd.net.urls import parse_url
 from pyetcd.peer import message_in
 from pyetcd.peer.wire import REQUEST_BYTES
 from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
+from tests.peer.test_peer_sockets import CLUSTER_ID, Member, free_port, until
 
 MEGABYTE = bytes(1 << 20)
 LONG = 1 << 30

@@ -7,7 +7,6 @@ import json
 from collections.abc import Awaitable
 
 import pytest
-from fake_peers import URL, Answer, FakeMember, Straight, Wire, says, silent, unknown_error
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,6 +27,7 @@ from pyetcd.peer.lease_batch import BATCH_MAX
 from pyetcd.peer.wire import Unreachable
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
+from tests.peer.fake_peers import URL, Answer, FakeMember, Straight, Wire, says, silent, unknown_error
 
 IN = ("x-etcd-cluster-id", "c1")
 

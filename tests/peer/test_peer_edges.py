@@ -9,14 +9,6 @@ import weakref
 from types import SimpleNamespace
 
 import pytest
-from fake_peers import URL, Answer, FakeMember, Request
-from peer_fakes import Data, FakeRequest, Member, Net, pair
-from test_peer_calls import straight
-from test_peer_endpoints import ask
-from test_peer_served import GOOD, asked
-from test_peer_snapshots import snapshot
-from test_peer_streams import heartbeat
-from virtual_time import run
 
 from pyetcd._native import MESSAGE
 from pyetcd.cluster import members
@@ -27,6 +19,14 @@ from pyetcd.peer.posting import PostFailed, check_post_response
 from pyetcd.peer.wire import PeerWire
 from pyetcd.raft import InvalidMessage, Message
 from pyetcd.raft.codec import read_entry
+from tests.member.virtual_time import run
+from tests.peer.fake_peers import URL, Answer, FakeMember, Request
+from tests.peer.peer_fakes import Data, FakeRequest, Member, Net, pair
+from tests.peer.test_peer_calls import straight
+from tests.peer.test_peer_endpoints import ask
+from tests.peer.test_peer_served import GOOD, asked
+from tests.peer.test_peer_snapshots import snapshot
+from tests.peer.test_peer_streams import heartbeat
 
 
 @pytest.mark.parametrize(

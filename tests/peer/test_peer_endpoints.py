@@ -9,7 +9,6 @@ import asyncio
 from unittest.mock import AsyncMock
 
 import pytest
-from fake_peers import FakeMember, Meta, Request, unknown_error
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -19,6 +18,7 @@ from pyetcd.peer.place_release import PLACE_RELEASE
 from pyetcd.proto import errors
 from pyetcd.proto.lease_pb2 import LeaseInternalRequest
 from pyetcd.proto.rpc_pb2 import LeaseTimeToLiveRequest
+from tests.peer.fake_peers import FakeMember, Meta, Request, unknown_error
 
 CLUSTER = ("X-Etcd-Cluster-Id", "c1")
 TEXT = (("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff"))

@@ -8,8 +8,6 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 
 import pytest
-from peer_fakes import CLUSTER_ID, FakeRequest, Member, Net
-from virtual_time import run
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE, HttpRequest, Meta
 from pyetcd.peer.port import Handler, PeerPort
@@ -17,6 +15,8 @@ from pyetcd.peer.seams import PeerRefusal
 from pyetcd.peer.wire import STREAMED_PATHS
 from pyetcd.raft import Entry, Message, MessageType
 from pyetcd.raft.codec import encode_message
+from tests.member.virtual_time import run
+from tests.peer.peer_fakes import CLUSTER_ID, FakeRequest, Member, Net
 
 CLUSTER = ("X-Etcd-Cluster-ID", f"{CLUSTER_ID:x}")
 GOOD = {

@@ -7,8 +7,6 @@ import re
 from collections.abc import Callable
 
 import pytest
-from peer_fakes import Data, FakeRequest, Member, Net, Sink, pair
-from virtual_time import run
 
 from pyetcd._native import CANCEL, HALF_CLOSE, MESSAGE
 from pyetcd.member.telemetry.peer_metrics import PeerMetrics
@@ -17,6 +15,8 @@ from pyetcd.peer import snapshot_in, snapshot_out
 from pyetcd.peer.frames import encode_framed
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import ConfState, InvalidMessage, Message, MessageType, Snapshot, SnapshotMetadata
+from tests.member.virtual_time import run
+from tests.peer.peer_fakes import Data, FakeRequest, Member, Net, Sink, pair
 
 SIZE = 5_000_003
 

@@ -10,8 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from go_cluster import free_port
-from peer_fakes import Data, FakeRaft
 
 from pyetcd._native import ClientTls, HttpRequest, Meta, Tls
 from pyetcd.net.listen import Sockets
@@ -22,6 +20,8 @@ from pyetcd.peer.port import PeerPort
 from pyetcd.peer.transport import Transport
 from pyetcd.peer.wire import PeerWire, Unreachable
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
+from tests.peer.go_cluster import free_port
+from tests.peer.peer_fakes import Data, FakeRaft
 
 CERTS = Path(__file__).parents[1] / "native" / "certs"
 CLUSTER_ID = 0xCDF818194E3A8C32

@@ -8,8 +8,6 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 import pytest
-from peer_fakes import FakeRequest, Member, Net, pair
-from virtual_time import run
 
 from pyetcd._native import CANCEL
 from pyetcd.net.urls import parse_url
@@ -17,6 +15,8 @@ from pyetcd.peer import stream_out
 from pyetcd.peer.frames import LINK_HEARTBEAT, MessageEncoder, encode_framed
 from pyetcd.peer.seams import PeerRefusal
 from pyetcd.raft import Entry, Message, MessageType, ProposalDropped
+from tests.member.virtual_time import run
+from tests.peer.peer_fakes import FakeRequest, Member, Net, pair
 
 PIPELINE = ("10.0.0.2:2380", "POST", "/raft")
 

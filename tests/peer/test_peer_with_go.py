@@ -7,14 +7,14 @@ from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 
 import pytest
-from go_cluster import GoMember, free_port
-from go_programs import go_program
-from raft_member import RaftMember
 
 from pyetcd.cluster.bootstrap import new_cluster
 from pyetcd.net.urls import parse_urls
 from pyetcd.proto import rpc_pb2 as rpc
 from pyetcd.raft import ConfState, Message, MessageType, Role, Snapshot, SnapshotMetadata
+from tests.go_programs import go_program
+from tests.peer.go_cluster import GoMember, free_port
+from tests.peer.raft_member import RaftMember
 
 pytestmark = pytest.mark.timeout(900)  # where etcd's modules must be had first
 

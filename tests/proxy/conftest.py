@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in ("interop", "clusters", "cli/etcdctl"))
-
-from programs import GO, executable
-from servers import Etcd, Server
+from tests.clusters.programs import GO, executable
+from tests.interop.servers import Etcd, Server
 
 
 class MainEtcd(Etcd):

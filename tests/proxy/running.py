@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ctl_runner import Etcdctl, real_program
-from members import Output
-from servers import free_port
+from tests.cli.etcdctl.ctl_runner import Etcdctl, real_program
+from tests.clusters.members import Output
+from tests.interop.servers import free_port
 
 OURS = Path(sys.executable).parent / "etcd"
 READY = "successfully notified init daemon"

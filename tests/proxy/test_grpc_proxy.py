@@ -14,10 +14,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from ctl_runner import Etcdctl
-from programs import GO, executable
-from running import OURS, SECONDS, Proxy, both_etcdctls_work, proxy
-from servers import Server, free_port
 
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
@@ -33,6 +29,10 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
+from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.clusters.programs import GO, executable
+from tests.interop.servers import Server, free_port
+from tests.proxy.running import OURS, SECONDS, Proxy, both_etcdctls_work, proxy
 
 Requests = queue.SimpleQueue[WatchRequest | None]
 

@@ -18,12 +18,12 @@ from pathlib import Path
 
 import grpc
 import pytest
-from authority import Authority
-from running import SECONDS, Proxy, proxy
-from servers import free_port
-from tls_servers import TlsServer
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
+from tests.interop.authority import Authority
+from tests.interop.servers import free_port
+from tests.interop.tls_servers import TlsServer
+from tests.proxy.running import SECONDS, Proxy, proxy
 
 LOADED = "certificates were loaded again"
 

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import grpc
 import pytest
-from authority import Authority
-from ctl_runner import Etcdctl
-from programs import GO, OURS, executable
-from running import SECONDS, proxy
-from servers import Etcd, Server, free_port
-from tls_servers import TlsServer
 
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse
+from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.clusters.programs import GO, OURS, executable
+from tests.interop.authority import Authority
+from tests.interop.servers import Etcd, Server, free_port
+from tests.interop.tls_servers import TlsServer
+from tests.proxy.running import SECONDS, proxy
 
 
 def test_reads_go_on_while_an_endpoint_is_killed(member: Server, tmp_path: Path) -> None:

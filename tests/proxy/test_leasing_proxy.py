@@ -9,9 +9,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from programs import GO, executable
-from running import OURS, SECONDS, Proxy, proxy
-from servers import Etcd, Server
 
 from pyetcd.proto.rpc_pb2 import (
     DeleteRangeRequest,
@@ -24,6 +21,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.clusters.programs import GO, executable
+from tests.interop.servers import Etcd, Server
+from tests.proxy.running import OURS, SECONDS, Proxy, proxy
 
 FLAG = "--experimental-leasing-prefix="
 

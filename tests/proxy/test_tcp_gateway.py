@@ -11,10 +11,11 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from ctl_runner import Etcdctl
-from programs import GO, executable
-from running import OURS, SECONDS, both_etcdctls_work, proxy
-from servers import Etcd, Server, free_port
+
+from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.clusters.programs import GO, executable
+from tests.interop.servers import Etcd, Server, free_port
+from tests.proxy.running import OURS, SECONDS, both_etcdctls_work, proxy
 
 
 class Named:

@@ -12,8 +12,6 @@ from contextlib import contextmanager
 from random import Random
 from typing import Any
 
-from datadriven import Block
-
 from pyetcd.raft import (
     ConfChange,
     ConfChangeSingle,
@@ -38,6 +36,7 @@ from pyetcd.raft.codec import conf_change_of
 from pyetcd.raft.describe import describe_entries, describe_message
 from pyetcd.raft.step import step
 from pyetcd.raft.types import APPEND_THREAD, APPLY_THREAD
+from tests.raft.datadriven import Block
 
 LEVELS = ("DEBUG", "INFO", "WARN", "ERROR", "FATAL", "NONE")
 CHANGE_TYPES = {

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from datadriven import Block
-
 from pyetcd.raft import quorum
 from pyetcd.raft.quorum import EVERYTHING, Joint, Majority
+from tests.raft.datadriven import Block
 
 
 def shown(index: int) -> str:

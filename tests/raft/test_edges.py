@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from test_node import VOTERS, Lines, Server
 
 from pyetcd.proto.splice import field_bytes
 from pyetcd.raft import (
@@ -21,6 +20,7 @@ from pyetcd.raft import (
     codec,
 )
 from pyetcd.raft.types import new_entries
+from tests.raft.test_node import VOTERS, Lines, Server
 
 
 @pytest.mark.parametrize("index", [4, 5])

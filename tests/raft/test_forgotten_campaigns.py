@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from raft_sim import Member, Violation, World
 
 from pyetcd.raft import Ready
+from tests.raft.raft_sim import Member, Violation, World
 
 THREE_FOUNDERS = 2  # the seed of a world of three, without pre-vote and quorum checks
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 
 import pytest
-from raft_sim import World
+
+from tests.raft.raft_sim import World
 
 SCHEDULES = int(os.environ.get("RAFT_SCHEDULES", "120"))
 BATCH = 20

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from raft_sim import Disk, Member, Violation, World
-from test_safety import electing
 
 from pyetcd.raft import HardState, InvalidMessage, Ready
+from tests.raft.raft_sim import Disk, Member, Violation, World
+from tests.raft.test_safety import electing
 
 SCHEDULES = 400
 STEPS = 3000

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-import raft_quorums
-from datadriven import Block, folder, replay
-from raft_cluster import Cluster, Failure, parse_changes
 
 from pyetcd.raft import InvalidConfChange, confchange
 from pyetcd.raft.tracker import Tracker
+from tests.raft import raft_quorums
+from tests.raft.datadriven import Block, folder, replay
+from tests.raft.raft_cluster import Cluster, Failure, parse_changes
 
 
 def vectors(kind: str) -> list[object]:

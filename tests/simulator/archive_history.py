@@ -7,14 +7,13 @@ import random
 import re
 from typing import TYPE_CHECKING
 
-from history import Outcome, Violation
-
 from pyetcd.archive.catalog import Catalog, find
 from pyetcd.archive.errors import ArchiveError
-from simulator.surroundings import EPOCH
+from tests.clusters.history import Outcome, Violation
+from tests.simulator.surroundings import EPOCH
 
 if TYPE_CHECKING:
-    from simulator.run import Run
+    from tests.simulator.run import Run
 
 MOMENTS = 100
 ROUNDING_SECONDS = 0.001  # a time includes its whole millisecond

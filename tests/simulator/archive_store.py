@@ -15,9 +15,9 @@ from pyetcd.archive.errors import ArchiveError, Missing, Taken
 from pyetcd.archive.replay import ArchiveReplay, Wish, kind_of, rebuild, scratch_database
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
-from simulator.disk import PowerCut
-from simulator.machine import Machine
-from simulator.surroundings import current
+from tests.simulator.disk import PowerCut
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import current
 
 PART_BYTES = 16 << 10  # so that every base has several parts
 

@@ -20,11 +20,11 @@ from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.incarnation import UNKNOWN
 from pyetcd.config.server_config import ArchiveConfig
 from pyetcd.mvcc.answer import finish
-from simulator.archive_history import NEAREST
-from simulator.base_requests import BaseRequests
-from simulator.machine import Machine
-from simulator.piloting import votes_anew
-from simulator.stage import Schedule, Stage, failure_of
+from tests.simulator.archive_history import NEAREST
+from tests.simulator.base_requests import BaseRequests
+from tests.simulator.machine import Machine
+from tests.simulator.piloting import votes_anew
+from tests.simulator.stage import Schedule, Stage, failure_of
 
 INTERVAL = 1.0
 CONFIG = ArchiveConfig("simulated", INTERVAL)

@@ -11,15 +11,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from history import Violation
-
 from pyetcd.cluster.members import Member
 from pyetcd.mvcc.answer import finish
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse
-from simulator.client import CallFailed, unary
-from simulator.cluster import Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 PATIENCE_SECONDS = 12.0
 LOOK_SECONDS = 0.2

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 from pyetcd.api.routes import ARCHIVE_BASE
-from simulator.cluster import Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
-from simulator.wire import Server, Wake
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.wire import Server, Wake
 
 
 class BaseRequests:

@@ -18,10 +18,10 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveResponse,
 )
 from pyetcd.storage.files import OsFiles
-from simulator.faults import garbled
-from simulator.machine import Machine
-from simulator.piloting import PILOTED, behind_its_back, garble, healed, settled, spoiled, votes_anew
-from simulator.stage import MEMBERS, Schedule, Stage
+from tests.simulator.faults import garbled
+from tests.simulator.machine import Machine
+from tests.simulator.piloting import PILOTED, behind_its_back, garble, healed, settled, spoiled, votes_anew
+from tests.simulator.stage import MEMBERS, Schedule, Stage
 
 EXISTING = {"initial_cluster_state": "existing"}
 NO_PROMOTIONS = {**PILOTED, "explicit": frozenset({"auto-promote-learners"})}

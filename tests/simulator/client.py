@@ -7,8 +7,8 @@ from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
 
-from simulator.surroundings import Surroundings
-from simulator.wire import GrpcCall, Headers
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.wire import GrpcCall, Headers
 
 CANCELLED: Final = 1
 UNKNOWN: Final = 2

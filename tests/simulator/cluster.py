@@ -12,17 +12,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from history import Violation
-
 from pyetcd.cluster.members import Member
 from pyetcd.member.member import Member as Running
-from simulator.archive_store import SimulatedStore
-from simulator.journal import Journal
-from simulator.machine import Machine
-from simulator.network import Network
-from simulator.pin_rules import watch_pins
-from simulator.raft_rules import RaftRules
-from simulator.world import World
+from tests.clusters.history import Violation
+from tests.simulator.archive_store import SimulatedStore
+from tests.simulator.journal import Journal
+from tests.simulator.machine import Machine
+from tests.simulator.network import Network
+from tests.simulator.pin_rules import watch_pins
+from tests.simulator.raft_rules import RaftRules
+from tests.simulator.world import World
 
 MACHINES = 5
 CLIENTS = "10.0.1.1"  # the machine that clients run on

@@ -1,9 +1,9 @@
 """`make simulate-coverage`: which branches do random runs never take?
 
-python tests/simulator/coverage_report.py SECONDS             new seeds for so long
-python tests/simulator/coverage_report.py --seeds 1-40        these, however long they take
-python tests/simulator/coverage_report.py 600 --keep          add to what earlier runs took
-python tests/simulator/coverage_report.py 0 --keep --package lease      only print, and only this
+python -m tests.simulator.coverage_report SECONDS             new seeds for so long
+python -m tests.simulator.coverage_report --seeds 1-40        these, however long they take
+python -m tests.simulator.coverage_report 600 --keep          add to what earlier runs took
+python -m tests.simulator.coverage_report 0 --keep --package lease      only print, and only this
 
 coverage.py says what a branch is. It counts neither the call of a function nor an `except`, so those that
 never ran are listed too, without a part in the shares. `unreachable.py` has what cannot run here.
@@ -28,14 +28,13 @@ from importlib import machinery
 from pathlib import Path
 from queue import SimpleQueue
 
+from coverage import Coverage
+
+from tests.simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable
+from tests.tracing import Arc, Arcs, Tracer
+
 TESTS = Path(__file__).resolve().parents[1]
-if __name__ == "__main__":
-    sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
 
-from coverage import Coverage  # noqa: E402
-from tracing import Arc, Arcs, Tracer  # noqa: E402
-
-from simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable  # noqa: E402
 
 SOURCE = TESTS.parent / "src" / "pyetcd"
 DATA = TESTS.parent / "build" / "simulate-coverage.json"
@@ -105,8 +104,8 @@ def _fresh(seconds: float) -> Iterator[int]:
 def _simulate(seeds: Iterator[int], seconds: float, workers: int, arcs: Arcs) -> int:
     """Run each seed in a process of its own and add to `arcs`. Return how many failed."""
     tracer = Tracer(SOURCE, PACKAGES)
-    import simulator.run  # noqa: F401
-    from simulator.patches import install, prepare
+    from tests.simulator import run  # noqa: F401
+    from tests.simulator.patches import install, prepare
 
     install()
     prepare()
@@ -137,9 +136,8 @@ def _simulate(seeds: Iterator[int], seconds: float, workers: int, arcs: Arcs) ->
 
 def _attempt(seed: int, seconds: float) -> tuple[str, Arcs]:
     """Run one seed. Return its failure, if any, and its arcs."""
-    from history import Violation
-
-    from simulator.kinds import run_of
+    from tests.clusters.history import Violation
+    from tests.simulator.kinds import run_of
 
     tracer, run, failure = Tracer(SOURCE, PACKAGES), None, ""
     try:
@@ -339,5 +337,5 @@ def _share(title: str, modules: Sequence[Module]) -> str:
 
 if __name__ == "__main__":
     if os.environ.get("PYTHONHASHSEED") != "0":  # as `make simulate`, so that a seed gives the same run
-        os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONHASHSEED": "0"})
+        os.execve(sys.executable, sys.orig_argv, {**os.environ, "PYTHONHASHSEED": "0"})
     sys.exit(main(sys.argv[1:]))

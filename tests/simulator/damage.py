@@ -9,8 +9,6 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
-from history import Violation
-
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.admin.corruption import Inconsistent
@@ -18,10 +16,11 @@ from pyetcd.member.member import Member
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import CompactionRequest, CompactionResponse, PutRequest
 from pyetcd.storage import schema
-from simulator.client import CallFailed, unary
-from simulator.cluster import Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 NOTICE_SECONDS = 40.0
 HEALING_SECONDS = 60.0

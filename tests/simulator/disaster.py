@@ -15,7 +15,6 @@ from contextlib import suppress
 from typing import TypeVar
 
 from google.protobuf.empty_pb2 import Empty
-from history import Violation
 
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
@@ -33,14 +32,15 @@ from pyetcd.proto.rpc_pb2 import (
     SnapshotResponse,
 )
 from pyetcd.storage.files import OsFiles
-from simulator.client import CallFailed, Stream, unary
-from simulator.cluster import START_SECONDS, Cluster
-from simulator.damage import DETECTORS, Damage
-from simulator.machine import Machine
-from simulator.membership import PATH as MEMBER
-from simulator.membership import Reconfiguring
-from simulator.stranding import Stranding
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, Stream, unary
+from tests.simulator.cluster import START_SECONDS, Cluster
+from tests.simulator.damage import DETECTORS, Damage
+from tests.simulator.machine import Machine
+from tests.simulator.membership import PATH as MEMBER
+from tests.simulator.membership import Reconfiguring
+from tests.simulator.stranding import Stranding
+from tests.simulator.surroundings import Surroundings
 
 KV = "/etcdserverpb.KV/"
 LEDGER, LEDGER_END = b"ledger/", b"ledger0"

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from pyetcd._native import Map
 from pyetcd.storage.files import Data, OsFiles
-from simulator.pages import WarmMap
+from tests.simulator.pages import WarmMap
 
 SECTOR: Final = 512
 SYNC_SECONDS_MAX: Final = 0.2  # a slower disk counts as unhealthy

@@ -20,13 +20,12 @@ from queue import SimpleQueue
 from tempfile import TemporaryDirectory
 from types import FrameType
 
-from history import Violation
-
-from simulator import shrinking
-from simulator.kinds import is_careless, run_of
-from simulator.patches import install, prepare
-from simulator.plan import PILOTED_EVERY
-from simulator.run import Report
+from tests.clusters.history import Violation
+from tests.simulator import shrinking
+from tests.simulator.kinds import is_careless, run_of
+from tests.simulator.patches import install, prepare
+from tests.simulator.plan import PILOTED_EVERY
+from tests.simulator.run import Report
 
 MEMORY = Path("/dev/shm")  # keeps the files in memory
 RUN_SECONDS = 60.0

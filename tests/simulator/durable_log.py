@@ -18,8 +18,8 @@ from functools import lru_cache
 from pyetcd.proto.splice import read_varint
 from pyetcd.raft import MemoryStorage
 from pyetcd.storage.wal.frames import LENGTH_MASK, WORD_BYTES, read_marker, read_word
-from simulator.disk import SimulatedFiles
-from simulator.threads import Appender
+from tests.simulator.disk import SimulatedFiles
+from tests.simulator.threads import Appender
 
 _NUMBER = rb"[\x80-\xff]*[\0-\x7f]"
 # A record's kind, checksum and length, and then an entry's term and index, a term and a vote, or a marker.

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import asyncio
 
-from history import Violation
-
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
-from simulator.client import CallFailed, unary
-from simulator.cluster import Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 KEY = b"echo"
 KV = "/etcdserverpb.KV/"

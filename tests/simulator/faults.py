@@ -14,10 +14,10 @@ from functools import partial
 from itertools import permutations
 
 from pyetcd.proto.rpc_pb2 import MoveLeaderRequest
-from simulator.client import Stream
-from simulator.cluster import CLIENTS, MACHINES, Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.simulator.client import Stream
+from tests.simulator.cluster import CLIENTS, MACHINES, Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 GAPS_SECONDS = (1.5, 2.5, 2.5, 8.0)  # mean time between faults; each run picks one
 LENGTH_SECONDS = 4.0  # on average

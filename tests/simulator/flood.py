@@ -10,7 +10,6 @@ import asyncio
 from contextlib import suppress
 
 from google.protobuf.message import Message
-from history import Violation
 
 from pyetcd._native import Meta
 from pyetcd.member import response_budget
@@ -18,10 +17,11 @@ from pyetcd.member.member import Member
 from pyetcd.member.replication import window
 from pyetcd.member.replication.fair_queue import ENTRY_BYTES
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RequestOp, TxnRequest, WatchRequest
-from simulator.client import CallFailed, Stream, unary
-from simulator.cluster import Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, Stream, unary
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 BURST_BYTES_MAX = 400_000
 LOOK_SECONDS = 0.01

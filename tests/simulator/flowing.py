@@ -20,11 +20,11 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from simulator import limits
-from simulator.client import CallFailed, Stream
-from simulator.machine import Machine
-from simulator.stage import KV, Schedule, Stage, failure_of
-from simulator.wire import NOT_READ
+from tests.simulator import limits
+from tests.simulator.client import CallFailed, Stream
+from tests.simulator.machine import Machine
+from tests.simulator.stage import KV, Schedule, Stage, failure_of
+from tests.simulator.wire import NOT_READ
 
 SMALL_BUDGET = {"memory_budget_bytes": 16 << 20}
 VALUE = bytes(100_000)

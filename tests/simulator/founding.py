@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 
-from simulator.cluster import Cluster
-from simulator.machine import Machine
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
 
 LATE_SECONDS = 8.0
 CHANGES_OF_A_START = 60  # on the disk, up to and beyond the first entries

@@ -10,11 +10,10 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from history import Violation
-
 from pyetcd.storage.wal.segments import ASIDE
-from simulator.cluster import Cluster
-from simulator.machine import Machine
+from tests.clusters.history import Violation
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
 
 LOOK_SECONDS = 0.1
 MOVED = b"moved the data to"

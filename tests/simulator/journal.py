@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import json
 
-from history import Violation
-
 from pyetcd import logs
-from simulator.machine import Machine
-from simulator.world import World
+from tests.clusters.history import Violation
+from tests.simulator.machine import Machine
+from tests.simulator.world import World
 
 LATE_ERROR_SECONDS = 5.0  # a disk that is sound again may still report an earlier failure for this long
 REMOVED = b"data-dir used by this member must be removed"

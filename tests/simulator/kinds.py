@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from simulator.careless.run import CarelessRun
-from simulator.plan import PILOTED_EVERY
-from simulator.run import Run
+from tests.simulator.careless.run import CarelessRun
+from tests.simulator.plan import PILOTED_EVERY
+from tests.simulator.run import Run
 
 CARELESS_REMAINDER = 4  # of the seeds that have a careless operator, after a division by `PILOTED_EVERY`
 

@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from typing import Final, TypeVar
 
 from google.protobuf.message import Message
-from history import Violation
 
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
@@ -33,11 +32,12 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from simulator import locks
-from simulator.client import CallFailed, Stream, unary
-from simulator.load import Watcher
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator import locks
+from tests.simulator.client import CallFailed, Stream, unary
+from tests.simulator.load import Watcher
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 LOCK: Final = locks.LOCK
 CLOCK_ERROR: Final = 0.01  # tolerated drift between the clocks of clients and members, in percent

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from importlib import import_module
 
-from simulator.modelled.limits import LIMITS as OF_THE_MODEL
+from tests.simulator.modelled.limits import LIMITS as OF_THE_MODEL
 
 Limits = Mapping[str, float]
 """Values by `module.NAME`, below `pyetcd`."""

@@ -11,8 +11,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache, partial
 
-import history
-from history import Changes, KeyState, Kind, Outcome
 from mypy_extensions import mypyc_attr
 
 from pyetcd.proto.kv_pb2 import Event, KeyValue
@@ -31,9 +29,11 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from simulator.client import CallFailed, Stream, may_have_happened, unary
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters import history
+from tests.clusters.history import Changes, KeyState, Kind, Outcome
+from tests.simulator.client import CallFailed, Stream, may_have_happened, unary
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 PREFIX = b"load/"
 PREFIX_END = b"load0"

@@ -18,7 +18,6 @@ from itertools import pairwise
 from typing import Protocol, TypeVar
 
 from google.protobuf.message import Message
-from history import Violation
 
 from pyetcd.proto.election_pb2 import (
     CampaignRequest,
@@ -47,9 +46,10 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from simulator.client import UNKNOWN, CallFailed, Stream, unary
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import UNKNOWN, CallFailed, Stream, unary
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 LOCK, ELECTION = b"the lock", b"the election"
 KV, LOCKS, ELECTIONS = "/etcdserverpb.KV/", "/v3lockpb.Lock/", "/v3electionpb.Election/"

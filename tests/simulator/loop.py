@@ -18,7 +18,7 @@ from concurrent.futures import Future
 from contextvars import Context
 from typing import Any, Final, Protocol, cast
 
-from simulator.world import Event, World
+from tests.simulator.world import Event, World
 
 TURN_SECONDS: Final = 20e-6
 

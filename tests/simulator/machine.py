@@ -9,8 +9,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from history import Violation
-
 from pyetcd.cluster.datadir import Forgotten
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.cluster.members import from_json
@@ -20,11 +18,12 @@ from pyetcd.member.member import Member
 from pyetcd.net.urls import parse_urls
 from pyetcd.raft import Entry
 from pyetcd.server.run import run
-from simulator.disk import Disk
-from simulator.loop import TURN_SECONDS
-from simulator.network import Network
-from simulator.surroundings import Surroundings
-from simulator.world import World
+from tests.clusters.history import Violation
+from tests.simulator.disk import Disk
+from tests.simulator.loop import TURN_SECONDS
+from tests.simulator.network import Network
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.world import World
 
 PEER_PORT = 2380
 CLIENT_PORT = 2379

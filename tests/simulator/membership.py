@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
-from history import Violation
 
 from pyetcd.cluster.members import Member
 from pyetcd.proto.rpc_pb2 import (
@@ -26,11 +25,12 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveRequest,
     MemberUpdateRequest,
 )
-from simulator.client import CallFailed, may_have_happened, unary
-from simulator.cluster import MACHINES, Cluster
-from simulator.machine import Machine
-from simulator.shadowing import Shadowing
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, may_have_happened, unary
+from tests.simulator.cluster import MACHINES, Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.shadowing import Shadowing
+from tests.simulator.surroundings import Surroundings
 
 PATH = "/etcdserverpb.Cluster/Member"
 LOOK_SECONDS = 0.2

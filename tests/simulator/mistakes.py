@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 
-from history import Violation
-
-from simulator.cluster import Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 EXIT_SECONDS = 60.0  # each peer may let a question time out
 

@@ -8,16 +8,15 @@ from __future__ import annotations
 import asyncio
 from typing import NamedTuple
 
-from history import Violation
-
 from pyetcd._native import RESPONSE
 from pyetcd.member.member import Member
 from pyetcd.proto.rpc_pb2 import StatusRequest, StatusResponse
-from simulator.client import CallFailed, unary
-from simulator.cluster import Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
-from simulator.wire import Server, Wake
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.wire import Server, Wake
 
 LINEARIZABLE = "/readyz", "/health"
 PATHS = *LINEARIZABLE, "/health?serializable=true", "/livez", "/metrics"

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from mypy_extensions import mypyc_attr
 
-from simulator.world import Event, World
+from tests.simulator.world import Event, World
 
 LATENCY_SECONDS: Final = 0.0003
 RETRANSMISSION_SECONDS: Final = 0.2

@@ -20,8 +20,8 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from simulator.client import CallFailed
-from simulator.stage import KV, MANY, Schedule, Stage, failure_of
+from tests.simulator.client import CallFailed
+from tests.simulator.stage import KV, MANY, Schedule, Stage, failure_of
 
 AUTH = "/etcdserverpb.Auth/"
 

@@ -28,9 +28,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from simulator.cluster import CLIENTS
-from simulator.pages import ColdMap, watched_lookups
-from simulator.stage import KV, MANY, MANY_END, Schedule, Stage, failure_of
+from tests.simulator.cluster import CLIENTS
+from tests.simulator.pages import ColdMap, watched_lookups
+from tests.simulator.stage import KV, MANY, MANY_END, Schedule, Stage, failure_of
 
 
 async def new_member_whose_disk_hangs(stage: Stage) -> None:

@@ -12,9 +12,9 @@ from pyetcd.proto.rpc_pb2 import (
     MemberRemoveRequest,
     MemberRemoveResponse,
 )
-from simulator.client import CallFailed
-from simulator.machine import Machine
-from simulator.stage import MEMBERS, Schedule, Stage, failure_of
+from tests.simulator.client import CallFailed
+from tests.simulator.machine import Machine
+from tests.simulator.stage import MEMBERS, Schedule, Stage, failure_of
 
 UNCHECKED = {"strict_reconfig_check": False, "max_learners": 2}
 

@@ -40,11 +40,11 @@ from pyetcd.peer import wire as peer_wire
 from pyetcd.server import run
 from pyetcd.server.healing_host import HealingHost
 from pyetcd.storage import threads
-from simulator import limits
-from simulator.cluster import Watched
-from simulator.surroundings import RUNNING, current
-from simulator.threads import Appender, Threads
-from simulator.wire import Request, Server, Wake
+from tests.simulator import limits
+from tests.simulator.cluster import Watched
+from tests.simulator.surroundings import RUNNING, current
+from tests.simulator.threads import Appender, Threads
+from tests.simulator.wire import Request, Server, Wake
 
 CORES = 2  # on every machine, because it decides how many passwords are hashed at once
 LAG_SECONDS = 2.0  # interval of the loop lag timer, which also gathers metrics

@@ -25,8 +25,8 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.raft import Message, MessageType
 from pyetcd.storage import schema
 from pyetcd.storage.files import OsFiles
-from simulator.machine import Machine
-from simulator.stage import MEMBERS, Schedule, Stage
+from tests.simulator.machine import Machine
+from tests.simulator.stage import MEMBERS, Schedule, Stage
 
 PILOTED = {"autopilot": True}
 QUICK_START = {"features": FeatureGates({"InitialCorruptCheck": False})}  # waits for no silent peer

@@ -13,8 +13,8 @@ from typing import Any, TypeVar
 
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import MEMORY_BUDGET_BYTES_MIN, ArchiveConfig
-from simulator import faults, limits
-from simulator.cluster import MACHINES
+from tests.simulator import faults, limits
+from tests.simulator.cluster import MACHINES
 
 T = TypeVar("T")
 

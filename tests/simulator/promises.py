@@ -27,9 +27,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from simulator.client import CallFailed, Stream
-from simulator.machine import Machine
-from simulator.stage import KV, Schedule, Stage, failure_of
+from tests.simulator.client import CallFailed, Stream
+from tests.simulator.machine import Machine
+from tests.simulator.stage import KV, Schedule, Stage, failure_of
 
 TTL = 5
 FAR_APART = {"election_timeout_ms": 10_000}

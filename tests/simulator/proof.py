@@ -1,7 +1,7 @@
 """`make simulate-proof`: puts each defect into a copy of the code, and says whether fresh random seeds
 find it, and whether its named schedule does.
 
-python tests/simulator/proof.py [--seconds 300] [--workers 2] [WORDS OF A DEFECT'S NAME]
+python -m tests.simulator.proof [--seconds 300] [--workers 2] [WORDS OF A DEFECT'S NAME]
 """
 
 from __future__ import annotations
@@ -16,14 +16,11 @@ import tempfile
 import time
 from pathlib import Path
 
-TESTS = Path(__file__).parents[1]
-SOURCE = TESTS.parent / "src" / "pyetcd"
+from tests.simulator.defects import DEFECTS, Defect
+
+SOURCE = Path(__file__).parents[2] / "src" / "pyetcd"
 SECONDS = 300.0
 OUTDATED = re.compile(r"(Attribute|Import|Name|Syntax|Type)Error.*")  # such a failure proves nothing
-
-sys.path[0:1] = [str(TESTS)]
-
-from simulator.defects import DEFECTS, Defect  # noqa: E402
 
 
 def main() -> int:
@@ -63,25 +60,25 @@ def search(defect: Defect, seconds: float, workers: int) -> tuple[str, str]:
 def _played(defect: Defect, directory: str) -> str:
     if not defect.schedule:
         return ""
-    run = _run(directory, "simulator/schedules.py", defect.schedule)
+    run = _run(directory, "tests.simulator.schedules", defect.schedule)
     return run.stderr.splitlines()[-1][:110] if run.returncode else ""
 
 
 def _simulated(directory: str, seconds: float, workers: int) -> str:
     began = time.monotonic()
-    run = _run(directory, "simulator", str(seconds), "--as-it-is", f"--workers={workers}")
+    run = _run(directory, "tests.simulator", str(seconds), "--as-it-is", f"--workers={workers}")
     took = time.monotonic() - began
     if run.returncode == 0:
         return ""
     seed = re.search(r"seed (\d+) fails.*", run.stdout)
-    if seed and _run(str(SOURCE.parent), "simulator", "--seed", seed[1], "--as-it-is").returncode:
+    if seed and _run(str(SOURCE.parent), "tests.simulator", "--seed", seed[1], "--as-it-is").returncode:
         raise SystemExit(f"even without a defect, {seed[0]}")
     return f"after {took:.0f} s, {seed[0] if seed else run.stderr.splitlines()[-1]}"[:240]
 
 
-def _run(directory: str, script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+def _run(directory: str, module: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     run = subprocess.run(
-        [sys.executable, str(TESTS / script), *arguments],
+        [sys.executable, "-m", module, *arguments],
         env={**os.environ, "PYTHONPATH": directory},
         capture_output=True,
         text=True,

@@ -27,8 +27,8 @@ from pyetcd._native import crc32c
 from pyetcd.cluster.bootstrap import BOOTSTRAP_TERM
 from pyetcd.member.member import Member
 from pyetcd.raft import Entry, Message, MessageType, ReadState
-from simulator.durable_log import DurableLog
-from simulator.surroundings import current
+from tests.simulator.durable_log import DurableLog
+from tests.simulator.surroundings import current
 
 Fail = Callable[[str], None]  # takes what the member does wrong
 

@@ -15,32 +15,31 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from history import Violation
-
-from simulator import limits, plan
-from simulator.availability import Availability
-from simulator.base_requests import BaseRequests
-from simulator.cluster import CLIENTS, START_SECONDS, Cluster
-from simulator.disaster import Disaster
-from simulator.echo import Echo
-from simulator.faults import Fault, Faults
-from simulator.flood import Flood
-from simulator.founding import found_with_trouble
-from simulator.healing import Healing
-from simulator.leases import Holder
-from simulator.load import Client, Operation, Watcher
-from simulator.machine import Machine
-from simulator.membership import Reconfiguring, Staffing
-from simulator.mistakes import Mistakes
-from simulator.modelled import Modelled
-from simulator.monitor import Monitor
-from simulator.settling import Settling
-from simulator.story import story
-from simulator.strays import Strays
-from simulator.surroundings import Surroundings
-from simulator.upkeep import Operator
-from simulator.users import Users
-from simulator.world import World
+from tests.clusters.history import Violation
+from tests.simulator import limits, plan
+from tests.simulator.availability import Availability
+from tests.simulator.base_requests import BaseRequests
+from tests.simulator.cluster import CLIENTS, START_SECONDS, Cluster
+from tests.simulator.disaster import Disaster
+from tests.simulator.echo import Echo
+from tests.simulator.faults import Fault, Faults
+from tests.simulator.flood import Flood
+from tests.simulator.founding import found_with_trouble
+from tests.simulator.healing import Healing
+from tests.simulator.leases import Holder
+from tests.simulator.load import Client, Operation, Watcher
+from tests.simulator.machine import Machine
+from tests.simulator.membership import Reconfiguring, Staffing
+from tests.simulator.mistakes import Mistakes
+from tests.simulator.modelled import Modelled
+from tests.simulator.monitor import Monitor
+from tests.simulator.settling import Settling
+from tests.simulator.story import story
+from tests.simulator.strays import Strays
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.upkeep import Operator
+from tests.simulator.users import Users
+from tests.simulator.world import World
 
 WATCHERS = 3
 BEFORE_A_DISASTER = 0.25  # the share of a run's time

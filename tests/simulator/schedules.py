@@ -1,7 +1,7 @@
 """Plays named, scripted schedules: past bugs of pyetcd (`past_here`, `past_membership`) and of etcd
 (`past_etcd`), and other guarantees (`promises`, `archiving`, `piloting`, `belonging`, `flowing`).
 
-python tests/simulator/schedules.py [NAMES]     plays these, or all
+python -m tests.simulator.schedules [NAMES]     plays these, or all
 
 `test_schedules.py` plays each in a process of its own.
 """
@@ -10,15 +10,11 @@ from __future__ import annotations
 
 import os
 import sys
-from pathlib import Path
-
-TESTS = Path(__file__).parents[1]
 
 if __name__ == "__main__":
     if os.environ.get("PYTHONHASHSEED") != "0":
-        os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, "PYTHONHASHSEED": "0"})
-    sys.path[0:1] = [str(TESTS), str(TESTS / "clusters")]
-    from simulator import (
+        os.execve(sys.executable, sys.orig_argv, {**os.environ, "PYTHONHASHSEED": "0"})
+    from tests.simulator import (
         archiving,
         belonging,
         flowing,
@@ -28,7 +24,7 @@ if __name__ == "__main__":
         piloting,
         promises,
     )
-    from simulator.patches import install, prepare
+    from tests.simulator.patches import install, prepare
 
     install()
     prepare()

@@ -6,8 +6,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from history import Violation, check, merge
-
 from pyetcd.archive.errors import ArchiveError
 from pyetcd.archive.replay import Wish
 from pyetcd.proto.lock_pb2 import LockRequest, LockResponse
@@ -21,14 +19,15 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     RangeResponse,
 )
-from simulator import archive_history, leases
-from simulator.client import CallFailed, unary
-from simulator.journal import OF_DISKS
-from simulator.load import PREFIX, Operation
-from simulator.machine import Machine
+from tests.clusters.history import Violation, check, merge
+from tests.simulator import archive_history, leases
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.journal import OF_DISKS
+from tests.simulator.load import PREFIX, Operation
+from tests.simulator.machine import Machine
 
 if TYPE_CHECKING:
-    from simulator.run import Run
+    from tests.simulator.run import Run
 
 LEADER_SECONDS = 5.0
 STOP_SECONDS = 10.0  # a leader tries for 7 s to hand over

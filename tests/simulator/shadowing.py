@@ -9,13 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from history import Violation
-
 from pyetcd.member.member import Member
-from simulator.cluster import Cluster
-from simulator.damage import NOTICE_SECONDS, compact, oldest_record, spoil_a_value
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.cluster import Cluster
+from tests.simulator.damage import NOTICE_SECONDS, compact, oldest_record, spoil_a_value
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 LOOK_SECONDS = 0.1
 COMPARED_SECONDS = 5.0  # by then the leader has compared the hashes, with any of the `DETECTORS`

@@ -6,12 +6,11 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from history import Violation
-
-from simulator.careless.plan import Blunder
-from simulator.faults import Fault
-from simulator.kinds import run_of
-from simulator.patches import collect
+from tests.clusters.history import Violation
+from tests.simulator.careless.plan import Blunder
+from tests.simulator.faults import Fault
+from tests.simulator.kinds import run_of
+from tests.simulator.patches import collect
 
 TRIES_MAX = 60
 

@@ -38,14 +38,14 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from simulator import limits
-from simulator.client import CallFailed, Stream, unary
-from simulator.cluster import CLIENTS, START_SECONDS, Cluster
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
-from simulator.users import Users
-from simulator.wire import Headers
-from simulator.world import World
+from tests.simulator import limits
+from tests.simulator.client import CallFailed, Stream, unary
+from tests.simulator.cluster import CLIENTS, START_SECONDS, Cluster
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.users import Users
+from tests.simulator.wire import Headers
+from tests.simulator.world import World
 
 SECONDS_MAX = 300.0
 ELECTION_SECONDS = 5.0

@@ -10,15 +10,14 @@ import asyncio
 import random
 from collections.abc import Iterable
 
-from history import Violation
-
 from pyetcd.cluster.datadir import DataDir, move_aside
 from pyetcd.cluster.members import Member
 from pyetcd.storage.files import OsFiles
-from simulator.cluster import Cluster
-from simulator.faults import garbled
-from simulator.healing import Image, check_kept, moved_aside
-from simulator.machine import Machine
+from tests.clusters.history import Violation
+from tests.simulator.cluster import Cluster
+from tests.simulator.faults import garbled
+from tests.simulator.healing import Image, check_kept, moved_aside
+from tests.simulator.machine import Machine
 
 RETURN_SECONDS = 30.0  # for each member
 

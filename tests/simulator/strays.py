@@ -9,18 +9,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from history import Violation
-
 from pyetcd._native import RESPONSE
 from pyetcd.cluster import changes
 from pyetcd.cluster.members import Member
 from pyetcd.raft import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from pyetcd.raft.codec import encode_message
 from pyetcd.runtime.version import SERVER_VERSION
-from simulator.cluster import Cluster
-from simulator.machine import PEER_PORT, Machine
-from simulator.surroundings import Surroundings
-from simulator.wire import Server, Wake
+from tests.clusters.history import Violation
+from tests.simulator.cluster import Cluster
+from tests.simulator.machine import PEER_PORT, Machine
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.wire import Server, Wake
 
 M = MessageType
 NOBODY = 0xBAD

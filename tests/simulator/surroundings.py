@@ -9,15 +9,15 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
-from simulator.disk import Disk, SimulatedFiles
-from simulator.loop import Loop, Process
-from simulator.network import Network
-from simulator.threads import Threads
-from simulator.wire import Server
-from simulator.world import Call, Event, World
+from tests.simulator.disk import Disk, SimulatedFiles
+from tests.simulator.loop import Loop, Process
+from tests.simulator.network import Network
+from tests.simulator.threads import Threads
+from tests.simulator.wire import Server
+from tests.simulator.world import Call, Event, World
 
 if TYPE_CHECKING:
-    from simulator.machine import Machine
+    from tests.simulator.machine import Machine
 
 HANGING_SECONDS: Final = 0.1  # polling interval while a disk hangs
 EPOCH: Final = 1_800_000_000.0  # Unix time at the start of the simulation

@@ -12,12 +12,9 @@ from pathlib import Path
 
 import pytest
 
-sys.path.append(str(Path(__file__).parents[1]))
-
-from tracing import Tracer
-
-from simulator.coverage_report import SOURCE, TESTS, Module, analyse, excuse, load, report, save
-from simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable
+from tests.simulator.coverage_report import SOURCE, TESTS, Module, analyse, excuse, load, report, save
+from tests.simulator.unreachable import DECIDE_NOTHING, UNREACHABLE, Unreachable
+from tests.tracing import Tracer
 
 GATE = "member/gate.py"
 TEXT = """\
@@ -160,18 +157,18 @@ def test_the_table_fits_the_source() -> None:
 def test_runs_are_traced_beside_compiled_modules_and_go_on_after_a_violation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for folder in (SOURCE, TESTS / "simulator", TESTS / "clusters"):
+    for folder in (SOURCE, TESTS):
         copy = tmp_path / folder.relative_to(TESTS.parent)
         shutil.copytree(folder, copy, ignore=shutil.ignore_patterns("*.cpython-*.so"))
-    shutil.copy(TESTS / "tracing.py", tmp_path / "tests")
+    monkeypatch.chdir(tmp_path)
     (tmp_path / "src/pyetcd/raft" / f"log{EXTENSION_SUFFIXES[0]}").write_text("importing this fails")
     with (tmp_path / "tests/simulator/run.py").open("a") as run:
         run.write(
-            "\nfrom history import Violation\ndef go(self, go=Run.go):\n"
+            "\nfrom tests.clusters.history import Violation\ndef go(self, go=Run.go):\n"
             "    if self.seed == 1: raise Violation('as planned')\n    go(self)\nRun.go = go\n"
         )
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "src"))
-    tool = [sys.executable, str(tmp_path / "tests/simulator/coverage_report.py"), "--package=raft"]
+    tool = [sys.executable, "-m", "tests.simulator.coverage_report", "--package=raft"]
     first = subprocess.run(
         [*tool, "--seeds=1-2", "--run-seconds=1", "--workers=1"], capture_output=True, text=True, check=False
     )

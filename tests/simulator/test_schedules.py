@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 HERE = Path(__file__).parent
-SCRIPT = HERE / "schedules.py"
 NAMES = [
     name
     for file in (
@@ -28,7 +27,7 @@ NAMES = [
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_cluster_survives(name: str) -> None:
-    command = [sys.executable, str(SCRIPT), name]
+    command = [sys.executable, "-m", "tests.simulator.schedules", name]
     run = subprocess.run(command, capture_output=True, text=True, timeout=390, check=False)
     assert run.returncode == 0, run.stderr[-3000:]
     assert run.stdout == f"{name}\n"

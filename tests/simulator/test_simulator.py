@@ -13,26 +13,23 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import CANCEL, UNARY
-
-sys.path.extend(str(Path(__file__).parents[1] / folder) for folder in ("", "clusters"))
-
-from simulator import limits
-from simulator.defects import DEFECTS, Defect
-from simulator.disk import SECTOR, Disk, SimulatedFiles
-from simulator.loop import Loop
-from simulator.network import Network
-from simulator.story import LINES_MAX, story
-from simulator.surroundings import idle_process
-from simulator.wire import Server, Wake
-from simulator.world import World
+from tests.simulator import limits
+from tests.simulator.defects import DEFECTS, Defect
+from tests.simulator.disk import SECTOR, Disk, SimulatedFiles
+from tests.simulator.loop import Loop
+from tests.simulator.network import Network
+from tests.simulator.story import LINES_MAX, story
+from tests.simulator.surroundings import idle_process
+from tests.simulator.wire import Server, Wake
+from tests.simulator.world import World
 
 HERE = Path(__file__).parent
 SOURCE = HERE.parents[1] / "src" / "pyetcd"
 
 
-def simulate(*arguments: str, simulator: Path = HERE) -> str:
+def simulate(*arguments: str) -> str:
     run = subprocess.run(
-        [sys.executable, str(simulator), *arguments],
+        [sys.executable, "-m", "tests.simulator", *arguments],
         stdout=subprocess.PIPE,
         text=True,
         check=True,
@@ -54,10 +51,10 @@ def test_compiled_and_interpreted_code_give_the_same_run(
     if not any(SOURCE.rglob("*.cpython-*.so")):
         pytest.skip("nothing is compiled: run `make test` without ARGS")
     compiled = simulate("--seed", "7", "--run-seconds", "20")
-    for source in (SOURCE, HERE, HERE.parent / "clusters"):
+    for source in (SOURCE, HERE.parent):
         shutil.copytree(source, tmp_path / source.name, ignore=shutil.ignore_patterns("*.cpython-*"))
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    assert compiled == simulate("--seed", "7", "--run-seconds", "20", simulator=tmp_path / HERE.name)
+    monkeypatch.chdir(tmp_path)  # `python -m` imports from there first
+    assert compiled == simulate("--seed", "7", "--run-seconds", "20")
 
 
 def test_a_story_has_every_fault_and_ends_at_the_violation() -> None:

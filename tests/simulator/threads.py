@@ -12,13 +12,13 @@ from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from simulator.disk import PowerCut
-from simulator.loop import DirectExecutor
-from simulator.submitted import Submitted
+from tests.simulator.disk import PowerCut
+from tests.simulator.loop import DirectExecutor
+from tests.simulator.submitted import Submitted
 
 if TYPE_CHECKING:
-    from simulator.surroundings import Surroundings
-    from simulator.wire import Wake
+    from tests.simulator.surroundings import Surroundings
+    from tests.simulator.wire import Wake
 
 START_SECONDS: Final = 50e-6
 

@@ -8,8 +8,6 @@ import math
 from collections.abc import Callable, Sequence
 from functools import cache, partial
 
-from history import Violation
-
 from pyetcd.member.member import Member
 from pyetcd.mvcc.record import key_of
 from pyetcd.proto.rpc_pb2 import (
@@ -36,10 +34,11 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
 )
 from pyetcd.storage import schema
-from simulator.availability import KEY as PROBE
-from simulator.client import UNKNOWN, CallFailed, unary
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.availability import KEY as PROBE
+from tests.simulator.client import UNKNOWN, CallFailed, unary
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
 
 BULK, BULK_END = b"bulk/", b"bulk0"
 FULL_SHARE = 0.35  # of the quota; records can take twice their size in pages, and there are other buckets

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Sequence
 
 from google.protobuf.message import Message
-from history import Violation
 
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.rpc_pb2 import (
@@ -42,10 +41,11 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from simulator.client import CallFailed, unary
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
-from simulator.wire import Headers
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.wire import Headers
 
 AUTH = "/etcdserverpb.Auth/"
 KV = "/etcdserverpb.KV/"

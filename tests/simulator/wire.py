@@ -30,10 +30,10 @@ from pyetcd._native import (
 from pyetcd.api import server as client_port
 from pyetcd.containers.turns import FREE_BYTES, SMALL_BYTES
 from pyetcd.member import response_budget
-from simulator.network import Connection, Network
+from tests.simulator.network import Connection, Network
 
 if TYPE_CHECKING:
-    from simulator.surroundings import Surroundings
+    from tests.simulator.surroundings import Surroundings
 
 Body = bytes | Sequence[bytes]
 Headers = Sequence[tuple[str, str]]

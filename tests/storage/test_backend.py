@@ -10,11 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from bolt_disk import Image, RecordingFiles, place
-from direct_storage import close_now
 
 from pyetcd.storage.backend import SLICE_SECONDS, Backend, BackendFailed, CommitTimes
 from pyetcd.storage.files import OsFiles
+from tests.direct_storage import close_now
+from tests.storage.bolt_disk import Image, RecordingFiles, place
 
 KEY = b"key"
 

@@ -6,10 +6,19 @@ import random
 from pathlib import Path
 
 import pytest
-from bolt_disk import Content, Image, RecordingFiles, applied, change, content, place, random_changes
 
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
+from tests.storage.bolt_disk import (
+    Content,
+    Image,
+    RecordingFiles,
+    applied,
+    change,
+    content,
+    place,
+    random_changes,
+)
 
 Changes = dict[bytes, dict[bytes, bytes | None]]
 HOW = ("none", "all", "some", "torn", "torn")

@@ -6,11 +6,11 @@ import random
 from pathlib import Path
 
 import pytest
-from bolt_disk import Content, change, content, place
 
 from pyetcd.storage.bolt import Database, DatabaseCorrupt, DatabaseError, DatabaseLocked, NotADatabase
 from pyetcd.storage.bolt import page as pages
 from pyetcd.storage.files import OsFiles
+from tests.storage.bolt_disk import Content, change, content, place
 
 GROW = 64 << 10
 PAGE = 4096

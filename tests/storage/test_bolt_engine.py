@@ -6,7 +6,6 @@ import random
 from pathlib import Path
 
 import pytest
-from bolt_disk import Content, applied, change, content
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -15,6 +14,7 @@ from pyetcd.storage.bolt import database as database_module
 from pyetcd.storage.bolt import page as pages
 from pyetcd.storage.bolt.free_pages import FreePages
 from pyetcd.storage.files import OsFiles
+from tests.storage.bolt_disk import Content, applied, change, content
 
 GROW = 64 << 10
 

@@ -10,8 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from direct_storage import DirectAppender
-from wal_disk import HeldAppender, MemoryFiles
 
 from pyetcd.proto import raft_pb2, wal_pb2
 from pyetcd.storage import wal as walroom
@@ -29,6 +27,8 @@ from pyetcd.storage.wal import (
     read_only,
 )
 from pyetcd.storage.wal.frames import Encoder
+from tests.direct_storage import DirectAppender
+from tests.storage.wal_disk import HeldAppender, MemoryFiles
 
 METADATA = b"\x08\x01\x10\x02"
 CONF_STATE = b"\x08\x01"

@@ -10,9 +10,9 @@ import random
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from wal_disk import SECTOR, HeldAppender, MemoryFiles
 
 from pyetcd.storage.wal import HardState, LogEntry, Wal
+from tests.storage.wal_disk import SECTOR, HeldAppender, MemoryFiles
 
 CONF_STATE = b"\x08\x01"
 Plain = tuple[int, int, bytes]  # term, index and data of an entry

@@ -3,13 +3,13 @@
 import random
 
 import pytest
-from wal_disk import MemoryFiles
 
 from pyetcd.proto import raft_pb2
 from pyetcd.storage.wal import LogEntry
 from pyetcd.storage.wal.frames import ENTRY, Encoder
 from pyetcd.storage.wal.scan import Contents, read_segment
 from pyetcd.storage.wal.segments import Segment
+from tests.storage.wal_disk import MemoryFiles
 
 
 def read(entries: list[LogEntry], spell_out_type: bool) -> Contents[LogEntry]:

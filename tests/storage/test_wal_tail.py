@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 import pytest
-from direct_storage import DirectAppender
-from wal_disk import SECTOR, MemoryFiles
 
 from pyetcd.storage.wal import HardState, LogEntry, Replay, Wal, WalCorrupt, read_only
 from pyetcd.storage.wal.tail import _lengths_agree
+from tests.direct_storage import DirectAppender
+from tests.storage.wal_disk import SECTOR, MemoryFiles
 
 PATH = "/wal/0000000000000000-0000000000000000.wal"
 SIZE = 16384

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in ("interop", "clusters"))
-
-from authority import Authority
-from programs import GO, OURS, executable
-from tls_servers import TlsServer
-from ui_harness import CHROMIUM, NO_CHROMIUM, SECONDS, Tab, Ui, chromium
-
 import pyetcd
+from tests.clusters.programs import GO, OURS, executable
+from tests.interop.authority import Authority
+from tests.interop.tls_servers import TlsServer
+from tests.ui.ui_harness import CHROMIUM, NO_CHROMIUM, SECONDS, Tab, Ui, chromium
 
 
 @pytest.fixture(scope="module")

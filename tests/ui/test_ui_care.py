@@ -7,15 +7,15 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from cluster import until
 from playwright.sync_api import Browser, expect
-from servers import Etcd
-from ui_harness import SECONDS, Tab, Ui
 
 from pyetcd import Client, connect
 from pyetcd.doctor.scrapes import Scrape
 from pyetcd.ui.connections import Connection, heaviest
 from pyetcd.ui.reports import ONLY_ROOT
+from tests.clusters.cluster import until
+from tests.interop.servers import Etcd
+from tests.ui.ui_harness import SECONDS, Tab, Ui
 
 QUOTA = 4_000_000
 

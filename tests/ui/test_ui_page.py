@@ -9,14 +9,14 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from cluster import until
 from playwright.sync_api import Browser, Error, expect
-from programs import OURS
-from tls_servers import context
-from ui_harness import SECONDS, Tab, Ui
 
 from pyetcd import Client
 from pyetcd.explore import IMPORT_BYTES_MAX
+from tests.clusters.cluster import until
+from tests.clusters.programs import OURS
+from tests.interop.tls_servers import context
+from tests.ui.ui_harness import SECONDS, Tab, Ui
 
 MARKUP = "<img src=x onerror=alert(1)>"
 BROWSER_CONNECTIONS = 6  # to one server, for all tabs together

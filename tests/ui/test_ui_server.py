@@ -14,13 +14,13 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from cluster import until
-from programs import OURS
-from ui_harness import CONFIG_MAP, ETCDCTL, PATIENCE, SECONDS, Ui
 
 from pyetcd import Client
 from pyetcd.ui.actions import READS, WRITES
 from pyetcd.ui.server import BUG, PAGE, PageServer
+from tests.clusters.cluster import until
+from tests.clusters.programs import OURS
+from tests.ui.ui_harness import CONFIG_MAP, ETCDCTL, PATIENCE, SECONDS, Ui
 
 SAVE = {"key": "k", "text": "v", "form": "text", "mod_revision": 0}
 

@@ -7,13 +7,13 @@ import re
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, until
 from playwright.sync_api import Browser, expect
-from programs import GO
-from ui_harness import CONFIG_MAP, SECONDS, Tab, Ui, pod
 
 from pyetcd import Client, Compacted, connect
 from pyetcd.proto.rpc_pb2 import NOSPACE, AlarmRequest, AlarmResponse
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.programs import GO
+from tests.ui.ui_harness import CONFIG_MAP, SECONDS, Tab, Ui, pod
 
 
 def test_cluster_compacts_defragments_and_saves_a_snapshot(tab: Tab, root: Client) -> None:

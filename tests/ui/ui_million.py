@@ -11,14 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in (".", "clusters"))
-
-from cluster import Cluster
-from programs import GO, OURS
-from ui_harness import SECONDS, Tab, Ui, chromium
-
 from pyetcd import connect
 from pyetcd.client.txn import put, when
+from tests.clusters.cluster import Cluster
+from tests.clusters.programs import GO, OURS
+from tests.ui.ui_harness import SECONDS, Tab, Ui, chromium
 
 FOLDERS = KEYS_PER_FOLDER = 1000
 VIEW_SECONDS_MAX = 1.0

@@ -1,4 +1,4 @@
-"""Takes the pictures of docs/ui.md from a running cluster: `python tests/ui/ui_pictures.py`.
+"""Takes the pictures of docs/ui.md from a running cluster: `python -m tests.ui.ui_pictures`.
 
 With a directory as its argument, it also saves every view there in light, in dark and at a phone's width.
 """
@@ -12,15 +12,13 @@ from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 
-sys.path.extend(str(Path(__file__).parents[1] / room) for room in (".", "clusters"))
-
-from cluster import Cluster
 from PIL import Image
 from playwright.sync_api import expect
-from programs import OURS
-from ui_harness import Tab, Ui, chromium, pod
 
 from pyetcd import Client, connect
+from tests.clusters.cluster import Cluster
+from tests.clusters.programs import OURS
+from tests.ui.ui_harness import Tab, Ui, chromium, pod
 
 PICTURES = Path(__file__).parents[2] / "docs" / "assets" / "ui"
 REVIEW = Path(sys.argv[1]) if sys.argv[1:] else None

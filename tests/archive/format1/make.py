@@ -12,10 +12,10 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-HERE = Path(__file__).parent
-sys.path.append(str(HERE.parents[1]))
+from tests.ports import free_port
 
-from ports import free_port  # noqa: E402
+HERE = Path(__file__).parent
+
 
 STEPS = (
     "user add root:secret",

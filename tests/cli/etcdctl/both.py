@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from ctl_runner import NOTE, Etcdctl, Ran
+from tests.cli.etcdctl.ctl_runner import NOTE, Etcdctl, Ran
 
 TOOK = re.compile(rb'(took = |"took":"|"Took" : )[^"\s]+')  # durations differ between runs
 

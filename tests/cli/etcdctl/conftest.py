@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from threading import Thread
 
 import pytest
 
-sys.path.extend(str(Path(__file__).parents[2] / room) for room in ("interop", "clusters"))
-
-from both import Both
-from ctl_runner import Etcdctl, RealEtcd, real_program
-from go_programs import go_program
-from ports import free_port
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd, real_program
+from tests.go_programs import go_program
+from tests.ports import free_port
 
 BUILD_SECONDS = 900
 

@@ -11,11 +11,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from both import Both
-from ctl_runner import NOTE, Etcdctl, Ran
-from scripted import Scripted, scripted
-from servers import Etcd
-from test_etcdctl_same_answers import every_format, header, same
 
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.auth_pb2 import Permission
@@ -26,6 +21,11 @@ from pyetcd.proto.rpc_pb2 import (
     AuthUserGetResponse,
     AuthUserListResponse,
 )
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.ctl_runner import NOTE, Etcdctl, Ran
+from tests.cli.etcdctl.scripted import Scripted, scripted
+from tests.cli.etcdctl.test_etcdctl_same_answers import every_format, header, same
+from tests.interop.servers import Etcd
 
 PERMISSIONS = [
     Permission(permType=Permission.READ, key=b"a"),

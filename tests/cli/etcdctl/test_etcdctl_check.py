@@ -18,13 +18,13 @@ from threading import Thread
 from urllib.parse import quote, unquote
 
 import pytest
-from both import Both
-from ctl_runner import Etcdctl, Ran
 
 from pyetcd.cli.etcdctl.commands import check_perf
 from pyetcd.cli.etcdctl.commands.check_datascale import Unknown, memory_of
 from pyetcd.cli.etcdctl.commands.load import Tally, Work, shares
 from pyetcd.cli.exits import Exit
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.ctl_runner import Etcdctl, Ran
 
 SMALL = """
 import sys

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from ctl_runner import Etcdctl, RealEtcd
+
+from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd
 
 DEAD = "127.0.0.1:1"
 

@@ -10,12 +10,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 import pytest
-from both import Both, masked, without_times
-from cluster import Cluster, until
-from ctl_runner import Ran
-from members import Member
-from ports import free_port
-from programs import OURS
+
+from tests.cli.etcdctl.both import Both, masked, without_times
+from tests.cli.etcdctl.ctl_runner import Ran
+from tests.clusters.cluster import Cluster, until
+from tests.clusters.members import Member
+from tests.clusters.programs import OURS
+from tests.ports import free_port
 
 DEAD = "127.0.0.1:1"
 FORMATS = [["-w", format] for format in ("simple", "table", "json", "fields", "protobuf")]

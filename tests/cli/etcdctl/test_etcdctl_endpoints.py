@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from threading import Thread
 
 import pytest
-from ctl_runner import Etcdctl
 
 from pyetcd.cli.etcdctl.connection import srv
 from pyetcd.cli.exits import Exit
 from pyetcd.net.endpoints import TLS_ALWAYS, TLS_AS_CONFIGURED, TLS_NEVER, Target
+from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 
 @pytest.mark.parametrize(

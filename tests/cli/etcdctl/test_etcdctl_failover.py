@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
-from ctl_runner import Etcdctl
-from programs import OURS
+
+from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.clusters.cluster import Cluster
+from tests.clusters.programs import OURS
 
 
 class Held:

@@ -10,15 +10,15 @@ from collections.abc import Iterator
 
 import pytest
 import yaml
-from ctl_runner import Etcdctl, Ran
-from go_programs import go_program
-from scripted import scripted
-from servers import Etcd, GoEtcd, Server
 
 from pyetcd.cli.etcdctl import main
 from pyetcd.decoding.differences import COMPARED_LINES_MAX, change, forms, plain
 from pyetcd.explore import past
 from pyetcd.proto.rpc_pb2 import RangeResponse, ResponseHeader
+from tests.cli.etcdctl.ctl_runner import Etcdctl, Ran
+from tests.cli.etcdctl.scripted import scripted
+from tests.go_programs import go_program
+from tests.interop.servers import Etcd, GoEtcd, Server
 
 PLAIN = forms("")
 pytestmark = pytest.mark.timeout(900)  # for who builds Go's etcd first

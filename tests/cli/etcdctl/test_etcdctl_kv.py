@@ -6,7 +6,8 @@ import json
 from collections.abc import Callable
 
 import pytest
-from ctl_runner import Etcdctl, RealEtcd
+
+from tests.cli.etcdctl.ctl_runner import Etcdctl, RealEtcd
 
 
 def fill(ctl: Etcdctl) -> None:

@@ -11,10 +11,10 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from both import Both
-from ctl_runner import NOTE, Etcdctl, Ran
 
 from pyetcd.cli.executables import UNNOTICED
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.ctl_runner import NOTE, Etcdctl, Ran
 
 PAIRS = [("real", "ours"), ("ours", "real"), ("ours", "ours")]
 STARTS = pytest.mark.parametrize("names", PAIRS, ids="-".join)

@@ -11,9 +11,6 @@ from queue import Queue
 
 import grpc
 import pytest
-from both import Both
-from ctl_runner import Etcdctl
-from scripted import HEALTH
 
 from pyetcd.proto.rpc_pb2 import (
     AuthenticateRequest,
@@ -23,6 +20,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.cli.etcdctl.scripted import HEALTH
 
 REQUESTS = {"Put": PutRequest, "Txn": TxnRequest, "Authenticate": AuthenticateRequest}
 ANSWERS = {"Put": PutResponse(), "Txn": TxnResponse(), "Authenticate": AuthenticateResponse(token="t")}

@@ -12,8 +12,9 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
-from both import Both
-from ctl_runner import Etcdctl
+
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 ON_TERMINAL = """
 import fcntl, os, sys, termios

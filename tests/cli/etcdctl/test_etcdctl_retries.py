@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from ctl_runner import Etcdctl
 
 from pyetcd.proto import rpc_pb2
+from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 
 class Counting(grpc.GenericRpcHandler):

@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from both import Both
-from scripted import Scripted, scripted
 
 from pyetcd.proto.rpc_pb2 import (
     DowngradeInfo,
@@ -24,6 +22,8 @@ from pyetcd.proto.rpc_pb2 import (
     ResponseHeader,
     StatusResponse,
 )
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.scripted import Scripted, scripted
 
 LEADER, FOLLOWER = 0x8E9E05C52164694D, 0xFF  # one of all digits, one that wants padding
 FORMATS = [

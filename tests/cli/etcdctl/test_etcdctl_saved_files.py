@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from ctl_runner import Etcdctl
-from scripted import Scripted, scripted
 
 from pyetcd.cli import command
 from pyetcd.cli.etcdctl import stdin, tree
 from pyetcd.cli.etcdctl.commands import mirror
 from pyetcd.cli.etcdctl.settings import Settings
 from pyetcd.proto import rpc_pb2
+from tests.cli.etcdctl.ctl_runner import Etcdctl
+from tests.cli.etcdctl.scripted import Scripted, scripted
 
 Save = Callable[[str], bytes]
 FORMS: dict[str, Save] = {

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import grpc
 import pytest
-from both import Both
-from ctl_runner import Etcdctl, Ran, RealEtcd
 
 from pyetcd.proto.rpc_pb2 import SnapshotResponse
+from tests.cli.etcdctl.both import Both
+from tests.cli.etcdctl.ctl_runner import Etcdctl, Ran, RealEtcd
 
 DATABASE = bytes(range(256)) * 512
 HASH = hashlib.sha256(DATABASE).digest()
@@ -195,7 +195,7 @@ def test_without_a_server_only_the_command_timeout_ends_it(both: Both, tmp_path:
 def test_a_snapshot_of_a_real_member_is_one_to_real_etcdutl(
     ctl: Etcdctl, real_etcd: RealEtcd, tmp_path: Path
 ) -> None:
-    from ctl_runner import real_program
+    from tests.cli.etcdctl.ctl_runner import real_program
 
     ctl("put", "a", "b")
     path = tmp_path / "saved"

@@ -8,7 +8,8 @@ import subprocess
 import sys
 
 import pytest
-from ctl_runner import Etcdctl
+
+from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 
 def grant(ctl: Etcdctl, ttl: int = 600) -> str:

@@ -10,7 +10,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from ctl_runner import Etcdctl
+
+from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 HELP_LINE = 'Use "etcdctl options" for a list of global command-line options (applies to all commands).\n'
 

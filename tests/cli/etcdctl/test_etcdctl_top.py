@@ -23,8 +23,6 @@ from fcntl import ioctl
 from pathlib import Path
 
 import pytest
-from ctl_runner import RUN_ETCDCTL, Etcdctl
-from servers import Etcd
 
 import pyetcd
 from pyetcd.cli.etcdctl.extensions.hot_prefixes import CAPACITY, HALF_LIFE_SECONDS, HotPrefixes, prefix_of
@@ -34,6 +32,8 @@ from pyetcd.cli.table import columns_of
 from pyetcd.doctor.scrapes import Scrape
 from pyetcd.explore.metrics import FSYNC_SECONDS, FSYNCS, PUTS, READS
 from pyetcd.proto.lite import Message
+from tests.cli.etcdctl.ctl_runner import RUN_ETCDCTL, Etcdctl
+from tests.interop.servers import Etcd
 
 ONE, TWO, THREE = 0xA1, 0xA2, 0xA3
 MEMBERS = [

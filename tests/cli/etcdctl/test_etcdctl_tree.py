@@ -9,11 +9,11 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from both import Both
 
 from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree import help_of, root
 from pyetcd.cli.usage import flags_text
+from tests.cli.etcdctl.both import Both
 
 FLAG = re.compile(
     r"^( {2}-\w, | {6})(--\S+)( (?:string|int|uint|duration|strings))? {3,}.*?( \(default .*\))?$"

@@ -8,7 +8,6 @@ from collections.abc import Callable
 
 import pytest
 import yaml
-from ctl_runner import Etcdctl
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -16,6 +15,7 @@ from pyetcd.cli.etcdctl.formats.json import JsonPrinter, Number, dumps
 from pyetcd.cli.etcdctl.formats.output import EndpointHealth, Printer, WatchAnswer
 from pyetcd.cli.etcdctl.formats.yaml import YamlPrinter, document
 from pyetcd.proto.lite import Message
+from tests.cli.etcdctl.ctl_runner import Etcdctl
 
 HEADER = Message("etcdserverpb.ResponseHeader", cluster_id=2**64 - 1, member_id=7, revision=56, raft_term=2)
 KV = Message("mvccpb.KeyValue", key=b"foo", create_revision=2, mod_revision=56, version=9, value=b"1e3")

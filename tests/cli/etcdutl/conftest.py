@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "interop"))  # `servers` lives there
-
-from go_programs import go_program
-from utl_runner import Made, Utl, make_snapshot
-
 from pyetcd import logs
 from pyetcd.logs.sinks import DescriptorSink
+from tests.cli.etcdutl.utl_runner import Made, Utl, make_snapshot
+from tests.go_programs import go_program
 
 BUILD_SECONDS = 900
 

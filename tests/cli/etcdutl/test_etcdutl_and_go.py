@@ -9,9 +9,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from help_shape import shape
-from servers import GoEtcd, free_port
-from utl_runner import Made, Utl, content
+
+from tests.cli.etcdutl.help_shape import shape
+from tests.cli.etcdutl.utl_runner import Made, Utl, content
+from tests.interop.servers import GoEtcd, free_port
 
 # Times, places in the source, how long something took; lines that only bbolt writes.
 STAMP = re.compile(r"^\S+Z\t(\w+)\t\S+\t", re.MULTILINE)

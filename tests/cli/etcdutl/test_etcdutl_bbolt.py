@@ -10,12 +10,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from direct_storage import close_now
-from go_programs import go_program
-from utl_runner import Made, Utl, content
 
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.cli.etcdutl.utl_runner import Made, Utl, content
+from tests.direct_storage import close_now
+from tests.go_programs import go_program
 
 LINES = """
 check x.db

@@ -10,15 +10,15 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from crash_files import StepFiles
-from servers import Etcd, GoEtcd
-from utl_runner import Made, Utl, content, make_database
 
 from pyetcd.cli.etcdutl.check import look_at
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.storage import schema
 from pyetcd.storage.schema import KEY, META, revision_key
+from tests.cli.etcdutl.crash_files import StepFiles
+from tests.cli.etcdutl.utl_runner import Made, Utl, content, make_database
+from tests.interop.servers import Etcd, GoEtcd
 
 PAGE = 4096
 WAL = "wal/0000000000000000-0000000000000000.wal"

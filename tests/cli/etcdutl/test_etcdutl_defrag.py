@@ -7,14 +7,14 @@ import fcntl
 from pathlib import Path
 
 import pytest
-from crash_files import Killed, StepFiles, steps_of
-from direct_storage import close_now
-from utl_runner import Utl, content, make_database
 
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.defrag import PREFIX, defragment_now
 from pyetcd.storage.files import OsFiles
 from pyetcd.storage.schema import KEY, META, revision_key
+from tests.cli.etcdutl.crash_files import Killed, StepFiles, steps_of
+from tests.cli.etcdutl.utl_runner import Utl, content, make_database
+from tests.direct_storage import close_now
 
 
 @pytest.fixture

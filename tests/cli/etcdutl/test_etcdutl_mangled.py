@@ -12,7 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from utl_runner import Made, Utl
+
+from tests.cli.etcdutl.utl_runner import Made, Utl
 
 
 def zipped(data: bytes) -> bytes:

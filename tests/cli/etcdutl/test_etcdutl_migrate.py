@@ -6,8 +6,6 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from crash_files import StepFiles
-from utl_runner import Utl, content, make_database
 
 from pyetcd.cli.etcdutl.restore import Immediate
 from pyetcd.cluster.migration import needed_version
@@ -17,6 +15,8 @@ from pyetcd.proto.raft_internal_pb2 import InternalRaftRequest
 from pyetcd.proto.rpc_pb2 import DowngradeVersionTestRequest, PutRequest
 from pyetcd.storage.schema import META
 from pyetcd.storage.wal import HardState, LogEntry, Wal
+from tests.cli.etcdutl.crash_files import StepFiles
+from tests.cli.etcdutl.utl_runner import Utl, content, make_database
 
 VERSION = b"storageVersion"
 TERM = {b"term": bytes(7) + b"\2"}

@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from utl_runner import Made
+
+from tests.cli.etcdutl.utl_runner import Made
 
 ETCDUTL = Path(sys.executable).parent / "etcdutl"
 

@@ -10,9 +10,6 @@ from pathlib import Path
 
 import grpc
 import pytest
-from crash_files import Killed, StepFiles, steps_of
-from servers import Etcd, Server
-from utl_runner import Made, Utl, content, make_database
 
 from pyetcd.cli.etcdutl.new_member import new_member
 from pyetcd.cli.etcdutl.restore import Restoration, Wanted
@@ -29,6 +26,9 @@ from pyetcd.storage.files import OsFiles
 from pyetcd.storage.schema import KEY, MEMBERS, MEMBERS_REMOVED, META, revision_key
 from pyetcd.storage.snap import Snapshots
 from pyetcd.storage.wal import LogEntry, read_only
+from tests.cli.etcdutl.crash_files import Killed, StepFiles, steps_of
+from tests.cli.etcdutl.utl_runner import Made, Utl, content, make_database
+from tests.interop.servers import Etcd, Server
 
 FIRST_SEGMENT = "member/wal/0000000000000000-0000000000000000.wal"
 THREE = (
@@ -142,7 +142,7 @@ def test_a_raised_revision_tells_old_watchers_what_they_missed(utl: Utl, made: M
 
 def _started(utl: Utl, made: Made, tmp_path: Path, *flags: str) -> Server:
     """Restore, and start our server on the result."""
-    from servers import free_port
+    from tests.interop.servers import free_port
 
     ports = free_port(), free_port()
     url = f"http://127.0.0.1:{ports[1]}"

@@ -11,8 +11,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from help_shape import shape
-from utl_runner import Utl
+
+from tests.cli.etcdutl.help_shape import shape
+from tests.cli.etcdutl.utl_runner import Utl
 
 COMMANDS = (
     "", "completion", "defrag", "hashkv", "help", "migrate", "snapshot", "snapshot restore",

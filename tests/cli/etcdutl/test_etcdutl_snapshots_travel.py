@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from servers import Etcd, GoEtcd, Server, free_port
-from utl_runner import Utl
 
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -19,6 +17,8 @@ from pyetcd.proto.rpc_pb2 import (
     SnapshotRequest,
     SnapshotResponse,
 )
+from tests.cli.etcdutl.utl_runner import Utl
+from tests.interop.servers import Etcd, GoEtcd, Server, free_port
 
 
 def _snapshot(server: Server, path: Path) -> Path:

@@ -9,9 +9,9 @@ from importlib.resources import files
 from pathlib import Path
 
 import pytest
-from utl_runner import Made, Utl, make_database, sealed
 
 from pyetcd.storage.schema import KEY, META, revision_key
+from tests.cli.etcdutl.utl_runner import Made, Utl, make_database, sealed
 
 TABLE = """\
 ┌──────────┬──────────┬────────────┬────────────┬─────────┐

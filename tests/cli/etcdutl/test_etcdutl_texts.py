@@ -6,7 +6,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from utl_runner import Utl
+
+from tests.cli.etcdutl.utl_runner import Utl
 
 ROOT_USAGE = "Usage:\n  etcdutl [command]\n\nAvailable Commands:\n  archive     "
 GLOBAL_FLAGS = "\n\nGlobal Flags:\n      --timeout duration   "

@@ -13,14 +13,14 @@ from importlib.resources import files
 from pathlib import Path
 
 import pytest
-from direct_storage import close_now
-from servers import READY, free_port
 
 from pyetcd.cli.etcdutl import main
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.bolt import Database
 from pyetcd.storage.files import OsFiles
+from tests.direct_storage import close_now
+from tests.interop.servers import READY, free_port
 
 STAMP = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d)\t", re.MULTILINE)
 Content = dict[bytes, dict[bytes, bytes]]

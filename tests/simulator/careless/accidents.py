@@ -6,8 +6,8 @@ import asyncio
 import random
 from contextlib import suppress
 
-from simulator.careless.estate import Estate
-from simulator.careless.sites import Data, Site
+from tests.simulator.careless.estate import Estate
+from tests.simulator.careless.sites import Data, Site
 
 WITHIN_SECONDS = 40.0  # from the start of the blunder
 LASTING_SECONDS_MAX = 5.0

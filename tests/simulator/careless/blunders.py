@@ -11,11 +11,11 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
-from simulator.careless.estate import Estate
-from simulator.careless.mending import ADDITIONS_MAX, HEALING_SECONDS, SETTLING_SECONDS
-from simulator.careless.sites import DAMAGES, Data, Incarnation, Site, Volume
-from simulator.careless.steps import EXISTING, NEW, PATIENCE_SECONDS, Steps
-from simulator.damage import spoil_a_value
+from tests.simulator.careless.estate import Estate
+from tests.simulator.careless.mending import ADDITIONS_MAX, HEALING_SECONDS, SETTLING_SECONDS
+from tests.simulator.careless.sites import DAMAGES, Data, Incarnation, Site, Volume
+from tests.simulator.careless.steps import EXISTING, NEW, PATIENCE_SECONDS, Steps
+from tests.simulator.damage import spoil_a_value
 
 LATE_SECONDS_MAX = 7.0  # an empty directory waits for ten
 VANISHED_SECONDS = 10.0  # until a member without files has stopped

@@ -6,12 +6,11 @@ import asyncio
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from history import Violation
-
-from simulator.careless.sites import Incarnation, Site
-from simulator.journal import Journal
-from simulator.network import Network
-from simulator.world import World
+from tests.clusters.history import Violation
+from tests.simulator.careless.sites import Incarnation, Site
+from tests.simulator.journal import Journal
+from tests.simulator.network import Network
+from tests.simulator.world import World
 
 SITES = 9
 POLL_SECONDS = 0.1

@@ -12,10 +12,10 @@ import asyncio
 from collections import Counter
 
 from pyetcd.proto.rpc_pb2 import PutRequest, PutResponse, RangeRequest, RangeResponse
-from simulator.careless.estate import Estate
-from simulator.careless.sites import VALUE, Data, Incarnation, Site
-from simulator.client import CallFailed, unary
-from simulator.surroundings import Surroundings
+from tests.simulator.careless.estate import Estate
+from tests.simulator.careless.sites import VALUE, Data, Incarnation, Site
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.surroundings import Surroundings
 
 KV = "/etcdserverpb.KV/"
 PREFIX, PREFIX_END = b"ledger/", b"ledger0"

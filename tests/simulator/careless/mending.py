@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 
-from simulator.careless.estate import Estate
-from simulator.careless.sites import Data, Incarnation, Site
-from simulator.careless.steps import EXISTING, PATIENCE_SECONDS, Steps
+from tests.simulator.careless.estate import Estate
+from tests.simulator.careless.sites import Data, Incarnation, Site
+from tests.simulator.careless.steps import EXISTING, PATIENCE_SECONDS, Steps
 
 HEALING_SECONDS = 90.0  # for each member; a learner that is in the way takes a minute to go
 ADDITIONS_MAX = 3  # the autopilot gives a machine no more IDs in ten minutes

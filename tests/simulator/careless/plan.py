@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from simulator.careless.blunders import KINDS
-from simulator.careless.estate import SITES
+from tests.simulator.careless.blunders import KINDS
+from tests.simulator.careless.estate import SITES
 
 BLUNDER_SECONDS = 20.0  # of `--run-seconds`, for each blunder at most. It takes as long as it needs.
 TIMINGS_MS = ((100, 1000), (100, 1000), (100, 500), (200, 1000), (200, 2000))

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import json
 
-from history import Violation
-
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.member.member import Member
-from simulator.careless.estate import Estate
-from simulator.careless.sites import Data, Incarnation, Site, Volume
-from simulator.journal import OUR_FAULT
+from tests.clusters.history import Violation
+from tests.simulator.careless.estate import Estate
+from tests.simulator.careless.sites import Data, Incarnation, Site, Volume
+from tests.simulator.journal import OUR_FAULT
 
 SERVING_SECONDS = 45.0  # a late comparison takes 30 s to raise its alarm
 HEARING_SECONDS = 4.0  # a peer that has been within reach for so long has been asked

@@ -10,22 +10,22 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from simulator import limits
-from simulator.careless import plan
-from simulator.careless.accidents import accident
-from simulator.careless.blunders import KINDS, Blunders
-from simulator.careless.estate import Estate
-from simulator.careless.ledger import Ledger
-from simulator.careless.mending import Mending
-from simulator.careless.rules import Rules
-from simulator.careless.sites import Site
-from simulator.careless.steps import Steps
-from simulator.cluster import CLIENTS
-from simulator.machine import Machine
-from simulator.run import Report
-from simulator.story import story
-from simulator.surroundings import Surroundings
-from simulator.world import World
+from tests.simulator import limits
+from tests.simulator.careless import plan
+from tests.simulator.careless.accidents import accident
+from tests.simulator.careless.blunders import KINDS, Blunders
+from tests.simulator.careless.estate import Estate
+from tests.simulator.careless.ledger import Ledger
+from tests.simulator.careless.mending import Mending
+from tests.simulator.careless.rules import Rules
+from tests.simulator.careless.sites import Site
+from tests.simulator.careless.steps import Steps
+from tests.simulator.cluster import CLIENTS
+from tests.simulator.machine import Machine
+from tests.simulator.run import Report
+from tests.simulator.story import story
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.world import World
 
 LOOK_SECONDS = 0.05
 

@@ -12,10 +12,10 @@ from pyetcd.cluster.bootstrap import new_cluster
 from pyetcd.cluster.datadir import DataDir
 from pyetcd.cluster.members import Member as Listed
 from pyetcd.member.member import Member
-from simulator.faults import GARBAGE
-from simulator.machine import Machine
-from simulator.network import Network
-from simulator.world import World
+from tests.simulator.faults import GARBAGE
+from tests.simulator.machine import Machine
+from tests.simulator.network import Network
+from tests.simulator.world import World
 
 VALUE = b"written and acknowledged"  # of every key
 DAMAGES = ("garbled database", "garbled log", "flipped bits", "lost log", "all garbled")

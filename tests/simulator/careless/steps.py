@@ -21,10 +21,10 @@ from pyetcd.proto.rpc_pb2 import (
     SnapshotResponse,
 )
 from pyetcd.storage.files import OsFiles
-from simulator.careless.estate import Estate
-from simulator.careless.sites import Data, Incarnation, Site, cluster_id_of, initial_cluster
-from simulator.client import CallFailed, Stream, unary
-from simulator.surroundings import Surroundings
+from tests.simulator.careless.estate import Estate
+from tests.simulator.careless.sites import Data, Incarnation, Site, cluster_id_of, initial_cluster
+from tests.simulator.client import CallFailed, Stream, unary
+from tests.simulator.surroundings import Surroundings
 
 MEMBER = "/etcdserverpb.Cluster/Member"
 STOP_SECONDS = 15.0  # then the supervisor kills

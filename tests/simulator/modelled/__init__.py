@@ -9,6 +9,6 @@
 * `modelled` chooses the clients of a run, and `limits` lists what a run should draw for them.
 """
 
-from simulator.modelled.modelled import Modelled
+from tests.simulator.modelled.modelled import Modelled
 
 __all__ = ["Modelled"]

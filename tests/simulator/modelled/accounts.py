@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from history import NEVER
-
 from pyetcd.proto.auth_pb2 import Permission
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
-from simulator.modelled.causes import Causes
-from simulator.modelled.store import NO_END, Request
-from simulator.modelled.validity import operations
-from simulator.wire import Headers
+from tests.clusters.history import NEVER
+from tests.simulator.modelled.causes import Causes
+from tests.simulator.modelled.store import NO_END, Request
+from tests.simulator.modelled.validity import operations
+from tests.simulator.wire import Headers
 
 Span = tuple[bytes, bytes]
 """A key and a range end, as in a request."""

@@ -12,15 +12,15 @@ from typing import NamedTuple
 
 from google.protobuf import text_format
 from google.protobuf.message import Message
-from history import Violation
 
 from pyetcd.member.member import Member
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import ResponseHeader
-from simulator.client import Answer, CallFailed, Stream, may_have_happened
-from simulator.machine import Machine
-from simulator.surroundings import Surroundings
-from simulator.wire import Headers
+from tests.clusters.history import Violation
+from tests.simulator.client import Answer, CallFailed, Stream, may_have_happened
+from tests.simulator.machine import Machine
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.wire import Headers
 
 KV = "/etcdserverpb.KV/"
 LEASE = "/etcdserverpb.Lease/"

@@ -13,14 +13,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from history import NEVER, Violation
-
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.kv_pb2 import Event
-from simulator.modelled.calls import text
-from simulator.modelled.chronicle import Chronicle
-from simulator.modelled.store import NO_END, Execution, Given, Request, deletion
-from simulator.world import World
+from tests.clusters.history import NEVER, Violation
+from tests.simulator.modelled.calls import text
+from tests.simulator.modelled.chronicle import Chronicle
+from tests.simulator.modelled.store import NO_END, Execution, Given, Request, deletion
+from tests.simulator.world import World
 
 PREFIX = b"~"  # of our keys. No other load's keys follow them, so a deletion may go without an end.
 

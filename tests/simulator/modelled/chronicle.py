@@ -12,15 +12,14 @@ from collections.abc import Callable, Sequence
 from heapq import heappop, heappush
 from itertools import count, groupby
 
-from history import Violation
-
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest, WatchResponse
-from simulator.client import UNAVAILABLE, CallFailed, unary
-from simulator.machine import Machine
-from simulator.modelled.calls import KV, WATCH, Call, text
-from simulator.modelled.store import NO_END, Store
-from simulator.surroundings import Surroundings
+from tests.clusters.history import Violation
+from tests.simulator.client import UNAVAILABLE, CallFailed, unary
+from tests.simulator.machine import Machine
+from tests.simulator.modelled.calls import KV, WATCH, Call, text
+from tests.simulator.modelled.store import NO_END, Store
+from tests.simulator.surroundings import Surroundings
 
 SILENCE_SECONDS = 1.5  # then it tries another member
 LOOK_SECONDS = 0.05

@@ -20,9 +20,9 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     WatchCreateRequest,
 )
-from simulator.modelled.causes import PREFIX
-from simulator.modelled.judge import Judge
-from simulator.modelled.store import COMPARED, NO_END, Request
+from tests.simulator.modelled.causes import PREFIX
+from tests.simulator.modelled.judge import Judge
+from tests.simulator.modelled.store import COMPARED, NO_END, Request
 
 LARGE, FEW, MANY, PODS = (PREFIX + name for name in (b"big/", b"few/", b"many/", b"pods/"))
 FEW_KEYS = (*(FEW + b"%d" % number for number in range(7)), FEW + b"1\0", FEW + b"\xff" * 130)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from simulator.machine import Machine
-from simulator.pages import ColdMap
+from tests.simulator.machine import Machine
+from tests.simulator.pages import ColdMap
 
 
 async def evict(machines: Sequence[Machine], choice: random.Random) -> None:

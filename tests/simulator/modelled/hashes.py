@@ -9,17 +9,16 @@ from __future__ import annotations
 import struct
 from functools import partial
 
-from history import Violation
-
 from pyetcd._native import crc32c
 from pyetcd.proto import errors
 from pyetcd.proto.kv_pb2 import Event, KeyValue
 from pyetcd.proto.rpc_pb2 import HashKVRequest, HashKVResponse
-from simulator.client import CallFailed
-from simulator.modelled.calls import Call, exchange, text
-from simulator.modelled.drawing import Drawing
-from simulator.modelled.judge import Judge
-from simulator.modelled.store import NO_END, Store
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed
+from tests.simulator.modelled.calls import Call, exchange, text
+from tests.simulator.modelled.drawing import Drawing
+from tests.simulator.modelled.judge import Judge
+from tests.simulator.modelled.store import NO_END, Store
 
 PATH = "/etcdserverpb.Maintenance/HashKV"
 

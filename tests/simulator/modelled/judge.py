@@ -14,8 +14,6 @@ from itertools import product
 from operator import attrgetter
 from typing import Protocol
 
-from history import NEVER, Violation
-
 from pyetcd.proto import errors
 from pyetcd.proto.errors import EtcdError
 from pyetcd.proto.rpc_pb2 import (
@@ -29,15 +27,16 @@ from pyetcd.proto.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from simulator.client import CallFailed, may_have_happened
-from simulator.machine import Machine
-from simulator.modelled.calls import KV, Call, Look, difference, is_circumstantial, text
-from simulator.modelled.causes import Causes, Write
-from simulator.modelled.chronicle import Chronicle
-from simulator.modelled.store import SORTED_BY, Execution, Given, Request, Response
-from simulator.modelled.validity import is_read_only, may_be_stale, validate, validate_streamed
-from simulator.surroundings import Surroundings
-from simulator.wire import Headers
+from tests.clusters.history import NEVER, Violation
+from tests.simulator.client import CallFailed, may_have_happened
+from tests.simulator.machine import Machine
+from tests.simulator.modelled.calls import KV, Call, Look, difference, is_circumstantial, text
+from tests.simulator.modelled.causes import Causes, Write
+from tests.simulator.modelled.chronicle import Chronicle
+from tests.simulator.modelled.store import SORTED_BY, Execution, Given, Request, Response
+from tests.simulator.modelled.validity import is_read_only, may_be_stale, validate, validate_streamed
+from tests.simulator.surroundings import Surroundings
+from tests.simulator.wire import Headers
 
 METHODS: dict[type[Request], tuple[str, type[Response]]] = {
     RangeRequest: ("Range", RangeResponse),

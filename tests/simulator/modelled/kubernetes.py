@@ -16,10 +16,10 @@ from pyetcd.proto.rpc_pb2 import (
     TxnResponse,
     WatchCreateRequest,
 )
-from simulator.modelled.calls import together
-from simulator.modelled.drawing import MANY, PODS, Drawing, branch, end_of
-from simulator.modelled.judge import Judge
-from simulator.modelled.watching import PROGRESS, Watching
+from tests.simulator.modelled.calls import together
+from tests.simulator.modelled.drawing import MANY, PODS, Drawing, branch, end_of
+from tests.simulator.modelled.judge import Judge
+from tests.simulator.modelled.watching import PROGRESS, Watching
 
 OBJECTS = 20
 ATTEMPTS = 3

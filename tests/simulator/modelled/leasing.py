@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from history import Violation
-
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
     LeaseGrantRequest,
@@ -19,11 +17,12 @@ from pyetcd.proto.rpc_pb2 import (
     LeaseTimeToLiveResponse,
     RangeRequest,
 )
-from simulator.client import CallFailed
-from simulator.modelled.calls import LEASE, Call, exchange, text, together
-from simulator.modelled.causes import PREFIX, Lease
-from simulator.modelled.drawing import Drawing
-from simulator.modelled.judge import Judge
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed
+from tests.simulator.modelled.calls import LEASE, Call, exchange, text, together
+from tests.simulator.modelled.causes import PREFIX, Lease
+from tests.simulator.modelled.drawing import Drawing
+from tests.simulator.modelled.judge import Judge
 
 CLOCK_ERROR = 0.01  # the share by which a member's clock may be fast
 LEASES_KEPT = 3

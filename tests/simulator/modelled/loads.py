@@ -6,8 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from history import Violation
-
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import (
     CompactionRequest,
@@ -17,13 +15,14 @@ from pyetcd.proto.rpc_pb2 import (
     RangeRequest,
     TxnRequest,
 )
-from simulator.client import CallFailed
-from simulator.modelled.calls import KV, Call, exchange, together
-from simulator.modelled.causes import PREFIX
-from simulator.modelled.drawing import LARGE, MANY, SMALL_VALUE_BYTES, Drawing, branch, end_of
-from simulator.modelled.judge import Judge
-from simulator.modelled.leasing import Leasing
-from simulator.modelled.store import NO_END, Request
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed
+from tests.simulator.modelled.calls import KV, Call, exchange, together
+from tests.simulator.modelled.causes import PREFIX
+from tests.simulator.modelled.drawing import LARGE, MANY, SMALL_VALUE_BYTES, Drawing, branch, end_of
+from tests.simulator.modelled.judge import Judge
+from tests.simulator.modelled.leasing import Leasing
+from tests.simulator.modelled.store import NO_END, Request
 
 LARGE_BYTES_MAX = (
     7 << 20

@@ -10,21 +10,21 @@ from typing import Any
 
 from pyetcd.proto import errors
 from pyetcd.proto.rpc_pb2 import CompactionRequest, CompactionResponse, RangeRequest
-from simulator.client import CallFailed, unary
-from simulator.machine import Machine
-from simulator.modelled.calls import KV, together
-from simulator.modelled.causes import PREFIX
-from simulator.modelled.drawing import Drawing
-from simulator.modelled.eviction import evict
-from simulator.modelled.hashes import Hashes
-from simulator.modelled.judge import Judge
-from simulator.modelled.kubernetes import Kubernetes
-from simulator.modelled.leasing import Leasing
-from simulator.modelled.loads import Loads
-from simulator.modelled.rights import Rights
-from simulator.modelled.store import NO_END
-from simulator.modelled.watching import Watching
-from simulator.surroundings import Surroundings
+from tests.simulator.client import CallFailed, unary
+from tests.simulator.machine import Machine
+from tests.simulator.modelled.calls import KV, together
+from tests.simulator.modelled.causes import PREFIX
+from tests.simulator.modelled.drawing import Drawing
+from tests.simulator.modelled.eviction import evict
+from tests.simulator.modelled.hashes import Hashes
+from tests.simulator.modelled.judge import Judge
+from tests.simulator.modelled.kubernetes import Kubernetes
+from tests.simulator.modelled.leasing import Leasing
+from tests.simulator.modelled.loads import Loads
+from tests.simulator.modelled.rights import Rights
+from tests.simulator.modelled.store import NO_END
+from tests.simulator.modelled.watching import Watching
+from tests.simulator.surroundings import Surroundings
 
 LOOK_SECONDS = 0.1
 FINISH_SECONDS = 10.0

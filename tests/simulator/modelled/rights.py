@@ -12,21 +12,21 @@ from itertools import count
 from typing import Any
 
 from google.protobuf.message import Message
-from history import Violation
 
 from pyetcd.proto import errors, rpc_pb2
 from pyetcd.proto.auth_pb2 import Permission, UserAddOptions
 from pyetcd.proto.errors import KnownError
 from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, TxnRequest
-from simulator.client import CallFailed
-from simulator.modelled.accounts import Account, Change, Permissions, Span
-from simulator.modelled.calls import exchange, text, together
-from simulator.modelled.causes import PREFIX
-from simulator.modelled.drawing import FEW, MANY, Drawing, branch, end_of
-from simulator.modelled.judge import Judge
-from simulator.modelled.store import NO_END, Request
-from simulator.modelled.validity import may_be_stale
-from simulator.wire import Headers
+from tests.clusters.history import Violation
+from tests.simulator.client import CallFailed
+from tests.simulator.modelled.accounts import Account, Change, Permissions, Span
+from tests.simulator.modelled.calls import exchange, text, together
+from tests.simulator.modelled.causes import PREFIX
+from tests.simulator.modelled.drawing import FEW, MANY, Drawing, branch, end_of
+from tests.simulator.modelled.judge import Judge
+from tests.simulator.modelled.store import NO_END, Request
+from tests.simulator.modelled.validity import may_be_stale
+from tests.simulator.wire import Headers
 
 AUTH = "/etcdserverpb.Auth/"
 PASSWORD = "u"

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pyetcd.proto import errors
 from pyetcd.proto.errors import UNIMPLEMENTED, EtcdError
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
-from simulator.modelled.store import NO_END, SORTED_BY, Request, covers, has_filters
+from tests.simulator.modelled.store import NO_END, SORTED_BY, Request, covers, has_filters
 
 
 def validate(request: Request | None, operations_max: int) -> None:

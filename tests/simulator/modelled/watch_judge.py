@@ -15,15 +15,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, NoReturn
 
-from history import Violation
-
 from pyetcd.api import server
 from pyetcd.proto import errors
 from pyetcd.proto.kv_pb2 import Event
 from pyetcd.proto.rpc_pb2 import ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse
-from simulator.modelled.calls import OF_TOKENS, Call, Look, difference, text
-from simulator.modelled.chronicle import Chronicle
-from simulator.modelled.store import NO_END, covers
+from tests.clusters.history import Violation
+from tests.simulator.modelled.calls import OF_TOKENS, Call, Look, difference, text
+from tests.simulator.modelled.chronicle import Chronicle
+from tests.simulator.modelled.store import NO_END, covers
 
 WHOLE_STREAM = -1
 PROMPT_SECONDS = 1.0  # a stream that has been full for less than this, in all, is read promptly

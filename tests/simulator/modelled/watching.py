@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from history import Violation
-
 from pyetcd.api.services.watch import OVERRUN
 from pyetcd.proto.rpc_pb2 import (
     WatchCancelRequest,
@@ -15,12 +13,13 @@ from pyetcd.proto.rpc_pb2 import (
     WatchRequest,
     WatchResponse,
 )
-from simulator.client import UNAVAILABLE, CallFailed
-from simulator.machine import Machine
-from simulator.modelled.calls import WATCH, Call, is_circumstantial, together
-from simulator.modelled.drawing import LARGE, MANY, Drawing, end_of
-from simulator.modelled.judge import Judge
-from simulator.modelled.watch_judge import WatchJudge
+from tests.clusters.history import Violation
+from tests.simulator.client import UNAVAILABLE, CallFailed
+from tests.simulator.machine import Machine
+from tests.simulator.modelled.calls import WATCH, Call, is_circumstantial, together
+from tests.simulator.modelled.drawing import LARGE, MANY, Drawing, end_of
+from tests.simulator.modelled.judge import Judge
+from tests.simulator.modelled.watch_judge import WatchJudge
 
 WATCHERS_MAX = 8  # on a stream whose watchers come and go
 REFUSALS = 100

@@ -1,9 +1,0 @@
-"""Makes the helpers of tests/interop and tests/clusters importable."""
-
-from __future__ import annotations
-
-import sys
-from pathlib import Path
-
-for room in ("interop", "clusters"):
-    sys.path.append(str(Path(__file__).parents[1] / room))

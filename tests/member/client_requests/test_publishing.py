@@ -1,0 +1,32 @@
+"""How soon a member repeats a publication that has failed."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from pyetcd.member.client_requests.writes import PUBLISH_RETRY_SECONDS
+from pyetcd.proto import errors
+from tests.member.virtual_time import run
+from tests.member.whole_members import voting
+
+
+@pytest.mark.parametrize(("waited_seconds", "at_once"), [(0.01, False), (0.5, True)])
+def test_it_pauses_only_after_a_quick_failure(tmp_path: Path, waited_seconds: float, at_once: bool) -> None:
+    async def work() -> None:
+        async with voting(tmp_path) as voters:
+            member = voters.others(await voters.led())[0]
+            voters.network.part([member], voters.others(member))
+            publishing = asyncio.create_task(member.writes.publish())
+            await asyncio.sleep(waited_seconds)
+            member._waiters.fail_all(errors.TIMEOUT())  # as the adoption of a snapshot does
+            await asyncio.sleep(0.01)
+            assert member.pending_proposals == at_once
+            await asyncio.sleep(PUBLISH_RETRY_SECONDS)
+            assert member.pending_proposals == 1
+            voters.network.heal()
+            await publishing
+
+    run(work())
