@@ -8,7 +8,7 @@ import pytest
 
 from bench.__main__ import _names
 from bench.cluster import Cluster, Member
-from bench.kubernetes import RENEWAL, UPDATES, Outcome, headline
+from bench.kubernetes import RENEWAL, UPDATES, Outcome, headline, without_stall
 from bench.load import Sample, parse_result
 from bench.machine import Machine, parse_cpu_model
 from bench.plot import advantage, draw, rows
@@ -179,7 +179,7 @@ def test_the_noise_compares_each_round_of_go_with_the_one_before() -> None:
     assert puts().noise == pytest.approx((9 + 0.99) / 2)
 
 
-def test_the_headline_has_the_worst_of_the_runs_that_both_servers_made() -> None:
+def test_the_headline_has_the_median_of_the_runs_that_both_servers_made() -> None:
     def outcome(case: str, kind: str, renewal_ms: float, failed: int, cpu: float, mib: int) -> Outcome:
         parts = {name: Sample(1, 10.0, 0.0, 20_000.0, 0.0, 0, 0.0) for name in UPDATES}
         parts[RENEWAL] = Sample(1, 10.0, 0.0, renewal_ms * 1000, 0.0, 0, 0.0)
@@ -188,7 +188,15 @@ def test_the_headline_has_the_worst_of_the_runs_that_both_servers_made() -> None
     runs = [
         outcome("quiet", PYETCD, 5, 0, 4.0, 100),
         outcome("quiet", PYETCD, 7, 1, 3.0, 120),
+        outcome("quiet", PYETCD, 900, 5, 9.0, 500),
         outcome("quiet", GO, 90, 0, 8.0, 250),
         outcome("lists", PYETCD, 5, 0, 4.0, 100),
     ]
     assert list(headline(runs)) == [["3", "nothing", "20 (90)", "1 (0)", "0.40 (0.80)", "120 (250)"]]
+
+
+@pytest.mark.parametrize(("stalls", "kept"), [([0], 0), ([17, 0], 0), ([3, 1, 2], 1)])
+def test_a_run_in_which_the_disk_stalled_is_repeated(stalls: list[int], kept: int) -> None:
+    attempts = (Outcome(3, "quiet", GO, None, None, 0, 0, count) for count in stalls)
+    assert without_stall(attempts.__next__).slow_syncs == kept
+    assert list(attempts) == []
