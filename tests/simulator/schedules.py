@@ -2,34 +2,48 @@
 (`past_etcd`), and other guarantees (`promises`, `archiving`, `piloting`, `belonging`, `flowing`).
 
 python -m tests.simulator.schedules [NAMES]     plays these, or all
-
-`test_schedules.py` plays each in a process of its own.
+python -m tests.simulator.schedules -           plays those that standard input names, one on each line
 """
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 import sys
+from collections.abc import Iterable
+from importlib import import_module
 
-if __name__ == "__main__":
-    if os.environ.get("PYTHONHASHSEED") != "0":
-        os.execve(sys.executable, sys.orig_argv, {**os.environ, "PYTHONHASHSEED": "0"})
-    from tests.simulator import (
-        archiving,
-        belonging,
-        flowing,
-        past_etcd,
-        past_here,
-        past_membership,
-        piloting,
-        promises,
-    )
+MODULES = (
+    "past_here",
+    "past_membership",
+    "past_etcd",
+    "promises",
+    "archiving",
+    "piloting",
+    "belonging",
+    "flowing",
+)
+
+
+def main(names: Iterable[str]) -> int:
+    """Play each schedule in a fork, so that none inherits another's state. Return 1 if any fails."""
+    modules = [import_module(f"tests.simulator.{name}") for name in MODULES]
+    schedules = {schedule.name: schedule for module in modules for schedule in module.SCHEDULES}
     from tests.simulator.patches import install, prepare
 
     install()
     prepare()
-    modules = past_here, past_membership, past_etcd, promises, archiving, piloting, belonging, flowing
-    for schedule in (schedule for module in modules for schedule in module.SCHEDULES):
-        if len(sys.argv) == 1 or schedule.name in sys.argv[1:]:
-            schedule.play()
-            print(schedule.name, flush=True)
+    has_failed = False
+    for name in names or schedules:
+        process = multiprocessing.get_context("fork").Process(target=schedules[name].play, name=name)
+        process.start()
+        process.join()
+        print(name, "fails" if process.exitcode else "passes", flush=True)
+        has_failed |= bool(process.exitcode)
+    return int(has_failed)
+
+
+if __name__ == "__main__":
+    if os.environ.get("PYTHONHASHSEED") != "0":
+        os.execve(sys.executable, sys.orig_argv, {**os.environ, "PYTHONHASHSEED": "0"})
+    sys.exit(main(map(str.strip, sys.stdin) if sys.argv[1:] == ["-"] else sys.argv[1:]))

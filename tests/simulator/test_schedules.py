@@ -3,31 +3,43 @@ production modules."""
 
 from __future__ import annotations
 
+import os
 import re
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-HERE = Path(__file__).parent
-NAMES = [
-    name
-    for file in (
-        *sorted(HERE.glob("past_*.py")),
-        HERE / "promises.py",
-        HERE / "archiving.py",
-        HERE / "piloting.py",
-        HERE / "belonging.py",
-        HERE / "flowing.py",
-    )
-    for name in re.findall(r"^async def (\w+)\(stage: Stage\)", file.read_text(), re.MULTILINE)
-]
+from tests.simulator.defects import DEFECTS
+from tests.simulator.schedules import MODULES
+
+SOURCES = "".join(Path(__file__).with_name(f"{name}.py").read_text() for name in MODULES)
+NAMES = set(re.findall(r"^async def (\w+)\(stage: Stage\)", SOURCES, re.MULTILINE))
+CATCH_A_DEFECT = {defect.schedule for defect in DEFECTS if defect.schedule}
 
 
-@pytest.mark.parametrize("name", NAMES)
-def test_a_cluster_survives(name: str) -> None:
-    command = [sys.executable, "-m", "tests.simulator.schedules", name]
-    run = subprocess.run(command, capture_output=True, text=True, timeout=390, check=False)
-    assert run.returncode == 0, run.stderr[-3000:]
-    assert run.stdout == f"{name}\n"
+@pytest.fixture(scope="module")
+def play():
+    """Return a schedule's verdict. All share one import of the product, which costs more than most runs."""
+    command = [sys.executable, "-m", "tests.simulator.schedules", "-"]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, **pipes, text=True, start_new_session=True) as player:
+
+        def verdict(name: str) -> str:
+            print(name, file=player.stdin, flush=True)
+            return player.stdout.readline().strip()
+
+        yield verdict
+        os.killpg(player.pid, signal.SIGKILL)  # also a schedule that hangs
+
+
+@pytest.mark.parametrize("name", sorted(CATCH_A_DEFECT))
+def test_a_known_defect_has_not_returned(play, name: str) -> None:
+    assert play(name) == f"{name} passes"
+
+
+@pytest.mark.parametrize("name", sorted(NAMES - CATCH_A_DEFECT))
+def test_a_cluster_survives(play, name: str) -> None:
+    assert play(name) == f"{name} passes"
