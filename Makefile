@@ -2,19 +2,23 @@
 SHELL := /bin/bash
 PY := .venv/bin/python
 STAMP := .venv/.ready
-WORKERS ?= 3
+# Tests often wait for a member, so there are more workers than cores.
+WORKERS ?= $(shell echo $$(($$(nproc) + 1)))
 SECONDS ?= 600
 ENGINE ?= docker
 ETCD_VERSION = $(shell sed -n 's/^SERVER_VERSION = "\(.*\)"/\1/p' src/pyetcd/runtime/version.py)
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 # Where Python may write no bytecode, each start would compile all sources anew, for half a second.
 BYTECODE = $(PY) -m compileall -q src/pyetcd
+PYTEST = PYTHONDONTWRITEBYTECODE= $(PY) -m pytest -n $(WORKERS) --dist loadfile
 NATIVE := $(shell find native/src -name '*.rs') native/Cargo.toml native/Cargo.lock
 
-.PHONY: help run setup simulator current interpreted test coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
+.PHONY: help run setup simulator current interpreted test test-all coverage test-native test-pythons test-arm64 fuzz simulate simulate-coverage simulate-proof crowd mutate lint release tarball deb image test-packages test-chart wheel man bench bench-tarball proto kubernetes raft-vectors docs clean
 
-help:  ## list the commands
-	@grep -E '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 20
+help:
+	@awk -F ':.*## ' '/^## / {print "\n" substr($$0, 4)} /^[a-z0-9-]+:.*## / {printf "  %-19s%s\n", $$1, $$2}' Makefile
+
+## Build and run
 
 run:  ## serve on port 2379, with data in ./default.etcd; slower until `make setup` has run
 	@scripts/setup --quick
@@ -40,17 +44,32 @@ current: $(STAMP)
 interpreted: $(STAMP)  ## remove the compiled modules, for a debugger or a profiler
 	@$(PY) scripts/compile.py --remove
 
-# pytest's exit code 5 means that it selected no test.
-test: $(if $(ARGS),current,simulator)  ## run all tests on the full-speed build; ARGS=tests/mvcc runs a part without compiling
-	@$(if $(ARGS),,$(PY) -m tests.go_programs)
-	@$(PY) -m pytest -n $(WORKERS) --dist loadfile -m "not alone" $(ARGS); many=$$?; \
-	if [ $$many != 0 ] && [ $$many != 5 ]; then exit $$many; fi; \
-	$(PY) -m pytest -m alone $(ARGS); alone=$$?; \
-	if [ $$alone = 5 ]; then exit $$many; fi; exit $$alone
+clean:  ## remove what was built (never data directories)
+	rm -rf .venv native/target .pytest_cache .mypy_cache .ruff_cache .hypothesis build
+	find src -name '*.so' -delete
+	find src tests bench -name __pycache__ -prune -exec rm -rf {} +
+
+## Test
+
+test: $(if $(ARGS),current)  ## run the quick tests, which need only what `make run` needs; ARGS=tests/mvcc runs any others
+	@scripts/setup --quick-tests
+	@$(PY) scripts/compile.py --remove-stale
+	@WAIVE="mypyc $(WAIVE)" $(PYTEST) $(or $(ARGS),@tests/quick.txt)
+
+test-all: simulator  ## run all tests on the full-speed build, also beside Go etcd; WAIVE="go chromium" excuses what you lack
+	@$(PY) -m tests.go_programs
+	@$(PYTEST) $(ARGS)
+
+lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
+	.venv/bin/ruff check src tests bench scripts
+	.venv/bin/ruff format --check src tests bench scripts
+	.venv/bin/mypy
+	.venv/bin/mypy --python-version 3.13  # which the tarball compiles with
+	@scripts/lint-native
 
 coverage: interpreted  ## run the tests, or those in ARGS, and report the lines and branches that they miss
 	@$(PY) -m coverage erase
-	@$(PY) -m coverage run -m pytest -n $(WORKERS) --dist loadfile -m "not alone" $(ARGS); tests=$$?; \
+	@WAIVE="mypyc $(WAIVE)" $(PY) -m coverage run -m pytest -n $(WORKERS) --dist loadfile $(ARGS); tests=$$?; \
 	$(PY) -m coverage combine --quiet && $(PY) -m coverage report && $(PY) -m coverage html && exit $$tests
 
 test-native: $(STAMP)  ## run the unit tests of the Rust crate
@@ -63,6 +82,17 @@ test-pythons: current  ## test the executables and embedding on Python 3.12 to 3
 
 test-arm64: current  ## cross-compile for arm64, and test storage and a member under qemu-user (see docs/testing.md)
 	scripts/test-arm64 $(ARGS)
+
+test-packages: deb current  ## test the tarball, the package and the image in chroots (needs root and debootstrap)
+	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
+
+test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
+	$(PY) -m pytest tests/chart/proof_chart.py --timeout=900 $(ARGS)
+
+raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see docs/testing.md)
+	$(PY) -m pytest tests/raft -k vectors $(ARGS)
+
+## Search for faults
 
 fuzz: SECONDS = 60
 fuzz: $(STAMP)  ## fuzz each parser for SECONDS (default 60)
@@ -85,12 +115,7 @@ crowd: setup  ## run random clients against Go etcd and pyetcd, and compare; ARG
 mutate: $(STAMP)  ## make small changes in a copy of the code, and list those that no test notices
 	$(PY) -m tests.mutation $(ARGS)
 
-lint: $(STAMP)  ## check style, format and types with ruff, mypy, rustfmt and clippy
-	.venv/bin/ruff check src tests bench scripts
-	.venv/bin/ruff format --check src tests bench scripts
-	.venv/bin/mypy
-	.venv/bin/mypy --python-version 3.13  # which the tarball compiles with
-	@scripts/lint-native
+## Package
 
 release:  ## build all files of this version in dist/, and try each (needs micromamba)
 	@scripts/release/run --pythons $(PYTHONS) $(ARGS)
@@ -105,17 +130,10 @@ deb:  ## build the tarball and the package for Debian and Ubuntu in dist/
 image: tarball  ## build the container image pyetcd:VERSION (needs Docker, or ENGINE=podman)
 	$(ENGINE) build -f packaging/container/Dockerfile -t pyetcd:$(VERSION) -t pyetcd:v$(ETCD_VERSION) -t pyetcd .
 
-test-packages: deb current  ## test the tarball, the package and the image in chroots (needs root and debootstrap)
-	$(PY) -m pytest tests/packaging/proof_*.py --timeout=900 $(ARGS)
-
-test-chart: current  ## install, scale and damage the Helm chart's cluster under a real Kubernetes control plane (needs root)
-	$(PY) -m pytest tests/chart/proof_chart.py --timeout=900 $(ARGS)
-
 wheel:  ## build only the wheels; PYTHONS=3.12 compiles for one Python instead of all
 	@scripts/release/run wheels --pythons $(PYTHONS) $(ARGS)
 
-man: current  ## write the man pages into dist/man
-	@$(PY) scripts/man_pages.py dist/man
+## Measure
 
 bench: setup  ## compare speed and memory with Go etcd, and write bench/results (needs Go and h2load)
 	$(PY) -m bench $(ARGS)
@@ -128,6 +146,11 @@ bench: setup  ## compare speed and memory with Go etcd, and write bench/results 
 bench-tarball: setup tarball  ## compare the tarball with the checkout and Go etcd; also part of `make bench`
 	$(PY) -m bench.tarball $(ARGS)
 
+## Generate
+
+man: current  ## write the man pages into dist/man
+	@$(PY) scripts/man_pages.py dist/man
+
 proto: current  ## regenerate the protobuf modules from the .proto files
 	$(PY) scripts/generate_proto.py
 
@@ -137,11 +160,3 @@ docs: $(STAMP)  ## build the documentation site into build/site
 
 kubernetes:  ## regenerate the tables that decode Kubernetes' objects (needs Go)
 	cd scripts/kubernetes && go run . >../../src/pyetcd/decoding/kubernetes_tables.py
-
-raft-vectors: current  ## replay etcd-raft's transcripts from the folder in RAFT_VECTORS (see docs/testing.md)
-	$(PY) -m pytest tests/raft -k vectors $(ARGS)
-
-clean:  ## remove what was built (never data directories)
-	rm -rf .venv native/target .pytest_cache .mypy_cache .ruff_cache .hypothesis build
-	find src -name '*.so' -delete
-	find src tests bench -name __pycache__ -prune -exec rm -rf {} +

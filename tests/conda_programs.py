@@ -10,7 +10,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-import pytest
+from tests.missing import missing
 
 PACKAGES = {
     "helm": "kubernetes-helm=4.2.0",
@@ -24,9 +24,7 @@ INSTALL_SECONDS = 600
 
 @cache
 def conda_program(name: str) -> Path:
-    """Return the executable on the PATH, or else conda-forge's. Without either, the calling test is skipped.
-    In CI it fails."""
-    give_up = pytest.fail if os.environ.get("CI") else pytest.skip
+    """Return the executable on the PATH, or else conda-forge's."""
     if found := shutil.which(name):
         return Path(found)
     prefix = CACHE / PACKAGES[name]
@@ -36,9 +34,9 @@ def conda_program(name: str) -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another test process may be installing it
         if not installed.exists():
             if shutil.which("micromamba") is None:
-                give_up(f"{name} is missing: put it on the PATH, or micromamba, which then installs it")
+                missing(name, f"{name} is missing: put it on the PATH, or micromamba, which then installs it")
             command = ["micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", PACKAGES[name]]
             done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_SECONDS)
             if done.returncode:
-                give_up(f"micromamba could not install {name}: {done.stderr[-400:]}")
+                missing(name, f"micromamba could not install {name}: {done.stderr[-400:]}")
     return installed

@@ -1,7 +1,7 @@
 """Builds the Go programs that tests use: real etcd, its tools, and clients of its libraries.
 
 They are built once, for all test processes and later sessions. The first test that needs one builds it.
-That takes minutes where Go's cache is empty, so a whole `make test` builds them all beforehand.
+That takes minutes where Go's cache is empty, so `make test-all` builds them all beforehand.
 """
 
 from __future__ import annotations
@@ -9,11 +9,10 @@ from __future__ import annotations
 import fcntl
 import shutil
 import subprocess
-from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-import pytest
+from tests.missing import is_waived, missing
 
 REPOSITORY = Path(__file__).parents[1]
 BUILT = REPOSITORY / "build" / "go"
@@ -44,11 +43,11 @@ class CannotBuild(Exception):
 
 @cache
 def go_program(name: str) -> Path:
-    """Return the executable, or skip the calling test if it cannot be built."""
+    """Return the executable, or fail the calling test if it cannot be built."""
     try:
         return build(name)
     except CannotBuild as error:
-        pytest.skip(str(error))
+        missing("go", str(error))
 
 
 def build(name: str) -> Path:
@@ -61,7 +60,7 @@ def build(name: str) -> Path:
         if _is_current(target, source):
             return target
         if shutil.which("go") is None:
-            raise CannotBuild("Go is missing, which builds real etcd: install it from https://go.dev/dl")
+            raise CannotBuild("Go 1.26 is missing, which builds real etcd: get it from https://go.dev/dl")
         modules = subprocess.run(["go", "list", "-deps", package], cwd=source, capture_output=True, text=True)
         if modules.returncode:
             raise CannotBuild(f"the Go modules of {name} cannot be downloaded: {modules.stderr[-400:]}")
@@ -82,5 +81,8 @@ if __name__ == "__main__":
     if shutil.which("go") and not BUILT.exists():
         print(f"building {len(PROGRAMS)} Go programs to compare with: this takes minutes", flush=True)
     for each in PROGRAMS:
-        with suppress(CannotBuild):  # its tests are skipped, and say why
+        try:
             build(each)
+        except CannotBuild as error:
+            if not is_waived("go"):
+                raise SystemExit(f"{error}\nTo run without these tests, add go to WAIVE.") from None

@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from tests.missing import missing
+
 ROOT = Path(__file__).parents[1]
 compiled = runpy.run_path(str(ROOT / "scripts" / "compile.py"))
 each_group = pytest.mark.parametrize("group", compiled["GROUPS"], ids=lambda group: group.package.name)
@@ -20,7 +22,7 @@ each_group = pytest.mark.parametrize("group", compiled["GROUPS"], ids=lambda gro
 @each_group
 def test_each_hot_module_is_the_compiled_one(group: Any) -> None:
     if not group.is_compiled():
-        pytest.skip("nothing is compiled: run `make test` without ARGS")
+        missing("mypyc", "nothing is compiled: run `make test-all`")
     interpreted = []
     for path in group.sources():
         parts = path.relative_to(group.root).with_suffix("").parts

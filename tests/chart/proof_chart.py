@@ -20,6 +20,7 @@ from tests.chart.pod_processes import claimed_folder
 from tests.clusters.cluster import until
 from tests.clusters.kube_apiserver import ApiServer
 from tests.interop.authority import Authority
+from tests.missing import missing
 
 SECONDS = 180
 PASSWORD = "it's $(NAME): two words"
@@ -137,7 +138,7 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ApiServer,
         not all(map(shutil.which, ("unshare", "ip", "curl")))
         or subprocess.run(["unshare", "-nm", "true"]).returncode
     ):
-        pytest.skip("pods need root, and Debian's packages util-linux, iproute2 and curl")
+        missing("root", "pods need root, and Debian's packages util-linux, iproute2 and curl")
     with control_plane(tmp_path_factory.mktemp("plane")) as started:
         yield started
 

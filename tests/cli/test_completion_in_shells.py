@@ -6,7 +6,6 @@ import os
 import pty
 import re
 import select
-import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,6 +16,7 @@ import pytest
 from pyetcd.cli.completion_scripts import script
 from pyetcd.cli.etcdctl import tree as ctl_tree
 from pyetcd.cli.etcdutl import tree as utl_tree
+from tests.missing import need_program
 
 SECONDS = 30.0
 # Prints what it is given; an end that no line can have, since shells echo lines.
@@ -90,8 +90,7 @@ class Terminal:
 def terminal(kind: str, program: str, home: Path) -> Iterator[Terminal]:
     arguments, setup = SETUP[kind]
     shell = arguments[0]
-    if shutil.which(shell) is None:
-        pytest.skip(f"{shell} is missing: install Debian's package {shell}")
+    need_program(shell, shell)
     made = home / f"_{program}"  # the name by which zsh finds it
     made.write_text(script({"etcdctl": ctl_tree, "etcdutl": utl_tree}[program].root(), shell))
     (home / "sources.db").touch()

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.servers import ETCD, Etcd
+from tests.missing import missing
 from tests.ports import free_port
 
 NOT_LISTENED_FOR = ("USR1", "USR2", "ALRM", "VTALRM", "XCPU", "IO", "PWR", "RTMIN", "RTMAX")
@@ -104,9 +105,10 @@ def test_another_locale_changes_no_encoding() -> None:
     assert ran.stdout.decode() == "utf-8 Schlüssel\n", ran.stderr
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a process namespace needs root")
 def test_the_first_process_of_a_container_ends_before_it_serves(tmp_path: Path) -> None:
     """It waits for other members here. A signal's default does nothing to such a process."""
+    if os.geteuid() != 0:
+        missing("root", "a process namespace needs root")
     command = ["unshare", "--pid", "--fork", str(ETCD), f"--data-dir={tmp_path / 'data'}"]
     flags = ["--discovery-endpoints=http://127.0.0.1:1", "--discovery-token=x", "--name=a"]
     with subprocess.Popen([*command, *flags], stderr=subprocess.PIPE, text=True) as shell:

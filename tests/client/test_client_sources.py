@@ -5,7 +5,6 @@ import re
 import runpy
 import subprocess
 import sys
-from importlib.util import find_spec
 from operator import attrgetter
 from pathlib import Path
 
@@ -33,8 +32,6 @@ def test_the_examples_of_a_page_run_and_its_methods_exist(page, tmp_path):
 @pytest.mark.parametrize("checker", [("mypy", "--strict"), ("pyright", "--pythonpath", sys.executable)])
 def test_user_code_passes_a_type_checker(checker, tmp_path, monkeypatch):
     monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # or it looks online for a newer version
-    if find_spec(checker[0]) is None:
-        pytest.skip(f"{checker[0]} is missing: install the extra `dev`")
     for page in EXAMPLES["PAGES"]:
         EXAMPLES["extract"](page, tmp_path)
     (tmp_path / "usage.py").write_text(Path(__file__).with_name("client_typing.py").read_text())

@@ -11,6 +11,7 @@ from pyetcd.cluster.datadir import DataDir, DataDirError, Found, check_database,
 from pyetcd.storage.files import OsFiles
 
 FILES = OsFiles()
+NOBODY = 65534
 
 
 def snapshot_of(path: Path) -> dict[str, bytes]:
@@ -60,11 +61,15 @@ def test_a_file_in_the_way_is_named(tmp_path: Path) -> None:
         prepare(FILES, DataDir(str(tmp_path / "data" / "below")))
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root may write everywhere: run as another user")
 def test_a_directory_that_cannot_be_written_is_named(tmp_path: Path) -> None:
-    os.chmod(tmp_path, 0o500)
-    with pytest.raises(DataDirError, match="permission denied"):
-        prepare(FILES, DataDir(str(tmp_path / "data")))
+    os.chmod(tmp_path, 0o555)
+    user = os.geteuid()
+    os.seteuid(user or NOBODY)  # root may write everywhere
+    try:
+        with pytest.raises(DataDirError, match="permission denied"):
+            prepare(FILES, DataDir(str(tmp_path / "data")))
+    finally:
+        os.seteuid(user)
 
 
 def test_open_permissions_are_only_warned_about(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:

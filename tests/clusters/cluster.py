@@ -52,7 +52,7 @@ class Cluster:
         self._made = 0
         self.members: list[Member] = []
         for kind in kinds:
-            executable(kind)  # built, or the test is skipped, before anything runs
+            executable(kind)  # built before anything runs
         for kind in kinds:
             self.members.append(self._make(kind))
 

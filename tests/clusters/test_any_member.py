@@ -97,10 +97,8 @@ def test_an_alarm_at_one_member_stops_writes_at_all(led: Cluster) -> None:
     led.same_hashes()
 
 
-def test_a_member_of_real_etcd_compares_its_data_with_the_others_and_finds_them_equal(led: Cluster) -> None:
-    member = next((one for one in led.members if one.kind == GO), None)
-    if member is None:
-        pytest.skip("only a mixed cluster has a Go member; nothing is missing")
+def test_a_member_that_starts_compares_its_data_with_the_others_and_finds_them_equal(led: Cluster) -> None:
+    member = next((one for one in led.members if one.kind == GO), led.members[1])
     for number in range(20):
         led.leader().client.put(b"%d" % number, b"x")
     member.stop()

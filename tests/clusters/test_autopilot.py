@@ -105,8 +105,6 @@ def refusal(member: Member, key: bytes, value: bytes = VALUE) -> str:
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three members whose disks can be made slow. Each test leaves them healthy."""
     directory = tmp_path_factory.mktemp("autopilot")
-    if shutil.which("cc") is None:
-        pytest.skip("needs a C compiler")
     source, library = Path(__file__).with_name("slow_syncs.c"), directory / "slow_syncs.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
     cluster = Cluster(directory, [OURS] * 3, autopilot=True, quota_backend_bytes=QUOTA_BYTES)

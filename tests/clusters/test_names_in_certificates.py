@@ -12,13 +12,14 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.programs import GO, OURS, executable
+from tests.missing import missing
 
 WORLD = Path(__file__).parent / "named_world.py"
 SECONDS = 120
 
 
 def scene(directory: Path, name: str, kinds: list[str]) -> object:
-    """What it found. Skips where there may be no namespaces."""
+    """What it found."""
     for kind in kinds:
         executable(kind)  # built now, because the namespace has no network
     (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:1 attempts:1\n")
@@ -27,7 +28,7 @@ def scene(directory: Path, name: str, kinds: list[str]) -> object:
     begin = f"{mounts} && ip link set lo up"
     apart = ["unshare", "--net", "--mount", "sh", "-c"]
     if shutil.which("unshare") is None or subprocess.run([*apart, begin]).returncode:
-        pytest.skip("network namespaces need root, and Debian's packages util-linux and iproute2")
+        missing("root", "network namespaces need root, and Debian's packages util-linux and iproute2")
     command = f'{begin} && exec "$@"'
     ran = subprocess.run(
         [*apart, command, "sh", sys.executable, str(WORLD), str(directory), name, *kinds],

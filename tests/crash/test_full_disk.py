@@ -23,6 +23,7 @@ from pyetcd.proto.rpc_pb2 import Compare, PutRequest, RequestOp, TxnRequest, Txn
 from tests.crash.crash_member import Crashable
 from tests.crash.crash_seed import Seed, keys_of
 from tests.interop.servers import READY_SECONDS
+from tests.missing import missing
 
 ROOM = 32 << 20  # of the small disk
 VALUE = b"v" * 100_000
@@ -37,9 +38,9 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     try:
         mounted = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError:
-        pytest.skip("mount is missing: install Debian's package mount")
+        missing("mount", "mount is missing: install Debian's package mount")
     if mounted.returncode:
-        pytest.skip(f"mounting needs root with CAP_SYS_ADMIN: {mounted.stderr.strip()}")
+        missing("root", f"mounting needs root with CAP_SYS_ADMIN: {mounted.stderr.strip()}")
     yield target
     subprocess.run(["umount", "--lazy", str(target)], check=True)
 

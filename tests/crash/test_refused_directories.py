@@ -13,6 +13,7 @@ import pytest
 
 from tests.crash.crash_member import Crashable, contents
 from tests.crash.crash_seed import Seed, copy, edit, keys_of
+from tests.missing import missing
 
 NOBODY = 65534
 
@@ -222,7 +223,7 @@ def test_a_read_only_file_system_is_refused(placed: Crashable, tmp_path: Path) -
     target.mkdir()
     mounted = subprocess.run(["mount", "--bind", placed.data, target], capture_output=True, text=True)
     if mounted.returncode:
-        pytest.skip(f"mounting needs root with CAP_SYS_ADMIN: {mounted.stderr.strip()}")
+        missing("root", f"mounting needs root with CAP_SYS_ADMIN: {mounted.stderr.strip()}")
     try:
         subprocess.run(["mount", "-o", "remount,ro,bind", target], check=True)
         member = Crashable(tmp_path, data=target)

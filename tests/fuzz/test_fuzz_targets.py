@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from importlib.util import find_spec
 from itertools import count
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from tests.fuzz import target as bounds
 from tests.fuzz.target import FOUND, Target, failed_once, stretched, traced, within_bounds, within_memory
 from tests.fuzz.targets import TARGETS
+from tests.missing import missing
 
 
 @pytest.mark.parametrize("name", TARGETS)
@@ -24,8 +26,9 @@ def test_a_target_passes_its_seeds_and_what_once_failed(name: str) -> None:
 
 
 def test_the_fuzzer_starts_and_sees_the_branches_of_the_product() -> None:
-    pytest.importorskip("atheris", reason="atheris has no wheel for this platform")
-    subprocess.run([sys.executable, str(FOUND.parent), "0", "peers"], check=True, timeout=390)
+    if find_spec("atheris") is None:
+        missing("atheris", "atheris is missing: PyPI has it for Linux on x86-64, up to Python 3.13")
+    subprocess.run([sys.executable, "-m", "tests.fuzz", "0", "peers"], check=True, timeout=390)
     assert "Instrumenting pyetcd.peer.msgappv2" in (FOUND.parents[2] / "build/fuzz/peers.log").read_text()
 
 

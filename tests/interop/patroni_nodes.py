@@ -22,6 +22,7 @@ from typing import Any
 import yaml
 
 from tests.interop.servers import free_port
+from tests.missing import missing
 
 DEBIAN = Path("/usr/lib/postgresql")
 OWNER = "postgres"
@@ -45,18 +46,12 @@ def find_postgresql() -> Path | None:
     return None if initdb is None else Path(initdb).parent
 
 
-def what_is_missing() -> str:
-    """Why no node can be run; empty when nothing is in the way."""
-    program = find_patroni()
-    if program is None:
-        return "Patroni is missing: install the extra `dev`"
+def need_programs() -> None:
     if find_postgresql() is None:
-        return "PostgreSQL is missing: install Debian's package postgresql"
-    try:
-        ran = subprocess.run([*_as_somebody(), program, "--version"], capture_output=True, text=True)
-    except (OSError, LookupError) as error:
-        return f"Patroni cannot be run: {error}"
-    return "" if ran.returncode == 0 else f"Patroni does not run: {ran.stderr}"
+        missing("postgresql", "PostgreSQL is missing: install Debian's package postgresql")
+    ran = subprocess.run([*_as_somebody(), "true"], capture_output=True, text=True)
+    if ran.returncode:
+        missing("root", f"PostgreSQL refuses root, and a user namespace cannot be made: {ran.stderr}")
 
 
 def _as_somebody() -> list[str]:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.interop.gateway_streams import Lines
-from tests.interop.patroni_nodes import Nodes, eventually, what_is_missing
+from tests.interop.patroni_nodes import Nodes, eventually, need_programs
 from tests.interop.servers import Etcd, GoEtcd, Server
 
 PREFIX = "/service/demo/"
@@ -139,6 +139,7 @@ def etcd(tmp_path: Path) -> Iterator[Etcd]:
 
 @pytest.fixture
 def nodes(etcd: Etcd) -> Iterator[Nodes]:
+    need_programs()
     made = Nodes(f"127.0.0.1:{etcd.port}")
     yield made
     made.close()
@@ -150,7 +151,6 @@ def lock_holder(etcd: Etcd) -> str:
 
 
 @pytest.mark.timeout(REAL_SECONDS)
-@pytest.mark.skipif(bool(what_is_missing()), reason=what_is_missing() or "-")
 def test_a_real_patroni_elects_a_leader_and_fails_over(etcd: Etcd, nodes: Nodes) -> None:
     first = nodes.leading()
     second = nodes.other(first)

@@ -75,7 +75,7 @@ class Probe:
             (self._home / "reach.json").write_text(json.dumps(self._reach))
 
     def run_tests(self) -> int:
-        options = ["-m", "not alone", "-p", "no:cacheprovider", "--tb=line"]
+        options = ["-p", "no:cacheprovider", "--tb=line"]
         return pytest.main([*options, *([] if self._tracer else ["-x"]), *self._order["files"]], [self])
 
     def run_seeds(self) -> int:

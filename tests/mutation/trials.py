@@ -135,7 +135,7 @@ class Copy:
         (self.root / "order.json").write_text(json.dumps(order))
         (self.root / "step").write_text(START)
         path = os.pathsep.join(str(self.root / name) for name in ("src", "."))
-        environment = {**os.environ, "PYTHONPATH": path, "PYTHONHASHSEED": "0"}
+        environment = {**os.environ, "PYTHONPATH": path, "PYTHONHASHSEED": "0", "WAIVE": "mypyc"}
         environment |= {"PYTHONDONTWRITEBYTECODE": "", "TMPDIR": str(self.root / "tmp")}
         environment.setdefault("RAFT_VECTORS", str(self._vectors))
         with (self.root / "output").open("w") as output:

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import Map
+from tests.missing import missing
 
 PAGE = 4096
 
@@ -82,7 +83,7 @@ def test_it_tells_which_pages_are_absent_and_fetches_them(tmp_path: Path) -> Non
     map = Map(fd, 64 * PAGE)
     pages = list(range(64))
     if not map.absent(pages, PAGE):
-        pytest.skip("the temporary directory is in memory: set TMPDIR to one on a disk")
+        missing("disk", "the temporary directory is in memory: set TMPDIR to one on a disk")
     used = bytearray(64)
     assert not map.has(0, 64, PAGE, used)
     map.fetch([3, 40], PAGE)
@@ -146,7 +147,6 @@ else:
     assert done.stderr.endswith(b"ValueError: a forked child does not inherit the map\n")
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_a_large_map_is_released_whole_with_its_descriptor(file: int, tmp_path: Path) -> None:
     def uses() -> int:
         descriptors = [os.path.realpath(each) for each in Path("/proc/self/fd").iterdir()]

@@ -151,7 +151,6 @@ def test_the_number_of_threads_is_checked(threads: int) -> None:
         Server(Wake(), [], Limits(), threads=threads)
 
 
-@pytest.mark.skipif(not hasattr(os, "sched_setaffinity"), reason="needs CPU affinity")
 def test_the_usable_cores_follow_the_affinity() -> None:
     cores = os.sched_getaffinity(0)
     assert 1 <= usable_cores() <= len(cores)
@@ -171,7 +170,6 @@ def wire_threads() -> set[Path]:
     return found
 
 
-@pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="needs /proc")
 @pytest.mark.parametrize(("cores", "threads"), [(1, 1), (2, 1), (3, 2), (4, 3), (64, 3)])
 def test_a_member_serves_on_as_many_threads_as_its_cores_allow(
     cores: int, threads: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -6,8 +6,9 @@ import platform
 import subprocess
 from pathlib import Path
 
-import pytest
 from release import elf
+
+from tests.missing import missing
 
 
 def headers(folder: Path, source: str, page_bytes: int) -> str:
@@ -26,6 +27,6 @@ def test_segments_must_be_aligned_for_the_largest_page(tmp_path: Path) -> None:
 
 def test_a_function_of_a_newer_glibc_is_refused(tmp_path: Path) -> None:
     if int(platform.libc_ver()[1].split(".")[1]) < 30:
-        pytest.skip("this machine's glibc lacks gettid")
+        missing("glibc", "gettid needs glibc 2.30")
     newer = headers(tmp_path, "int gettid(void); int thread(void) { return gettid(); }", 64 << 10)
     assert elf.obstacle(newer, 4 << 10) == "needs glibc 2.30, but a release promises 2.28"

@@ -19,6 +19,7 @@ import pytest
 import yaml
 from release import launcher, project, tarball
 
+from tests.missing import missing
 from tests.packaging.dockerfile_steps import instructions
 from tests.ports import free_port
 
@@ -29,7 +30,7 @@ SECONDS = 90
 def unpack(folder: Path, name: str, before: Path | None = None) -> Path:
     """Lay out a tarball with the runtime `name`. Modules in `before` hide the real ones."""
     if ".so" not in LIBPYTHON.suffixes or not LIBPYTHON.exists():
-        pytest.skip("this Python has no shared library")
+        missing("libpython", "this Python has no shared library: install Debian's package python3-dev")
     runtime = folder / "lib" / "pyetcd" / name
     (runtime / "bin").mkdir(parents=True)
     (runtime / "lib").mkdir()
@@ -130,7 +131,7 @@ def test_signals_count_before_python_has_started(
 ) -> None:
     container = ["unshare", "--pid", "--fork"] if as_process_1 else []
     if run(*container, "true").returncode:
-        pytest.skip("needs a process namespace of its own")
+        missing("root", "a process namespace needs root")
     pipes: dict[str, Any] = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen([*container, slow_etcd, "--version"], **pipes) as process:
         assert process.stdout.readline() == b"\n"

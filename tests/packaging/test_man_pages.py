@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import Iterator
 
@@ -13,13 +12,13 @@ from pyetcd.cli.command import Command
 from pyetcd.cli.etcdctl.tree import root as etcdctl_root
 from pyetcd.cli.etcdutl.tree import root as etcdutl_root
 from pyetcd.config.flag_table import FLAGS
+from tests.missing import need_program
 
 NAMES = ("etcd.1", "etcdctl.1", "etcdutl.1")
 
 
 def set_by_groff(name: str) -> str:
-    if shutil.which("groff") is None:
-        pytest.skip("groff is missing: install Debian's package groff-base")
+    need_program("groff", "groff-base")
     command = ["groff", "-man", "-Tascii", "-P-cbou", "-ww", "-rLL=200n"]
     page = man_pages.pages()[name]
     done = subprocess.run(command, input=page, capture_output=True, text=True, timeout=60)

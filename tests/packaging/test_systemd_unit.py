@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import ctypes
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from tests.missing import missing, need_program
 
 ROOT = Path(__file__).parents[2]
 UNIT = ROOT / "packaging/systemd/etcd.service"
@@ -18,10 +19,10 @@ ETCD = Path(sys.executable).parent / "etcd"
 EXPOSURE_MAX = 15  # of 100, systemd's own figure; 92 is a unit without any of this
 PR_SET_MDWE = 65
 
-pytestmark = pytest.mark.skipif(
-    shutil.which("systemd-analyze") is None,
-    reason="systemd-analyze is missing: install Debian's package systemd",
-)
+
+@pytest.fixture(autouse=True)
+def _systemd() -> None:
+    need_program("systemd-analyze", "systemd")
 
 
 def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -51,7 +52,7 @@ def _deny() -> None:
 
 def test_etcd_runs_where_memory_is_never_written_and_executed() -> None:
     if ctypes.CDLL(None).prctl(PR_SET_MDWE + 1, 0, 0, 0, 0) < 0:
-        pytest.skip("denying writable code needs Linux 6.3")
+        missing("kernel", "denying writable code needs Linux 6.3")
     done = subprocess.run(
         [str(ETCD), "--version"],
         preexec_fn=_deny,

@@ -13,6 +13,7 @@ import pytest
 
 from pyetcd.server.memory_lock import lock_memory
 from tests.interop.servers import Etcd
+from tests.missing import missing
 
 
 def test_a_limit_refuses_the_start_and_locks_nothing() -> None:
@@ -50,8 +51,9 @@ def locked_kilobytes(member: Etcd) -> int:
     return int(found[1])
 
 
-@pytest.mark.skipif(not locking_is_allowed(), reason="locking memory needs root or `ulimit -l unlimited`")
 def test_a_member_with_the_flag_is_locked_and_serves(tmp_path: Path) -> None:
+    if not locking_is_allowed():
+        missing("root", "locking memory needs root or `ulimit -l unlimited`")
     for given, is_locked in (("false", False), ("true", True)):
         directory = tmp_path / given
         directory.mkdir()

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd._native import CANCEL, UNARY
+from tests.missing import missing
 from tests.simulator import limits
 from tests.simulator.defects import DEFECTS, Defect
 from tests.simulator.disk import SECTOR, Disk, SimulatedFiles
@@ -49,7 +50,7 @@ def test_compiled_and_interpreted_code_give_the_same_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not any(SOURCE.rglob("*.cpython-*.so")):
-        pytest.skip("nothing is compiled: run `make test` without ARGS")
+        missing("mypyc", "nothing is compiled: run `make test-all`")
     compiled = simulate("--seed", "7", "--run-seconds", "20")
     for source in (SOURCE, HERE.parent):
         shutil.copytree(source, tmp_path / source.name, ignore=shutil.ignore_patterns("*.cpython-*"))

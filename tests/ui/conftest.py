@@ -12,13 +12,14 @@ import pyetcd
 from tests.clusters.programs import GO, OURS, executable
 from tests.interop.authority import Authority
 from tests.interop.tls_servers import TlsServer
+from tests.missing import missing
 from tests.ui.ui_harness import CHROMIUM, NO_CHROMIUM, SECONDS, Tab, Ui, chromium
 
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     if CHROMIUM is None:
-        pytest.skip(NO_CHROMIUM)
+        missing("chromium", NO_CHROMIUM)
     with chromium() as running:
         yield running
 

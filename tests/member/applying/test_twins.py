@@ -20,6 +20,7 @@ import pyetcd
 from pyetcd.mvcc import store
 from tests.member import twin_members, virtual_time
 from tests.member.twin_members import WAYS, Way, apply, difference, read_record, write
+from tests.missing import missing
 
 SEED = int(os.environ.get("TWINS_SEED", "1"))
 ROUNDS = int(os.environ.get("TWINS_ROUNDS", "3"))
@@ -41,11 +42,10 @@ def _without_compiled_modules(directory: str, names: list[str]) -> list[str]:
     return [name for name in names if name.endswith(".so") and ".abi3." not in name]
 
 
-@pytest.mark.skipif(
-    store.__file__.endswith(".py"), reason="nothing is compiled: run `make test` without ARGS"
-)
 def test_compiled_and_interpreted_members_are_equal(tmp_path: Path) -> None:
     """The sources alone, without what was made of them, run in a process of their own."""
+    if store.__file__.endswith(".py"):
+        missing("mypyc", "nothing is compiled: run `make test-all`")
     shutil.copytree(Path(pyetcd.__file__).parent, tmp_path / "pyetcd", ignore=_without_compiled_modules)
     for seed in range(SEED, SEED + ROUNDS):
         command = [sys.executable, twin_members.__file__, str(seed), str(ENTRIES)]
