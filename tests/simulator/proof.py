@@ -2,6 +2,8 @@
 find it, and whether its named schedule does.
 
 python -m tests.simulator.proof [--seconds 300] [--workers 2] [WORDS OF A DEFECT'S NAME]
+
+With `--seconds 0`, it tries only the schedules. `make test` plays all of those.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ def main() -> int:
     options = parser.parse_args()
     missed = 0
     for defect in DEFECTS:
-        if " ".join(options.words) not in defect.name:
+        if " ".join(options.words) not in defect.name or not (options.seconds or defect.schedule):
             continue
         by_chance, by_schedule = search(defect, options.seconds, options.workers)
         missed += not (by_schedule if defect.schedule else by_chance)
@@ -54,7 +56,7 @@ def search(defect: Defect, seconds: float, workers: int) -> tuple[str, str]:
         for change in defect.changes:
             place = copy / change.file
             place.write_text(change.applied_to(place.read_text()))
-        return _simulated(directory, seconds, workers), _played(defect, directory)
+        return _simulated(directory, seconds, workers) if seconds else "", _played(defect, directory)
 
 
 def _played(defect: Defect, directory: str) -> str:

@@ -1,0 +1,40 @@
+# Lint and tests on each push. The release calls this too, and publishes only if it passes.
+name: test
+
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  quick:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make test  # first, so that it has only the packages that it installs itself
+      - run: make lint docs test-native
+
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      CHROMIUM: google-chrome
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: bench/go/go.mod
+          cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo apt-get update && sudo apt-get install --yes fish groff-base postgresql strace zsh
+      - run: make test-all WAIVE=root
+      - run: make simulate ARGS="--seeds 1-24"
