@@ -247,7 +247,8 @@ def _find(catalogs: Sequence[Catalog], revision: int | None, unix_ms: int | None
     if len(targets) > 1:
         revisions = " and ".join(str(target.revision) for target in targets)
         raise ArchiveError(
-            f"a clock was set back, so it passed {wanted} at revisions {revisions}; use --to-revision"
+            f"a clock was set back, so {wanted} occurred more than once, at revisions {revisions}; "
+            "choose one with --to-revision"
         )
     if revision is None and unix_ms is not None:
         _refuse_doubt(targets[0], unix_ms)

@@ -104,7 +104,7 @@ def _object(part: str, name: str) -> Mapping[str, object]:
     try:
         value = json.loads(text, parse_int=_number, parse_float=_number, parse_constant=_refuse)
         if value is not None and not isinstance(value, dict):
-            raise ValueError("it is no object")
+            raise ValueError("it is not a JSON object")
     except (ValueError, RecursionError) as error:
         raise WrongToken(f"{MALFORMED}: could not JSON decode {name}: {error}") from None
     return value or {}
@@ -114,12 +114,12 @@ def _number(text: str) -> float:
     """Every number is a float64, as in Go."""
     value = float(text)
     if math.isinf(value):
-        raise ValueError(f"{text} is no float64")
+        raise ValueError(f"the number {text} is out of range for a 64-bit float")
     return value
 
 
 def _refuse(text: str) -> NoReturn:
-    raise ValueError(f"{text} is no JSON")
+    raise ValueError(f"{text} is not valid JSON")
 
 
 def _unpack(part: str, name: str) -> bytes:

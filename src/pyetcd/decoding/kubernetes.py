@@ -404,4 +404,4 @@ def _within(value: Json) -> list[Json]:
 
 
 def _refuse(constant: str) -> Json:
-    raise ValueError(f"{constant} is no JSON")
+    raise ValueError(f"{constant} is not valid JSON")

@@ -224,7 +224,7 @@ class _Walk:
                             except BadPage as problem:  # the sibling buckets are still visited
                                 self._on_problem(problem)
                         elif not bucket:
-                            raise BadPage(view.id, f"{key!r} in the tree of buckets is no bucket")
+                            raise BadPage(view.id, f"{key!r} in the tree of buckets is not a bucket")
             except BadPage as problem:
                 self._on_problem(problem)
         return nested
@@ -346,7 +346,7 @@ def inline_page(parent: int, value: bytes) -> PageView:
         raise BadPage(parent, "the page of an inline bucket is cut short")
     _, kind, count, _ = page.header.unpack_from(content)
     if kind != page.LEAF:
-        raise BadPage(parent, "the page of an inline bucket is no leaf")
+        raise BadPage(parent, "the page of an inline bucket is not a leaf page")
     return PageView(0, kind, count, 0, content)
 
 

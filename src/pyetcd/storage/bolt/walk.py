@@ -94,7 +94,7 @@ class Walk:
             raise self.corrupt(parent, f"the inline page of bucket {name!r} is cut short")
         _, kind, count, _ = page.header.unpack_from(content)
         if kind != page.LEAF or any(self._check_leaf(parent, content, count, b"", None)[2]):
-            raise self.corrupt(parent, f"the inline page of bucket {name!r} is no leaf of plain keys")
+            raise self.corrupt(parent, f"the inline page of bucket {name!r} is not a leaf of plain keys")
         keys, values, _ = page.decode_leaf(content, count)
         return Bucket(0, sequence, Leaf(keys, values))
 
