@@ -1,4 +1,8 @@
-"""Names from earlier releases. Each still works, and raises a DeprecationWarning that gives the new name."""
+"""Keeps the names of earlier releases working.
+
+A name that this module serves emits a DeprecationWarning with the new name. Some other former names are plain
+aliases beside their successors, and do not warn.
+"""
 
 from __future__ import annotations
 

@@ -4,8 +4,8 @@ Rules that hold here:
 
 * A **unary** handler is a plain function `(call, payload, meta) -> Body | None`, where a body is bytes or a
   sequence of bytes. It returns the encoded response, or None if it responds through `Outbox.reply` or
-  `Outbox.fail`. It raises `EtcdError` to fail the call. No task or future is created per request, which keeps
-  a put below 15 us of Python.
+  `Outbox.fail`. It raises `EtcdError` to fail the call. No task or future is created per request, which saves
+  CPU time.
 * An **async** handler is a coroutine function with the same parameters that returns the body. Use it only for
   infrequent calls.
 * A **stream** method is a class (or function) called with `(call, meta)` at OPEN, which returns a `Stream`.

@@ -10,4 +10,6 @@ specifies the format.
   second timeline, and `status` reports.
 * In the tools: `catalog` finds moments, `fetching` reads ahead, `replay` rebuilds, `history` lists changes.
 * In both: `lineage` tells clusters apart, and `expiry` removes old objects.
+
+Start at `archiver` for writing, and at `replay` for restoring.
 """

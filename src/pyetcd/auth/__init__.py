@@ -1,4 +1,4 @@
-"""Authentication and authorization: users, roles, permissions, tokens and passwords.
+"""Authentication and authorization: users, roles, permissions, tokens and passwords. Start at `store`.
 
 The state lives in etcd's three auth buckets, in etcd's encoding. Only log entries change it, so it is the
 same on every member. Each change raises the auth revision. A request carries the auth revision at which its

@@ -4,4 +4,6 @@
 modules are written twice. The modules at this level never wait for the network, and serve both.
 
 To keep the import quick, neither client loads protobuf, asyncio, dataclasses or logging with it.
+
+Start at `aio.client`. `policy` decides what is retried.
 """

@@ -4,4 +4,6 @@ A member has one event loop, and any long step on it delays heartbeats. Python's
 average, but have three long steps: an insertion can copy a whole dictionary, dropping a container frees all
 its items at once, and the cycle collector visits every item of every list. Use these containers for anything
 that may grow to millions of items.
+
+Start at `key_list`, the sorted list of keys. `turns` is the fair queue that flow control uses.
 """

@@ -13,6 +13,8 @@
   The level and outputs are process-wide, so the member that starts last sets them.
 * Exiting without `stop` is a crash for the member. No acknowledged write is lost.
 * After a fork, the member stays with the parent. The child can use it as a client (see `forks`).
+
+Start at `Member` below.
 """
 
 from __future__ import annotations

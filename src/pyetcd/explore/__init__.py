@@ -2,6 +2,8 @@
 
 `etcdctl ui`, `keys`, `space` and `revert` are built on it. The functions take a blocking client, and work
 with any etcd. Keys are read in pages. Long work is a generator of `Progress`. docs/explore.md is the manual.
+
+Start at `cursor`, which reads keys page by page.
 """
 
 from pyetcd.explore.access import Access, Accounts, Grant, Rights, accounts, readable, rights

@@ -1,7 +1,7 @@
-"""Metric cells and their exposition in Prometheus' text format.
+"""Metric cells and their exposition in Prometheus' text format. Start at `Registry` below.
 
 A cell is a plain object. Counting is `puts.value += 1` (0.05 us), and an observation is a bisection (0.4 us).
-Hotter paths append to `later` (0.04 us) and fold it in periodically. If a room already counts something in a
+Hotter paths append to `later` (0.04 us) and fold it in periodically. If a package counts something in a
 plain attribute, its cell takes a callable that is read on each scrape. Cells live in a `Registry` that is
 passed explicitly, since several servers may share a process.
 

@@ -1,1 +1,4 @@
-"""Addresses and connections: URLs, their look-up in DNS, listening, and dialling a cluster."""
+"""Addresses and connections: URLs, their look-up in DNS, listening, and dialling a cluster.
+
+Start at `urls`. Servers use `listen`, and clients use `dialing`.
+"""

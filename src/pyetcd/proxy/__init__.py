@@ -1,1 +1,1 @@
-"""etcd's two proxies: the TCP gateway (`tcp`) and the gRPC proxy (`server`)."""
+"""etcd's two proxies. Start at `tcp` for the TCP gateway, and at `server` for the gRPC proxy."""

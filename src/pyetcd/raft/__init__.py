@@ -1,10 +1,10 @@
-"""Consensus as a pure state machine: messages and time go in, work comes out.
+"""Consensus as a pure state machine: messages and time go in, work comes out. Start at `node`.
 
 This package uses no clock, disk, network or thread. The caller owns them: it calls `tick` as time passes,
 `step` with incoming messages and `propose` with client requests, and it carries out the work that `ready`
 returns. The production code therefore also runs in a simulator, and the same calls with the same
-`random.Random` always have the same outcome. It behaves like etcd-raft 3.7, down to the log lines, and the
-tests replay that library's transcripts.
+`random.Random` always have the same outcome. It behaves like etcd-raft 3.7, down to the log lines.
+`make raft-vectors` replays that library's transcripts, which are not in this repository (docs/testing.md).
 
 Theory of operation
 -------------------
@@ -43,8 +43,8 @@ return the current state, because a follower ignores a snapshot whose configurat
 
 *Synchronous*, for tests and tools: call `ready`, then store, send, apply and call `advance()`.
 
-Rules of this room
-------------------
+Rules of this package
+---------------------
 
 * An `Entry` is created once and shared by the log, messages, WAL and state machine. Never modify an entry or
   a returned list.

@@ -1,4 +1,4 @@
-"""Runs members for other projects' tests, each in its own process and on free ports.
+"""Runs members for other projects' tests, each in its own process and on free ports. Start at `server`.
 
     with testing.Server(tmp_path / "data") as etcd:
         etcd.client().put("key", "value")

@@ -21,4 +21,6 @@ generators that yield between slices.
 | `exchanges`, `unary`, `streams` | tie one request to its call |
 | `gateway` | routes a request to one of these |
 | `handshake`, `websocket` | serve streams over a websocket |
+
+Start at `gateway`.
 """

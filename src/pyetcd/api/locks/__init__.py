@@ -1,1 +1,4 @@
-"""The Lock and Election services, and the queue that they share."""
+"""The Lock and Election services, and the queue that they share.
+
+Start at `lock_queue`. `lock_places` decides when the key of a cancelled call may be deleted.
+"""

@@ -1,1 +1,1 @@
-"""Loads, reloads and generates the certificates of a member's ports."""
+"""Loads, reloads and generates the certificates of a member's ports. Start at `certificates`."""

@@ -1,6 +1,8 @@
 """The `etcd` executable: parses the command line, and runs a member or a proxy.
 
 Exit codes are etcd's: 2 for a mistake in the flags, 1 for invalid settings or a failed start.
+
+Start at `main` below. `pyetcd.server.run` builds the member.
 """
 
 from __future__ import annotations

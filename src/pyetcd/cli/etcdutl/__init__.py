@@ -10,8 +10,10 @@
 | `bbolt` | shows pages, buckets and keys of a database file, and makes repaired copies | new files |
 | `migrate` | changes the storage version of a stopped member's database | the database |
 
-Everything is done with the server's own rooms: `storage`, `mvcc`, `cluster`. Log lines go to stderr in zap's
+The commands use the server's own packages: `storage`, `mvcc`, `cluster`. Log lines go to stderr in zap's
 console form, as etcdutl's do; `hashkv` writes none.
+
+Start at `tree`, which lists the commands.
 """
 
 from pyetcd.cli.etcdutl.main import main

@@ -1,1 +1,4 @@
-"""The asyncio client. After a change here, run `scripts/unasync.py` to regenerate the blocking client."""
+"""The asyncio client. After a change here, run `scripts/unasync.py` to regenerate the blocking client.
+
+Start at `client`.
+"""

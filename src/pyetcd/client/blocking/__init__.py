@@ -1,1 +1,4 @@
-"""The blocking client. `scripts/unasync.py` generates every module but `runtime` from `aio`."""
+"""The blocking client. `scripts/unasync.py` generates every module but `runtime` from `aio`.
+
+Start at `pyetcd.client.aio.client`, and make changes there.
+"""

@@ -1,1 +1,4 @@
-"""The way of a client's read or write: who asks, whether it is admitted, and how it waits."""
+"""Identifies the caller of a read or a write, admits the request, and tracks it until it is answered.
+
+Start at `writes` and `reads`. ARCHITECTURE.md follows one of each through the member.
+"""

@@ -1,1 +1,4 @@
-"""Connects the lessor to the log and to the leader."""
+"""Connects the lessor to the log and to the leader.
+
+Start at `leases`. `renewals` decides each renewal, and `leader_leases` forwards those of a follower.
+"""

@@ -1,1 +1,1 @@
-"""Drives raft: proposals, ticks, the log, messages and snapshots."""
+"""Drives raft: proposals, ticks, the log, messages and snapshots. Start at `consensus`."""

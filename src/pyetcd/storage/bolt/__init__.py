@@ -15,6 +15,8 @@ commit.
 * `database` opens, pins and commits. `pyetcd.storage.backend` adds a write buffer and a commit timer.
 
 All changes happen on one thread. Other threads may only write and sync finished pages.
+
+Start at `database`.
 """
 
 from pyetcd.storage.bolt.database import Commit, Database, Pin

@@ -6,6 +6,8 @@
 * `tail` distinguishes a torn end from damage.
 * `replay` rebuilds the state from the files.
 * `log` creates, opens and appends to the log.
+
+Start at `log`.
 """
 
 from pyetcd.storage.wal.errors import WalCorrupt, WalError, WalLocked, WalMissing

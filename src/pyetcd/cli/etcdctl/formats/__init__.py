@@ -1,1 +1,4 @@
-"""The output formats of `--write-out`."""
+"""The output formats of `--write-out`.
+
+Start at `output`, which defines their interface. `simple` is the default format.
+"""

@@ -8,4 +8,6 @@
 * `bench` measures our engine with bbolt's patterns.
 
 No command writes to the file that it reads.
+
+Start at `commands`.
 """

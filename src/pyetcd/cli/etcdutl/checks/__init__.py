@@ -11,4 +11,6 @@
 
 No check writes. Each problem becomes a `Finding` in the report (`findings`). A check raises only if it cannot
 read its part at all.
+
+Start at `pyetcd.cli.etcdutl.check`, which runs them.
 """
