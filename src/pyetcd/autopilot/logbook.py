@@ -41,7 +41,10 @@ _ROUTINE = frozenset((Action.COMPACT, Action.DEFRAGMENT, Action.PROMOTE, Action.
 class Logbook:
     """The actions since the process started. `unix` gives seconds since 1970, and `clock` is the loop's."""
 
-    def __init__(self, unix: Callable[[], float], clock: Callable[[], float]) -> None:
+    def __init__(
+        self, unix: Callable[[], float], clock: Callable[[], float], noted: Collection[Action] = tuple(Action)
+    ) -> None:
+        self.noted = noted  # other actions are ignored
         self._unix = unix
         self._clock = clock
         self._counts: Counter[Action] = Counter()
@@ -49,6 +52,8 @@ class Logbook:
         self._told: dict[str, float] = {}
 
     def note(self, action: Action, sentence: str) -> None:
+        if action not in self.noted:
+            return
         write = _log.info if action in _ROUTINE else _log.warn
         write(sentence, {"autopilot-action": action.value})
         self._counts[action] += 1

@@ -32,7 +32,7 @@ Renew = Callable[[], Awaitable[Sequence[str]]]  # renews the certificates that e
 
 
 class Autopilot:
-    """One process's autopilot. With `--prefix-quota` alone, only its gate works."""
+    """One process's autopilot. Without `--autopilot`, it runs only the parts whose own flags are set."""
 
     def __init__(
         self, config: ServerConfig, files: Files, unix: Callable[[], float], chance: random.Random
@@ -41,24 +41,24 @@ class Autopilot:
         self._unix = unix
         self._chance = chance
         self._replacing: Replacing | None = None
-        self.logbook = Logbook(unix, self._loop.time)
+        of_gate = (Action.REFUSE, Action.THROTTLE) if config.prefix_quota else ()
+        self.logbook = Logbook(unix, self._loop.time, tuple(Action) if config.autopilot else of_gate)
         self.rejoining = Rejoining(config, files, self.logbook, unix, chance) if config.autopilot else None
 
     def export(self, registry: Registry) -> None:
         """Count only the actions that can happen, which tells `etcdctl doctor` whether anything compacts."""
-        of_gate = Action.REFUSE, Action.THROTTLE
-        self.logbook.export(registry, of_gate if self.rejoining is None else tuple(Action))
+        if self.logbook.noted:
+            self.logbook.export(registry, self.logbook.noted)
 
     def start(self, member: Member, wire: PeerWire, renew: Renew) -> None:
         """Start the work beside a member. It ends with the member."""
         logbook, clock = self.logbook, self._loop.time
         gate = Gate(member, logbook, clock, self._chance)
-        member.quota.admit = gate.admit
-        chores = list(gate.chores())
+        if member.config.autopilot or member.config.prefix_quota:
+            member.quota.admit = gate.admit
+        self._replacing = Replacing(member, wire, logbook, clock, self._unix)
+        chores = [*gate.chores(), *Space(member, logbook, clock).chores(), *self._replacing.chores()]
         if self.rejoining is not None:
-            self._replacing = Replacing(member, wire, logbook, clock, self._unix)
-            chores += Space(member, logbook, clock).chores()
-            chores += self._replacing.chores()
             chores += self.rejoining.chores(member)
             chores += clear_alarms(member, logbook), leave_slow_disks(member, logbook)
             chores.append(self._renew_for_ever(renew))

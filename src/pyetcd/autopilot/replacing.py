@@ -46,7 +46,7 @@ class _Objection(Exception):
 
 
 class Replacing:
-    """Answers the pleas that reach one member."""
+    """Answers the pleas that reach one member, and promotes learners, also for `--auto-promote-learners`."""
 
     def __init__(
         self,
@@ -71,8 +71,10 @@ class Replacing:
         self._promotes_all = member.config.autopilot_may("auto-promote-learners")
 
     def chores(self) -> Iterator[Coroutine[None, None, None]]:
-        yield promote_learners(self._ready_learners, self._promote)
-        yield self._remove_abandoned()
+        if self._member.config.autopilot or self._promotes_all:
+            yield promote_learners(self._ready_learners, self._promote)
+        if self._member.config.autopilot:
+            yield self._remove_abandoned()
 
     async def answer(self, plea: Plea) -> Response:
         """Say what the claimant waits for, and start its replacement if nothing speaks against it."""

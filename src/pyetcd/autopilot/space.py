@@ -12,7 +12,7 @@ from functools import partial
 from pyetcd.autopilot.decisions import COMPACTING_LEVEL, CROWDED_LEVEL
 from pyetcd.autopilot.logbook import Action, Logbook
 from pyetcd.logs.gotext import decimal_size
-from pyetcd.member.admin.auto_disarm import Disarming
+from pyetcd.member.admin.auto_disarm import DISARM_CHECK_SECONDS, Disarming
 from pyetcd.member.chores import by_size, compact_at, defragmenting, may_compact
 from pyetcd.member.member import Member
 from pyetcd.proto.rpc_pb2 import AlarmRequest
@@ -38,12 +38,14 @@ class Space:
         if may_defragment:
             done = partial(self._shrunk, f"{config.auto_defrag_free_percent}% of it or more were free")
             yield defragmenting(config, member.state, node, member.upkeep, member.calls, done)
-        if quota and (may_defragment or may_disarm):
+        averts_alarm = may_defragment and config.autopilot
+        if quota and (averts_alarm or may_disarm):
+            seconds = LOOK_SECONDS if config.autopilot else DISARM_CHECK_SECONDS
             disarm = self._disarm if may_disarm else None
             yield Disarming(
                 member.id, quota, member.alarms, self._backend, self._defragment, disarm, self._clock
-            ).for_ever(LOOK_SECONDS, CROWDED_LEVEL * quota if may_defragment else math.inf)
-        if quota and not config.chooses_compaction:
+            ).for_ever(seconds, CROWDED_LEVEL * quota if averts_alarm else math.inf)
+        if quota and config.autopilot and not config.chooses_compaction:
             limit, urgent = int(COMPACTING_LEVEL * quota), int(CROWDED_LEVEL * quota)
             size = by_size(member.state, self._compact, self._is_responsible, self._used_bytes, limit, urgent)
             yield size.run(LOOK_SECONDS)

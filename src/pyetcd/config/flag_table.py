@@ -768,7 +768,7 @@ _FEATURE_FLAGS: Final = (
         _B,
         "auto_promote_learners",
         "false",
-        "As leader, promote learners as soon as they are in sync. Not in etcd.",
+        "As leader, promote learners once they are in sync. Not in etcd.",
     ),
     (
         "shadow",

@@ -297,8 +297,8 @@ class ServerConfig:
         return is_set or "auto-compaction-retention" in self.explicit
 
     def autopilot_may(self, flag: str) -> bool:
-        """Whether the autopilot does the work of a switch such as `auto-defrag`. Only `=false` stops it."""
-        return flag not in self.explicit or bool(getattr(self, flag.replace("-", "_")))
+        """Whether a part such as `auto-defrag` runs: by its flag, or by `--autopilot` unless it is false."""
+        return bool(getattr(self, flag.replace("-", "_"))) or (self.autopilot and flag not in self.explicit)
 
     @property
     def max_receive_bytes(self) -> int:

@@ -1,6 +1,6 @@
 """Lists the loops that run for as long as a member does, and the settings that switch them on.
 
-The autopilot runs some of them itself.
+Those of `--auto-defrag`, `--auto-disarm` and `--auto-promote-learners` start in `autopilot/pilot.py`.
 """
 
 from __future__ import annotations
@@ -11,16 +11,12 @@ from functools import partial
 
 from pyetcd.config.checks import compaction_retention_bytes, compaction_retention_ns
 from pyetcd.config.server_config import ServerConfig
-from pyetcd.member.admin.auto_disarm import Disarming
-from pyetcd.member.admin.auto_promote import promote_learners
 from pyetcd.member.admin.compactor import ByRevision, Compact, Periodic, Size
 from pyetcd.member.admin.corruption import Corruption
 from pyetcd.member.admin.reconfigure import Reconfiguration
 from pyetcd.member.admin.upkeep import Upkeep
 from pyetcd.member.admin.version_keeper import VersionKeeper
-from pyetcd.member.applying.state import (
-    ReplicatedState,
-)
+from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.client_requests.leader import Leader, WeLead
 from pyetcd.member.client_requests.writes import Writes
 from pyetcd.member.replication.retention import Retention
@@ -45,19 +41,11 @@ def chores(
     calls: Calls,
     clock: Callable[[], float],
 ) -> Iterator[Coroutine[None, None, None]]:
+    """`reconfiguration`, `calls` and `clock` are unused. Programs of earlier releases pass them."""
     yield versions.follow()
     yield versions.settle()
     yield versions.end_downgrades()
     yield retention.purge_for_ever()
-    quota = config.quota_limit_bytes
-    if config.auto_disarm and quota is not None and not config.autopilot:
-        yield Disarming(
-            node.id, quota, state.alarms, state.backend, upkeep.defragment, writes.send_alarm, clock
-        ).for_ever()
-    if config.auto_defrag and not config.autopilot:
-        yield defragmenting(config, state, node, upkeep, calls)
-    if config.auto_promote_learners and not config.autopilot:
-        yield promote_learners(reconfiguration.ready_learners, reconfiguration.promote_here)
     yield corruption.check_late()
     if config.corrupt_check_time_seconds:
         yield corruption.check_for_ever(config.corrupt_check_time_seconds)

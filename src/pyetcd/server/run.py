@@ -78,7 +78,8 @@ KEEP_REMOVED = "Move the directory aside, and keep it until the other members ar
 async def run(config: ServerConfig, host: Host, pool: type[ThreadPoolExecutor] | None = None) -> int:
     """Serve until the host stops the member or the disk fails. Return the exit code or the negated signal."""
     files, pool = OsFiles(), pool or ThreadPoolExecutor
-    if not (config.autopilot or config.prefix_quota):
+    parts = config.prefix_quota, config.auto_defrag, config.auto_disarm, config.auto_promote_learners
+    if not (config.autopilot or any(parts)):
         return await _run_once(config, host, files, pool, None)
     from pyetcd.autopilot.pilot import Autopilot
     from pyetcd.server.healing_host import HealingHost

@@ -1,7 +1,7 @@
 """Promotes learners without a client's request.
 
-With `--auto-promote-learners`, the leader promotes a learner as soon as such a request would succeed. A
-learner that has replaced a voter promotes itself if no leader does, whatever the flags are.
+The leader promotes the learners that `autopilot/replacing.py` finds ready. A learner that has replaced a
+voter promotes itself if no leader does, whatever the flags are.
 """
 
 from __future__ import annotations
