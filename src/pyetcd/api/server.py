@@ -112,7 +112,6 @@ class ClientServer:
             streamed_paths=STREAMED if config.enable_grpc_gateway else (),
             threads=_lanes(),
         )
-        member.responses.wire = self._server
         self._outbox = outbox = Outbox(self._server, loop)
         outbox.on_slow = outbox.local.on_slow = observers.unary_ended
         outbox.on_stream_end = observers.stream_ended
@@ -131,9 +130,9 @@ class ClientServer:
             progress_seconds=config.effective_watch_progress_notify_interval_seconds,
         )
         member.store.watch(self.hub.on_change, self.hub.on_bulk, self.hub.restored)
-        member.turn.watches, member.turn.answers = self.hub, outbox
         self._dispatcher = self._intercepted(self._services(unix, hashing), authorities)
-        member.pause_guard.has_backlog = lambda: self._dispatcher.has_more
+        named = None if observers.audit is None else observers.audit.names.note
+        member.connect_client_port(self._server, self.hub, outbox, lambda: self._dispatcher.has_more, named)
         self._metrics_port: MetricsPort | None = None
         self._memory = MemoryParts(member, self._server.held_bytes)
         self._memory.export(registry)

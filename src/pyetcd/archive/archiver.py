@@ -91,7 +91,7 @@ class Archiver:
         self._recorder = ProvingRecorder(
             self._backlog, opened.node, member.state, member.reads, unix, self._wake.set
         )
-        member.turn.on_begin = self._recorder.begin_turn
+        self.begin_turn = self._recorder.begin_turn
         self.applied = self._recorder.applied
         self._has_written = False
         self._is_stopping = False

@@ -21,6 +21,7 @@ from pyetcd.member.member import Member
 from pyetcd.metrics import Registry
 from pyetcd.peer.port import Response
 from pyetcd.peer.wire import PeerWire
+from pyetcd.proto.plain_put import Request
 from pyetcd.storage.files import Files
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ class Autopilot:
         self._loop = asyncio.get_running_loop()
         self._unix = unix
         self._chance = chance
+        self._gate: Gate | None = None
         self._replacing: Replacing | None = None
         of_gate = (Action.REFUSE, Action.THROTTLE) if config.prefix_quota else ()
         self.logbook = Logbook(unix, self._loop.time, tuple(Action) if config.autopilot else of_gate)
@@ -53,9 +55,7 @@ class Autopilot:
     def start(self, member: Member, wire: PeerWire, renew: Renew) -> None:
         """Start the work beside a member. It ends with the member."""
         logbook, clock = self.logbook, self._loop.time
-        gate = Gate(member, logbook, clock, self._chance)
-        if member.config.autopilot or member.config.prefix_quota:
-            member.quota.admit = gate.admit
+        gate = self._gate = Gate(member, logbook, clock, self._chance)
         self._replacing = Replacing(member, wire, logbook, clock, self._unix)
         chores = [*gate.chores(), *Space(member, logbook, clock).chores(), *self._replacing.chores()]
         if self.rejoining is not None:
@@ -67,7 +67,12 @@ class Autopilot:
 
     def stop(self) -> None:
         """Let go of the member, so that no plea reaches it during the next start."""
-        self._replacing = None
+        self._gate = self._replacing = None
+
+    def admit(self, request: Request) -> None:
+        """Raise EtcdError if the gate refuses this write. Pass this method to `Member`."""
+        if self._gate is not None:
+            self._gate.admit(request)
 
     def damaged(self, error: BaseException) -> None:
         """Note that a request has read damaged data."""

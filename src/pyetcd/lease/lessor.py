@@ -102,9 +102,9 @@ class Lessor:
         self.renewed = 0
         self.being_checkpointed: set[int] = set()  # the IDs in a proposal that is on its way through the log
         self.in_doubt: set[int] = set()  # those of a proposal that has failed, and may yet be applied
-        self.on_grant: Callable[[int], object] = lambda ttl: None
-        self.on_deadline: Callable[[float], object] = lambda when: None
-        self.on_checkpoint: Callable[[float], object] = lambda when: None
+        self.on_grant: Callable[[int], object] = lambda ttl: None  # for the metrics
+        self.on_deadline: Callable[[float], object] = lambda when: None  # wakes the `Revoker`
+        self.on_checkpoint: Callable[[float], object] = lambda when: None  # wakes the `Checkpointer`
         self._backend = backend
         self._clock = clock
         self._delete_keys = delete_keys

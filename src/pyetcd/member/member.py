@@ -44,7 +44,7 @@ from pyetcd.member.bootstrap.opening import CannotOpen, Opened
 from pyetcd.member.chores import chores
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.leader import Leader, WeLead
-from pyetcd.member.client_requests.quota import Quota
+from pyetcd.member.client_requests.quota import Admit, Quota
 from pyetcd.member.client_requests.reads import ImmediateReads, Reads
 from pyetcd.member.client_requests.requests import RequestIds, Waiters
 from pyetcd.member.client_requests.token_waits import TokenWaits
@@ -65,15 +65,16 @@ from pyetcd.member.replication.retention import Retention
 from pyetcd.member.replication.snapshot_in import Incoming, Installer
 from pyetcd.member.replication.snapshot_out import SnapshotSender
 from pyetcd.member.replication.ticker import Ticker
-from pyetcd.member.response_budget import ResponseBudget
+from pyetcd.member.response_budget import ResponseBudget, Wire
 from pyetcd.member.telemetry.flow_reasons import FlowReasons
 from pyetcd.member.telemetry.phases import Phases
 from pyetcd.member.telemetry.raft_log import leader_line
 from pyetcd.member.telemetry.request_samples import RequestSamples
 from pyetcd.member.telemetry.request_times import RequestTimes
 from pyetcd.member.telemetry.slow_requests import SlowRequests
-from pyetcd.member.turn import Turn
+from pyetcd.member.turn import Outbox, Turn
 from pyetcd.mvcc.answer import Answer
+from pyetcd.mvcc.watch.hub import WatchHub
 from pyetcd.peer.calls import Calls
 from pyetcd.peer.context import Timeouts
 from pyetcd.peer.transport import Transport
@@ -105,6 +106,7 @@ class Member:
         on_failure: Callable[[BaseException], None],
         on_removed: Callable[[], None],
         tokens: Tokens | None = None,
+        admit: Admit | None = None,
     ) -> None:
         """`on_removed` is called if the cluster removes this member. `tokens` defaults to simple tokens."""
         self.config = config
@@ -127,7 +129,6 @@ class Member:
         self.flow_reasons = FlowReasons()
         self.responses = ResponseBudget(loop, config.effective_memory_budget_bytes)
         self.jobs = Jobs(loop, self.responses, self.flow_reasons.waits)
-        self.jobs.kept = lambda: self.store.kept_bytes
         self.background = Background(loop, self.jobs, self._on_failure)
         if opened.position.index:  # otherwise raft may count founders whose entries are not applied yet
             configuration.check(opened.node.config.conf_state(), opened.cluster, opened.position.index)
@@ -137,11 +138,13 @@ class Member:
             opened, wire, loop.time, self.background.spawn, self._reconnect, on_failure
         )
         self._build_state(config, opened, tokens)
+        self.quota = Quota(self.backend, config.quota_limit_bytes, config.max_request_bytes, admit)
         self.incarnation_guard.begin(self.store.revision)
         self._build_peers(config, opened, wire, on_removed)
         self._build_log(config, opened)
         self._build_requests(config, opened)
         self._build_administration(config, opened)
+        self._connect_parts()
 
     def _build_state(self, config: ServerConfig, opened: Opened, tokens: Tokens | None) -> None:
         clock = self._loop.time
@@ -153,10 +156,8 @@ class Member:
         self.backend, self.store, self.cluster = state.backend, state.store, state.cluster
         self.alarms, self.auth, self.checks = state.alarms, state.auth, state.checks
         self._position = state.position
-        self.backend.on_failure = self._on_failure
         self.backend.paused_bytes_max = MemoryShares(config.effective_memory_budget_bytes).paused_writes
         self.identity = Identity(self.auth, config.client_tls.client_cert_auth)
-        self.quota = Quota(self.backend, config.quota_limit_bytes, config.max_request_bytes)
         self.upkeep = Upkeep(config, opened, self.store, self.jobs, self.background, self._loop)
 
     def _build_peers(
@@ -251,7 +252,6 @@ class Member:
             is_behind=lambda: self.backend.is_behind,
             look_ahead=self._applier.look_ahead,
         )
-        self._applier.resume = self.consensus.resume
         self.retention = Retention(
             config,
             self.id,
@@ -292,7 +292,6 @@ class Member:
             loop,
             self.flow_reasons,
         )
-        self.consensus.on_leader_found = self._leader_found
         self.leases = Leases(
             config,
             self.state.lessor,
@@ -352,6 +351,34 @@ class Member:
         self.trial = Trial(
             self.cluster, self.calls, self.upkeep.hash_kv, lambda: self.store.revision, self._loop.time
         )
+
+    def _connect_parts(self) -> None:
+        """Set the hooks by which a part calls one that was built after it."""
+        self.backend.on_failure = self._on_failure
+        self.jobs.kept = lambda: self.store.kept_bytes
+        self.quota.on_exceeded = self.writes.raise_no_space
+        self._waiters.on_failed = self.writes.proposal_failed
+        self._applier.resume = self.consensus.resume
+        self.consensus.on_leader_found = self._leader_found
+
+    def connect_client_port(
+        self,
+        wire: Wire,
+        watches: WatchHub,
+        answers: Outbox,
+        has_backlog: Callable[[], bool],
+        on_named: Callable[[str, str], None] | None,
+    ) -> None:
+        """Set the hooks by which the parts call `api/server.py`. `on_named` is the audit log's."""
+        self.responses.wire = wire
+        self.turn.watches, self.turn.answers = watches, answers
+        self.pause_guard.has_backlog = has_backlog
+        self.identity.on_named = on_named
+
+    def wait_by(self, paging: Paging) -> None:
+        """Make jobs sleep while `paging` fetches the database pages that they need."""
+        self.jobs.awaited = paging.awaited
+        self.installer.paging = paging
 
     def __getattr__(self, name: str) -> object:
         from pyetcd.former_names import MEMBER, moved_attribute
@@ -614,11 +641,6 @@ class Member:
 
     # Start and stop
 
-    def wait_by(self, paging: Paging) -> None:
-        """Make jobs sleep while `paging` fetches the database pages that they need."""
-        self.jobs.awaited = paging.awaited
-        self.installer.paging = paging
-
     async def compare_at_first(self) -> None:
         """Run the initial corruption check before `start`. Raises corruption.Inconsistent."""
         if not self.config.shadow:  # it starts anyway, to report the difference
@@ -629,6 +651,8 @@ class Member:
     def start(self) -> None:
         """Connect to the peers, and start the ticks and the background tasks."""
         self._opened.wal.on_named = self._segment_named
+        if self.archive is not None:
+            self.turn.on_begin = self.archive.begin_turn
         self.store.resume_compaction()  # before replaying the log, which may hold the next compaction
         self.peers.begin(self._opened.peers, self._opened.remotes)
         if self.applied_index:

@@ -28,7 +28,7 @@ class Wire(Protocol):
 
 
 class ResponseBudget:
-    """The client port sets `wire`. `kept_bytes` is the sum of what all jobs keep."""
+    """`wire` is the client port's. `kept_bytes` is the sum of what all jobs keep."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, memory_budget_bytes: int) -> None:
         self.wire: Wire | None = None

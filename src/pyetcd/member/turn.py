@@ -32,7 +32,7 @@ class Outbox(Protocol):
 
 
 class Turn:
-    """Runs the turns of one member. The client port sets `watches` and `answers`, if there is one."""
+    """Runs the turns of one member. `watches` and `answers` are the client port's, if there is one."""
 
     def __init__(
         self,

@@ -111,7 +111,7 @@ class PeerWire:
         self._closed = False
         self.internal_errors = 0  # unexpected exceptions and panics while serving peers
         self.headers: Sequence[tuple[str, str]] = ()  # added to every request
-        self.on_request: OnRequest = self._not_ready
+        self.on_request: OnRequest = self._not_ready  # until a `PeerPort` takes over
         self.run_turn: Callable[[Callable[[], None]], None] = lambda handle_events: handle_events()
 
     def start(self) -> None:

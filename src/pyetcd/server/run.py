@@ -282,7 +282,8 @@ async def _open(config: ServerConfig, initial: Initial | None, outside: _Outside
     opened.backend.pause_commits()
     try:
         unix_ms = int(time.time() * 1000)
-        member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, removed, tokens)
+        admit = pilot.admit if pilot is not None and (config.autopilot or config.prefix_quota) else None
+        member = Member(config, opened, loop, unix_ms, peer_wire, ending.failed, removed, tokens, admit)
         service = PeerService(member)
         endpoints = PeerHandlers(service, service.about)
         guard = partial(_peer_refusal, member)

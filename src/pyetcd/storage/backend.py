@@ -88,8 +88,8 @@ class Backend:
         interval_seconds: float = COMMIT_INTERVAL_SECONDS,
         writes_max: int = COMMIT_WRITES,
     ) -> None:
-        self.before_commit: Callable[[], None] = lambda: None
-        self.on_commit: Callable[[CommitTimes], None] = lambda times: None
+        self.before_commit: Callable[[], None] = lambda: None  # `ReplicatedState` saves its position
+        self.on_commit: Callable[[CommitTimes], None] = lambda times: None  # for the metrics
         self.on_failure: Callable[[BaseException], None] = lambda error: None
         self.on_committed: Callable[[WriteBuffer], None] | None = None  # receives each durable buffer
         self.exchanging = asyncio.Lock()  # held while the database file is being replaced

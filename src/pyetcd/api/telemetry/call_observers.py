@@ -52,7 +52,6 @@ class CallObservers:
             from pyetcd.api.telemetry import audit
 
             self.audit = audit.Audit(METHODS, audit_lines, clock)
-            member.identity.on_named = self.audit.names.note
             self.slow_seconds = EVERY_CALL_SECONDS
             self._unary.append(self.audit.note)
 

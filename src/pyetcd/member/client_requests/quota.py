@@ -16,6 +16,8 @@ DEFAULT_BYTES = 2 << 30
 LEASE_COST: Final = 64
 KEY_COST: Final = 256
 
+Admit = Callable[[Request], None]  # raises EtcdError to refuse a write
+
 
 def put_cost(request: PutRequest | PlainPut) -> int:
     return KEY_COST + len(request.key) + len(request.value)
@@ -65,12 +67,14 @@ def limit_bytes(configured: int) -> int | None:
 
 
 class Quota:
-    """The room left in this member's database. `Writes` sets `on_exceeded`, which raises the alarm."""
+    """The room left in this member's database."""
 
-    def __init__(self, backend: Backend, limit: int | None, max_request_bytes: int) -> None:
+    def __init__(
+        self, backend: Backend, limit: int | None, max_request_bytes: int, admit: Admit | None = None
+    ) -> None:
         self.limit_bytes = limit
-        self.on_exceeded: Callable[[], None] = lambda: None
-        self.admit: Callable[[Request], None] | None = None  # the autopilot's; raises EtcdError to refuse
+        self.on_exceeded: Callable[[], None] = lambda: None  # `Writes.raise_no_space`
+        self.admit = admit
         self._backend = backend
         self._dearest = dearest(max_request_bytes)
         self._room = 0

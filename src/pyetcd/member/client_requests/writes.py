@@ -21,9 +21,7 @@ from pyetcd.cluster.bootstrap import publish
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.containers.turns import LIGHT_BYTES, SMALL_BYTES, sender_of
 from pyetcd.member.admin.reconfigure import connected_since
-from pyetcd.member.applying.state import (
-    ReplicatedState,
-)
+from pyetcd.member.applying.state import ReplicatedState
 from pyetcd.member.background import Background
 from pyetcd.member.client_requests.identity import Identity
 from pyetcd.member.client_requests.quota import Quota
@@ -102,8 +100,6 @@ class Writes:
         self._waits_for_backend = False
         # The feature gate PriorityRequest prefers revocations of leases, because they make room.
         self._before_others = _RAFT.LEASE_REVOKE_FIELD_NUMBER if config.feature("PriorityRequest") else 0
-        waiters.on_failed = self._proposal_failed
-        quota.on_exceeded = self._raise_no_space
 
     def propose(
         self,
@@ -118,7 +114,7 @@ class Writes:
         """Queue a request for the log and return its entry's data, or raise EtcdError to refuse it. `done` is
         called later with the answer or error. `meta` identifies the caller and has its deadline."""
         if cost and not self._quota.has_room(cost):
-            self._raise_no_space()
+            self.raise_no_space()
             self._reasons.refusals.note("the database has reached its quota", meta)
             raise errors.NO_SPACE
         gap = self._node.committed_index - self._position.index
@@ -140,7 +136,7 @@ class Writes:
         is_full = self._waiters.bytes > self._pending_bytes_max or len(self._waiters) >= MAX_WAITING
         if is_full and self._consensus.backlog_bytes(sender) > LIGHT_BYTES:
             raise self._too_many("too many pending writes", meta)
-        if self._quota.admit is not None:
+        if self._quota.admit is not None:  # `autopilot/gate.py`, with --autopilot or --prefix-quota
             try:
                 self._quota.admit(request)
             except EtcdError:
@@ -257,7 +253,7 @@ class Writes:
                 unheard(future.result())  # the answer and the cancellation came in one turn
             raise
 
-    def _proposal_failed(self, waiter: Waiter[Any]) -> None:
+    def proposal_failed(self, waiter: Waiter[Any]) -> None:
         """Record a dropped proposal's duration. etcd counts a timeout as a success."""
         waited = self._clock() - waiter.since
         self._times.answered(waiter.kind, waited >= self._config.request_timeout_seconds).observe(waited)
@@ -322,7 +318,7 @@ class Writes:
     async def send_alarm(self, alarm: AlarmRequest) -> None:
         await self.request(_RAFT.ALARM_FIELD_NUMBER, alarm.SerializeToString(), alarm)
 
-    def _raise_no_space(self) -> None:
+    def raise_no_space(self) -> None:
         if self._raising_alarm or self._alarms.no_space or self._config.shadow:
             return
         alarm = AlarmRequest(memberID=self._id, action=AlarmRequest.ACTIVATE, alarm=NOSPACE)

@@ -30,7 +30,7 @@ class PauseGuard:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, tick_seconds: float, go_on: Callable[[], None]
     ) -> None:
-        self.has_backlog: Callable[[], bool] = lambda: False  # set by the client port
+        self.has_backlog: Callable[[], bool] = lambda: False  # the client port's `Dispatcher.has_more`
         self._loop = loop
         self._still_seconds = max(STILL_SECONDS, STILL_TICKS * tick_seconds)
         self._go_on = go_on

@@ -131,7 +131,7 @@ class Retention:
         self._is_urgent = False  # the snapshot that is being saved must not wait for the archive
         self._settled = asyncio.Event()  # set while no snapshot is being saved or forced
         self._settled.set()
-        self.on_saved: Callable[[Saved], None] = lambda saved: None
+        self.on_saved: Callable[[Saved], None] = lambda saved: None  # for the metrics
         self.is_needed: Callable[[int], bool] = lambda index: False  # see `Archive.needs_log`
 
     def force(self) -> None:
