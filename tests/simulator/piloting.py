@@ -406,7 +406,26 @@ async def a_learner_is_promoted_unless_it_is_a_shadow(stage: Stage) -> None:
     await stage.until(lambda: votes_anew(stage, shadow, 0), "it is not promoted", step=0.1)
 
 
+async def a_dead_learner_is_not_promoted(stage: Stage) -> None:
+    """It has the whole log, but as a voter it would cost the only other member its quorum."""
+    cluster, leader = stage.cluster, await stage.leader()
+    learner = cluster.pool[1]
+    request = MemberAddRequest(peerURLs=[learner.peer_url], isLearner=True)
+    added = await stage.ask(leader, MEMBERS + "Add", request, MemberAddResponse)
+    cluster.look()
+    cluster.join(learner, added.member.ID)
+    await stage.serves(learner)
+    await asyncio.sleep(0.1)  # its last acknowledgement arrives
+    assert not votes_anew(stage, learner, 0)
+    learner.kill()
+    await asyncio.sleep(10.0)
+    await stage.put(leader, b"key")
+    stage.start_again(learner)
+    await stage.until(lambda: votes_anew(stage, learner, 0), "it is not promoted", step=0.1)
+
+
 SCHEDULES = (
+    Schedule(a_dead_learner_is_not_promoted, size=1, settings={"auto_promote_learners": True}),
     Schedule(a_rollback_beside_a_snapshot_heals, settings=PILOTED | SHORT_LOG),
     Schedule(without_the_autopilot_such_a_member_stays_out, settings=SHORT_LOG),
     Schedule(a_restart_gives_no_vote_back),
