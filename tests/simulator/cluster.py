@@ -65,7 +65,7 @@ class Cluster:
         self.settings = settings
         self.first_settings: dict[str, object] = {}  # more of them, until `begin_anew`
         self.archive = SimulatedStore()
-        self.journal = Journal(world)
+        self.journal = Journal(world, self._was_removed)
         self.rules = RaftRules()
         self.pool: list[Machine] = [
             Watched(world, self.network, f"10.0.0.{at}", root / f"machine-{at}", self.rules)
@@ -240,6 +240,11 @@ class Cluster:
         replaced = min((since for later, (_, since) in self._leaders.items() if later > term), default=now)
         if now - replaced > self.election_seconds / machine.clock_rate and member.is_certain:
             raise Violation(f"{machine.name} was replaced by {replaced:.3f}, and would renew at {now:.3f}")
+
+    def _was_removed(self, id: int) -> bool:
+        """A member may have applied the removal since the last `look`."""
+        members = [each.member for each in self.machines if each.member is not None]
+        return id in self.removed or any(id in member.cluster.removed for member in members)
 
     def listed(self, machine: Machine) -> Member | None:
         return next((member for member in self.roster if machine.peer_url in (member.peer_urls or ())), None)

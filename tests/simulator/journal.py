@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 
 from pyetcd import logs
 from tests.clusters.history import Violation
@@ -51,8 +52,9 @@ class Journal:
     of the two, and log an error as etcd does. So each of the `doubtful_changes` explains one refused entry.
     """
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, was_removed: Callable[[int], bool] = lambda id: False) -> None:
         self._world = world
+        self._was_removed = was_removed
         self.lines: list[tuple[float, str, int, bytes]] = []
         self.faults: list[str] = []
         self.doubtful_changes = 0
@@ -87,6 +89,8 @@ class Journal:
             return True
         if machine.has_lost_data and any(text in line for text in (*OF_LOST_DATA, HAS_SERVED)):
             return True
+        if machine.has_lost_data and b"does not list member %x" % machine.member_id in line:
+            return self._was_removed(machine.member_id)
         return "initial_cluster_state" in machine.settings and any(text in line for text in OF_JOINING)
 
     def check_errors(self) -> None:
