@@ -91,7 +91,7 @@ class Autopilot:
             return pleas.text(pleas.OK, "the autopilot runs")
         plea = Plea.decoded(request.body) if request.target == pleas.PLEA else None
         if plea is None:
-            return pleas.text(400, "that is no plea")
+            return pleas.text(400, "the body is not a valid plea")
         return await self._replacing.answer(plea)
 
     async def _renew_for_ever(self, renew: Renew) -> None:

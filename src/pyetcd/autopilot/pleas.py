@@ -48,7 +48,7 @@ class Plea(NamedTuple):
 
     @staticmethod
     def decoded(body: bytes) -> Plea | None:
-        """Return None if the body is no plea."""
+        """Return None if the body is not a plea."""
         with suppress(ValueError, RecursionError):
             match fields := json.loads(body):
                 case {"secret": str(secret)} if secret.isascii() and (claimant := claimant_of(fields)):

@@ -24,7 +24,7 @@ _SLIPS: Final = (  # (pattern in a prefix without quotes, what is wrong)
         r"|\{.*,.*\}|\(.*\|.*\)",  # alternatives, as in a shell or a pattern
         "looks like several quotas: separate them by commas, as in /a/=1MB,/b/=2MB",
     ),
-    (r"\*", "has a *, but a prefix is no pattern: /logs/=100MB bounds all keys that begin with /logs/"),
+    (r"\*", "has a *, but prefixes are literal: /logs/=100MB bounds all keys that begin with /logs/"),
     (r"^\^/|/\.\.\.$|\{\w+\.\.\w+\}", "looks like a pattern, but a prefix is plain text, as in /logs/=100MB"),
     (r"\$\{\w+\}|\$\(\w+\)", "has a variable that was not expanded"),
     (r"^(?:-\s|-*prefix-quota[=:\s])", f"begins with a list's dash or the flag's name: write {QUOTAS_FORM}"),

@@ -342,7 +342,7 @@ def conf_change_of(entry: Entry) -> AnyConfChange:
             _refuse_unknown(single, pb.ConfChangeSingle.TYPE_FIELD_NUMBER)
         changes = tuple(ConfChangeSingle(ConfChangeType(c.type), c.node_id) for c in v2.changes)
         return ConfChangeV2(Transition(v2.transition), changes, v2.context)
-    raise InvalidMessage(f"entry {entry.index} is no membership change")
+    raise InvalidMessage(f"entry {entry.index} is not a membership change")
 
 
 def _refuse_unknown(parsed: ProtobufMessage, enum_field: int) -> None:
