@@ -1,4 +1,6 @@
-"""With a million keys, whatever one client asks for, other clients' puts are answered within 100 ms.
+"""Measures the slowest put of one client while another asks for long work on a million keys.
+
+`python -m bench.stalls` fails if a put takes more than 100 ms, or a stop more than two seconds.
 
 The machine may be busy with other things, and a put that waits for a processor says nothing about the loop.
 So a metronome process runs beside: puts during which it was late are not judged, and enough must remain.
@@ -12,11 +14,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import grpc
-import pytest
 from google.protobuf.message import Message
 
 from pyetcd.mvcc.answer import finish
@@ -40,6 +42,7 @@ OVERWRITTEN = 500_000
 DELETED = 200_000
 COMMIT_EVERY = 100_000
 STALL_SECONDS = 0.1
+STOP_SECONDS = 2.0
 LATE_SECONDS = 0.02  # of the metronome: the machine was busy
 JUDGED_MIN = 5  # puts
 MEMORY = Path("/dev/shm")
@@ -98,32 +101,6 @@ def key(number: int) -> bytes:
     return b"/registry/pods/%08d" % number
 
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(600)]
-
-
-@pytest.fixture(scope="module")
-def directory() -> Iterator[Path]:
-    has_room = MEMORY.is_dir() and shutil.disk_usage(MEMORY).free > DATA_BYTES
-    with tempfile.TemporaryDirectory(dir=MEMORY if has_room else None) as name:
-        yield Path(name)
-
-
-@pytest.fixture(scope="module")
-def etcd(directory: Path) -> Iterator[Etcd]:
-    member = Etcd(
-        directory,
-        quota_backend_bytes=8 << 30,
-        compaction_batch_limit=10_000,
-        unsafe_no_fsync=directory.parent != MEMORY,
-    )
-    member.stop()
-    fill(directory / "data" / "member" / "snap" / "db")
-    member.ready_seconds = 120
-    member.start()
-    yield member
-    member.close()
-
-
 def worst_put_seconds(etcd: Etcd, work: Callable[[grpc.Channel], None]) -> float:
     """The slowest put by another client while `work` runs and for a second after it."""
     target = f"127.0.0.1:{etcd.port}"
@@ -159,32 +136,56 @@ def call(channel: grpc.Channel, path: str, request: Message) -> bytes:
     return answer
 
 
-def test_a_range_of_everything_stalls_nobody(etcd: Etcd) -> None:
-    def work(channel: grpc.Channel) -> None:
-        answer = call(channel, "Range", RangeRequest(key=b"/registry/", range_end=b"/registry0"))
-        assert len(answer) > KEYS * len(key(0))
-
-    assert worst_put_seconds(etcd, work) < STALL_SECONDS
+def read_all(channel: grpc.Channel) -> None:
+    answer = call(channel, "Range", RangeRequest(key=b"/registry/", range_end=b"/registry0"))
+    assert len(answer) > KEYS * len(key(0))
 
 
-def test_a_count_of_everything_stalls_nobody(etcd: Etcd) -> None:
-    def work(channel: grpc.Channel) -> None:
-        request = RangeRequest(key=b"/registry/", range_end=b"/registry0", count_only=True)
-        assert RangeResponse.FromString(call(channel, "Range", request)).count == KEYS
-
-    assert worst_put_seconds(etcd, work) < STALL_SECONDS
+def count_all(channel: grpc.Channel) -> None:
+    request = RangeRequest(key=b"/registry/", range_end=b"/registry0", count_only=True)
+    assert RangeResponse.FromString(call(channel, "Range", request)).count == KEYS
 
 
-def test_a_compaction_of_half_a_million_revisions_stalls_nobody(etcd: Etcd) -> None:
-    def work(channel: grpc.Channel) -> None:
-        call(channel, "Compact", CompactionRequest(revision=KEYS + OVERWRITTEN, physical=True))
-
-    assert worst_put_seconds(etcd, work) < STALL_SECONDS
+def compact(channel: grpc.Channel) -> None:
+    call(channel, "Compact", CompactionRequest(revision=KEYS + OVERWRITTEN, physical=True))
 
 
-def test_a_deletion_of_200_000_keys_stalls_nobody(etcd: Etcd) -> None:
-    def work(channel: grpc.Channel) -> None:
-        request = DeleteRangeRequest(key=key(0), range_end=key(DELETED))
-        assert DeleteRangeResponse.FromString(call(channel, "DeleteRange", request)).deleted == DELETED
+def delete_many(channel: grpc.Channel, first: int = 0) -> None:
+    request = DeleteRangeRequest(key=key(first), range_end=key(first + DELETED))
+    assert DeleteRangeResponse.FromString(call(channel, "DeleteRange", request)).deleted == DELETED
 
-    assert worst_put_seconds(etcd, work) < STALL_SECONDS
+
+def stop_seconds(etcd: Etcd) -> float:
+    delete_many(etcd.channel, DELETED)
+    begun = time.monotonic()
+    etcd.stop()
+    return time.monotonic() - begun
+
+
+def report(name: str, seconds: float, seconds_max: float) -> bool:
+    """Print a result, and return whether it is within its bound."""
+    print(f"{name}: {seconds * 1000:.0f} ms (at most {seconds_max * 1000:.0f})", flush=True)
+    return seconds <= seconds_max
+
+
+def main() -> int:
+    in_memory = MEMORY.is_dir() and shutil.disk_usage(MEMORY).free > DATA_BYTES
+    flags = {"quota_backend_bytes": 8 << 30, "compaction_batch_limit": 10_000}
+    with (
+        tempfile.TemporaryDirectory(dir=MEMORY if in_memory else None) as directory,
+        closing(Etcd(Path(directory), unsafe_no_fsync=not in_memory, **flags)) as etcd,
+    ):
+        etcd.stop()
+        fill(etcd.directory / "data" / "member" / "snap" / "db")
+        etcd.ready_seconds = 120
+        etcd.start()
+        within = [
+            report(f"slowest put during {work.__name__}", worst_put_seconds(etcd, work), STALL_SECONDS)
+            for work in (read_all, count_all, compact, delete_many)
+        ]
+        within.append(report("stop amid a deletion", stop_seconds(etcd), STOP_SECONDS))
+    return 0 if all(within) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
