@@ -5,8 +5,8 @@ from __future__ import annotations
 import base64
 import json
 import random
-import time
 from collections.abc import Generator
+from contextlib import suppress
 from typing import Any, TypeVar
 
 import pytest
@@ -25,15 +25,17 @@ from pyetcd.api.telemetry.grpc_metrics import kinds
 from pyetcd.proto import rpc_pb2
 from pyetcd.proto.kv_pb2 import KeyValue
 from pyetcd.proto.rpc_pb2 import PutRequest, RangeRequest, RangeResponse, TxnRequest, WatchResponse
+from tests.counted_work import Work
 
 MESSAGES = sorted(
     name
     for name in rpc_pb2.DESCRIPTOR.message_types_by_name
     if name.endswith(("Request", "Response")) and "Stream" not in name
 )
-SLICE_SECONDS = 0.1  # of the processor; most slices take 1 ms, a value of 4 MiB 10 to 40
+SLICE_CALLS_MAX = 200_000  # the deepest nesting comes close; most slices make a few thousand calls
+SLICE_PARTS_MAX = 5_000
 LARGE_BYTES = 4 << 20
-MANY_BYTES = 1 << 19  # of small parts, each of which takes longer; in one slice they would take a second
+MANY = 40_000  # small parts, too many for one slice
 
 Result = TypeVar("Result")
 
@@ -45,23 +47,6 @@ def finish(job: Generator[None, None, Result]) -> Result:
         except StopIteration as stop:
             result: Result = stop.value
             return result
-
-
-def longest_slice(job: Generator[None, None, Result]) -> tuple[Result | None, float]:
-    """The result, None where the text is refused, and the seconds of the longest slice."""
-    longest = 0.0
-    result: Result | None = None
-    ended = False
-    while not ended:
-        begun = time.thread_time()
-        try:
-            next(job)
-        except StopIteration as stop:
-            result, ended = stop.value, True
-        except (BadJson, UnfitValue):
-            ended = True
-        longest = max(longest, time.thread_time() - begun)
-    return result, longest
 
 
 def read(kind: type[Message], text: str | bytes) -> bytes:
@@ -227,13 +212,13 @@ def _field(tag: int, body: bytes) -> bytes:
 @pytest.mark.parametrize(
     "text",
     [
-        b'{"x":[' + b"1," * (MANY_BYTES // 2),
-        b'{"x":[' + b"[" * 9_000 + b"1" + b"]" * 9_000 + b",1" * (MANY_BYTES // 2) + b"]}",
-        b'{"success":[' + b"{}," * (MANY_BYTES // 3) + b"{}]}",
-        b'{"x":"' + b"\\u0041" * (LARGE_BYTES // 6) + b'"}',
-        b'{"x":"' + b"\\ud83d\\ude00" * (LARGE_BYTES // 12) + b'"}',
+        b'{"x":[' + b"1," * MANY,
+        b'{"x":[' + b"[" * 9_000 + b"1" + b"]" * 9_000 + b",1" * MANY + b"]}",
+        b'{"success":[' + b"{}," * MANY + b"{}]}",
+        b'{"x":"' + b"\\u0041" * MANY + b'"}',
+        b'{"x":"' + b"\\ud83d\\ude00" * MANY + b'"}',
         b'{"x":"' + b"x" * LARGE_BYTES,
-        b"{" + b'"a":1,' * (MANY_BYTES // 6) + b'"b":1}',
+        b"{" + b'"a":1,' * MANY + b'"b":1}',
         b'{"success":[{"request_put":{"key":"' + b"A" * LARGE_BYTES + b'"}}]}',
         b" " * LARGE_BYTES,
         b'{"success":[' + b" " * LARGE_BYTES + b"]}",
@@ -252,17 +237,20 @@ def _field(tag: int, body: bytes) -> bytes:
     ],
 )
 def test_no_text_holds_the_loop(text: bytes) -> None:
-    end, longest = longest_slice(value_end(text, 0))
-    assert longest < SLICE_SECONDS
-    if end:
-        table = table_of(TxnRequest.DESCRIPTOR, {})
-        assert longest_slice(decode.message(table, text[:end]))[1] < SLICE_SECONDS
+    work = Work()
+    with suppress(BadJson, UnfitValue):
+        end = work.run(value_end(text, 0))
+        work.run(decode.message(table_of(TxnRequest.DESCRIPTOR, {}), text[:end]))
+    assert work.calls < SLICE_CALLS_MAX
+    assert work.steps > (text.count(b",") + text.count(b"\\")) / SLICE_PARTS_MAX
 
 
 def test_no_answer_holds_the_loop() -> None:
-    response = RangeResponse(kvs=[KeyValue(key=b"k%d" % at, value=b"v" * 50) for at in range(50_000)])
+    response = RangeResponse(kvs=[KeyValue(key=b"k%d" % at, value=b"v" * 50) for at in range(MANY)])
     job = json_of(table_of(RangeResponse.DESCRIPTOR, {}), response.SerializeToString())
-    assert longest_slice(job)[1] < SLICE_SECONDS
+    work = Work()
+    work.run(job)
+    assert work.calls < SLICE_CALLS_MAX
 
 
 def test_a_large_value_goes_both_ways() -> None:

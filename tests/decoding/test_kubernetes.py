@@ -7,7 +7,6 @@ kind in the tables decoded to the contents of its JSON file there.
 from __future__ import annotations
 
 import json
-import time
 
 import pytest
 import yaml
@@ -19,6 +18,7 @@ from pyetcd.decoding import kubernetes
 from pyetcd.decoding.kubernetes import NoObject, decode
 from pyetcd.decoding.kubernetes_tables import KINDS, MESSAGES
 from pyetcd.decoding.yaml_text import document
+from tests.counted_work import Work
 from tests.decoding.envelopes import METADATA, entry, enveloped, message, varint
 
 SHOWN_METADATA = {
@@ -233,9 +233,10 @@ def test_hostile_nesting_costs_no_more_than_its_size(kind: str) -> None:
     for _ in range(90):
         value = message((29, message((1, "k"), (2, value), (3, "unfit"))), (29, entry("k", b"\1")))
     schema = message((7, message((4, message((1, value))))))
-    began = time.monotonic()
-    decode(enveloped("apiextensions.k8s.io/v1", kind, (2, schema)))
-    assert time.monotonic() - began < 5
+    work = Work()
+    with work.step():
+        decode(enveloped("apiextensions.k8s.io/v1", kind, (2, schema)))
+    assert work.calls < 10 * len(schema)
 
 
 FIELDS = st.lists(

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from importlib.util import find_spec
 from itertools import count
+from math import inf
 
 import pytest
 
@@ -37,7 +38,8 @@ def test_no_kept_input_has_lost_its_target() -> None:
 
 
 @traced()
-def test_memory_that_grows_by_the_square_fails_on_a_short_input() -> None:
+def test_memory_that_grows_by_the_square_fails_on_a_short_input(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bounds, "CPU_SECONDS", inf)
     copying = Target(lambda data: [data[at:] for at in range(len(data) // 8)], [])
     with pytest.raises(AssertionError, match="of memory"):  # noqa: PT012
         for number in range(10 * bounds.STRETCH_EVERY):

@@ -1,13 +1,9 @@
-"""Measures the steps of the loop, and fills a data directory with very many keys.
-
-A step is measured in CPU time of the loop's thread, so other processes do not affect it. Waiting, for example
-for the interpreter lock, is not counted.
-"""
+"""Counts the work in each step of the loop, and fills a data directory with very many keys."""
 
 from __future__ import annotations
 
 import asyncio
-import time
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -19,6 +15,7 @@ from pyetcd.proto.splice import varint
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.counted_work import Work
 from tests.direct_storage import close_now
 
 LEASE = 7
@@ -26,25 +23,27 @@ COMMIT_KEYS = 100_000
 
 
 class Steps:
-    """Tracks the longest step since the last `take`: its seconds and its callback."""
+    """Counts the work of the loop's callbacks between `begin` and `end`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._longest = 0.0
-        self._name = ""
+        self._work: Work | None = None
         run = asyncio.Handle._run
 
-        def timed(handle: asyncio.Handle) -> None:
-            began = time.thread_time()
-            run(handle)
-            took = time.thread_time() - began
-            if took > self._longest:
-                self._longest, self._name = took, repr(handle)
+        def counted(handle: asyncio.Handle) -> None:
+            with self._work.step() if self._work else nullcontext():
+                run(handle)
 
-        monkeypatch.setattr(asyncio.Handle, "_run", timed)
+        monkeypatch.setattr(asyncio.Handle, "_run", counted)
 
-    def take(self) -> tuple[float, str]:
-        longest, self._longest = self._longest, 0.0
-        return longest, self._name
+    async def begin(self) -> None:
+        self._work = Work()
+        await asyncio.sleep(0)
+
+    async def end(self) -> Work:
+        work, self._work = self._work, None
+        assert work is not None
+        await asyncio.sleep(0)  # the current step counts too
+        return work
 
 
 def key(number: int) -> bytes:

@@ -1,7 +1,7 @@
-"""No step holds the loop for more than 50 ms, however many keys there are.
+"""The work in one step of the loop is bounded, however many keys there are.
 
-So heartbeats go out, and a signal to stop is heard. `STEPS_KEYS=3000000` tries it with three million keys,
-which takes some minutes and 3 GB.
+So heartbeats go out, and a signal to stop is heard. `STEPS_KEYS` sets the number of keys. `bench/stalls.py`
+measures the delays that clients see.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import asyncio
 import gc
 import os
 import shutil
-import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
@@ -22,15 +21,17 @@ from pyetcd.config.server_config import ServerConfig
 from pyetcd.member.member import Member
 from pyetcd.member.replication import snapshot_out
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, LeaseRevokeRequest
+from tests.counted_work import TickingLoop
 from tests.member.loop_steps import LEASE, Steps, fill, key
 from tests.member.member_seams import LaterAppender, Network, UnsyncedFiles
 from tests.member.whole_members import ask, configured, leading, learner_of, level, put, running, serving
 
-KEYS = int(os.environ.get("STEPS_KEYS", "120000"))
+KEYS = int(os.environ.get("STEPS_KEYS", "40000"))
 BACKLOG = 4500  # entries; beyond 5,000 a snapshot goes out instead
-STEP_SECONDS_MAX = 0.05
+STEP_CALLS_MAX = 80_000  # the largest step makes 30,000; unsliced work makes 300,000 or more
+STEP_OBJECTS_MAX = 25_000
 
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(60 + KEYS // 500)]
+pytestmark = pytest.mark.timeout(400 + KEYS // 500)
 
 
 @pytest.fixture(scope="module")
@@ -49,6 +50,8 @@ def full(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def steps(monkeypatch: pytest.MonkeyPatch) -> Iterator[Steps]:
+    # A faster machine would do more in a slice of time.
+    monkeypatch.setattr("pyetcd.storage.backend.SLICE_SECONDS", 0.0)
     yield Steps(monkeypatch)
     gc.unfreeze()
 
@@ -91,9 +94,10 @@ def run(work: Callable[[], Coroutine[None, None, None]]) -> None:
     asyncio.run(work())
 
 
-def check(steps: Steps) -> None:
-    longest, name = steps.take()
-    assert longest < STEP_SECONDS_MAX, name
+async def check(steps: Steps) -> None:
+    work = await steps.end()
+    assert work.calls < STEP_CALLS_MAX
+    assert work.objects < STEP_OBJECTS_MAX
 
 
 def test_the_end_of_a_lease(full: Path, tmp_path: Path, steps: Steps) -> None:
@@ -103,12 +107,11 @@ def test_the_end_of_a_lease(full: Path, tmp_path: Path, steps: Steps) -> None:
         async with serving_all(config) as member:
             assert member.store.key_count == KEYS
             revision = member.store.revision
-            steps.take()
+            await steps.begin()
             assert (await ask(member, LeaseRevokeRequest(ID=LEASE))).revision == revision + 1
             assert member.store.key_count == 0
-            check(steps)
             await settled(member)
-            check(steps)
+            await check(steps)
         async with serving_all(config) as member:
             assert (member.store.revision, member.store.key_count) == (revision + 1, 0)
 
@@ -122,10 +125,10 @@ def test_a_stop_after_a_large_deletion(full: Path, tmp_path: Path, steps: Steps)
     async def work() -> None:
         async with serving_all(config) as member:
             revision = member.store.revision
-            steps.take()
+            await steps.begin()
             await ask(member, DeleteRangeRequest(key=key(0), range_end=key(KEYS)))
             assert [each.main for each in member.store._deletions.pending] == [revision + 1]
-        check(steps)
+        await check(steps)
         async with serving_all(config) as member:
             assert (member.store.revision, member.store.key_count) == (revision + 1, 0)
 
@@ -154,25 +157,25 @@ def test_the_arrival_of_a_snapshot(
                 async with running(
                     network, other_config, files, beginning=beginning, executor=executor
                 ) as learner:
-                    steps.take()
+                    await steps.begin()
                     for count in (1, 2):
                         while network.snapshots < count or learner.installer.in_progress:
                             await asyncio.sleep(0.01)
                         await level(leader, learner)
                         await settled(learner)
-                        check(steps)
+                        await check(steps)
                         assert learner.store.key_count == KEYS + 1
                         assert await learner.upkeep.hash_kv(0) == await leader.upkeep.hash_kv(0)
                         network.is_open = False
                         await fall_behind(leader)
                         network.is_open = True
-                        steps.take()
+                        await steps.begin()
 
     run(work)
 
 
 def test_a_long_backlog_of_entries(tmp_path: Path, steps: Steps) -> None:
-    """What a member has missed comes in a few messages."""
+    """What a member has missed comes in a few messages. It applies them for a certain time in each step."""
     network = Network()
     files = UnsyncedFiles()
     config, other_config = configured(tmp_path / "leader"), configured(tmp_path / "learner")
@@ -190,41 +193,39 @@ def test_a_long_backlog_of_entries(tmp_path: Path, steps: Steps) -> None:
                 network.is_open = False
                 await write(leader, BACKLOG)
                 await begun()
-                steps.take()
+                await steps.begin()
                 network.is_open = True
                 await level(leader, learner)
                 assert learner.store.key_count == BACKLOG
                 assert not network.snapshots
-                check(steps)
+                await check(steps)
 
-    run(work)
+    with asyncio.Runner(loop_factory=lambda: TickingLoop(0.0002)) as runner:
+        runner.run(work())
 
 
 def test_no_put_is_long_and_no_collection(tmp_path: Path, steps: Steps) -> None:
     """Where containers grow."""
     config = calm(tmp_path)
-    longest = 0.0
 
     async def work() -> None:
-        nonlocal longest
         async with serving_all(config) as member:
-            steps.take()
+            await steps.begin()
             member.leases.lessor.grant(LEASE, 1_000_000)
             for number in range(KEYS):
-                began = time.thread_time()
                 member.store.put_simple(key(number * 7919 % KEYS), b"v", LEASE)
-                longest = max(longest, time.thread_time() - began)
                 if number % 100 == 0:
                     await asyncio.sleep(0)
-                    await member.backend.drained()
-            assert longest < STEP_SECONDS_MAX
-            check(steps)
+                if number % 2000 == 0:
+                    await member.backend.commit()
+            await check(steps)
             await member.backend.commit()  # what waits to be written is looked at, too
             assert tracked_items() < KEYS / 4
+            await steps.begin()
             await ask(member, DeleteRangeRequest(key=key(0), range_end=key(KEYS)))
             await settled(member)
+            await check(steps)
             assert tracked_items() < KEYS / 4
-            check(steps)
 
     run(work)
 

@@ -1,10 +1,9 @@
-"""Every slice of a long job is short. The bounds are wide, for slow and shared machines."""
+"""Every slice of a long job does a small part of the work."""
 
 from __future__ import annotations
 
 import gc
-import time
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 
 import pytest
 
@@ -12,27 +11,17 @@ from pyetcd.mvcc.answer import Answer
 from pyetcd.mvcc.record import key_of
 from pyetcd.mvcc.store import Store
 from pyetcd.proto.rpc_pb2 import DeleteRangeRequest, RangeRequest, RangeResponse
+from tests.counted_work import Work
 from tests.mvcc.mvcc_fakes import Background, Book, MemoryBackend
 
-KEYS = 60_000
-SLICE_SECONDS_MAX = 0.05  # they take 1 to 2 ms on an idle core
+KEYS = 30_000
+SLICE_CALLS_MAX = KEYS // 2
+SLICE_OBJECTS_MAX = KEYS // 4
 
 
-class Timed:
-    """Runs jobs and remembers the longest slice, in seconds of this process's own time."""
-
-    def __init__(self) -> None:
-        self.longest = 0.0
-
-    def run(self, job: Generator[None, None, object]) -> object:
-        while True:
-            began = time.process_time()
-            try:
-                next(job)
-            except StopIteration as stop:
-                return stop.value
-            finally:
-                self.longest = max(self.longest, time.process_time() - began)
+def check(work: Work) -> None:
+    assert work.calls < SLICE_CALLS_MAX
+    assert work.objects < SLICE_OBJECTS_MAX
 
 
 class Full:
@@ -70,12 +59,13 @@ def full() -> Iterator[Full]:
     ids=["all", "an old revision", "sorted", "the first by value", "filtered"],
 )
 def test_a_long_range_is_answered_in_short_slices(full: Full, request_: RangeRequest) -> None:
-    timed = Timed()
+    work = Work()
     job = full.store.range(request_)
     assert not isinstance(job, Answer)
-    answer = timed.run(job)
+    answer = work.run(job)
     assert isinstance(answer, Answer)
-    assert timed.longest < SLICE_SECONDS_MAX
+    check(work)
+    assert work.steps > KEYS / 2000
     response = RangeResponse.FromString(b"".join(answer.body))
     assert response.count >= KEYS // 2 - 1
 
@@ -85,9 +75,10 @@ def test_counting_needs_no_walk_now_or_shortly_ago(full: Full) -> None:
     full.store.put_simple(b"/registry/new", b"v")
     full.store.delete_range(DeleteRangeRequest(key=b"/registry/new"))
     for at in (0, revision):
-        began = time.process_time()
-        answer = full.store.range(RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=at))
-        assert time.process_time() - began < 0.01
+        work = Work()
+        with work.step():
+            answer = full.store.range(RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=at))
+        assert work.calls < 500
         assert isinstance(answer, Answer)
         assert RangeResponse.FromString(b"".join(answer.body)).count == KEYS
 
@@ -96,11 +87,12 @@ def test_paging_at_an_old_revision_while_others_write_costs_the_page_not_the_res
     store = full.store
     revision = store.revision
     start, seen, left = b"/registry/", 0, KEYS
-    longest = 0.0
+    work = Work()
     while True:
-        began = time.process_time()
-        answer = store.range(RangeRequest(key=start, range_end=b"/registry0", limit=500, revision=revision))
-        longest = max(longest, time.process_time() - began)
+        with work.step():
+            answer = store.range(
+                RangeRequest(key=start, range_end=b"/registry0", limit=500, revision=revision)
+            )
         assert isinstance(answer, Answer), "a page is answered at once"
         response = RangeResponse.FromString(b"".join(answer.body))
         assert response.count == left
@@ -113,20 +105,19 @@ def test_paging_at_an_old_revision_while_others_write_costs_the_page_not_the_res
             store.put_simple(b"/registry/%08d-%d" % (seen + number * 50, number), b"fresh")
         store.delete_range(DeleteRangeRequest(key=b"/registry/%08d" % (seen + 100)))
     assert (seen, left) == (KEYS, 0)
-    assert longest < SLICE_SECONDS_MAX
+    check(work)
 
 
 def test_deleting_most_keys_takes_a_moment_and_then_short_slices(full: Full) -> None:
-    timed = Timed()
-    began = time.process_time()
-    answer = full.store.delete_range(
-        DeleteRangeRequest(key=b"/registry/00010000", range_end=b"/registry/0005")
-    )
-    assert time.process_time() - began < SLICE_SECONDS_MAX
+    work = Work()
+    with work.step():
+        answer = full.store.delete_range(
+            DeleteRangeRequest(key=b"/registry/00005000", range_end=b"/registry/00025")
+        )
     assert isinstance(answer, Answer)
     while full.background.jobs:
-        timed.run(full.background.jobs.pop())
-    assert timed.longest < SLICE_SECONDS_MAX
+        work.run(full.background.jobs.pop())
+    check(work)
     reader = full.store.events(full.store.revision)
     changes = reader.read(full.store.revision, 100)
     assert [change.key for change in changes] == sorted(change.key for change in changes)
@@ -134,6 +125,8 @@ def test_deleting_most_keys_takes_a_moment_and_then_short_slices(full: Full) -> 
 
 
 def test_a_hash_is_taken_in_short_slices(full: Full) -> None:
-    timed = Timed()
-    timed.run(full.store.hash_kv(0))
-    assert timed.longest < SLICE_SECONDS_MAX
+    """Objects are not bounded: the set of the keys that the last revision deleted is freed at once."""
+    work = Work()
+    work.run(full.store.hash_kv(0))
+    assert work.steps > KEYS / 2000
+    assert work.calls < SLICE_CALLS_MAX

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import threading
+import tracemalloc
 from collections.abc import Callable, Coroutine, Generator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -13,7 +14,10 @@ import pytest
 
 from pyetcd.storage.backend import SLICE_SECONDS, Backend, BackendFailed, CommitTimes
 from pyetcd.storage.files import OsFiles
+from tests.counted_work import TickingLoop, Work
 from tests.direct_storage import close_now
+from tests.fuzz.target import traced
+from tests.member.member_seams import InPlace
 from tests.storage.bolt_disk import Image, RecordingFiles, place
 
 KEY = b"key"
@@ -138,10 +142,11 @@ def test_a_scan_with_a_limit_costs_what_it_returns_however_much_is_buffered(tmp_
         backend.append(rev(1 << 30), b"later")
         for number in range(count):
             backend.put(KEY, rev(number), b"")
-        began = asyncio.get_running_loop().time()
-        for at in range(0, count, count // 500):
-            assert [key for key, _ in backend.scan(KEY, rev(at), None, 2)] == [rev(at), rev(at + 1)]
-        assert asyncio.get_running_loop().time() - began < 5, "500 times 0.1 s before"
+        with traced():
+            for at in range(0, count, count // 10):
+                assert [key for key, _ in backend.scan(KEY, rev(at), None, 2)] == [rev(at), rev(at + 1)]
+            _, peak_bytes = tracemalloc.get_traced_memory()
+        assert peak_bytes < count, "a mere list of the buffered keys takes eight bytes for each"
         backend.resume_commits()
         await backend.close()
 
@@ -352,8 +357,7 @@ def test_a_large_commit_is_built_in_short_slices(tmp_path: Path) -> None:
     transaction."""
 
     async def work() -> None:
-        backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)
-        loop = asyncio.get_running_loop()
+        backend = Backend.open(OsFiles(), str(tmp_path / "db"), InPlace(), sync=False)
         backend.pause_commits()
         for n in range(2, 120_002):
             backend.append(rev(n), b"v" * 100)
@@ -364,28 +368,20 @@ def test_a_large_commit_is_built_in_short_slices(tmp_path: Path) -> None:
         for n in range(2, 119_000):
             backend.delete(KEY, rev(n))
         backend.resume_commits()
-        turns: list[float] = []
-        running = True
-
-        async def watch() -> None:
-            while running:
-                before = loop.time()
+        committing, turns = asyncio.ensure_future(backend.commit()), Work()
+        while not committing.done():
+            with turns.step():
                 await asyncio.sleep(0)
-                turns.append(loop.time() - before)
-
-        watcher = asyncio.ensure_future(watch())
-        await backend.commit()
-        running = False
-        await watcher
-        turns.sort()
-        assert len(turns) > 20, "others had their turns in between"
-        assert turns[len(turns) * 9 // 10] < 0.05
+        await committing
+        assert turns.steps > 20, "others had their turns in between"
+        assert turns.calls < 10_000
         assert backend.commits == 2
         assert len(backend.scan(KEY, b"")) == 120_002 - 119_000
         assert backend.size_in_use_bytes < backend.size_bytes / 5
         await backend.close()
 
-    run(work)
+    with asyncio.Runner(loop_factory=lambda: TickingLoop(SLICE_SECONDS)) as runner:
+        runner.run(work())
 
 
 def test_pages_and_syncs_are_the_executors_business(tmp_path: Path) -> None:
@@ -458,15 +454,6 @@ def test_the_former_names_of_pause_and_resume_work_and_warn(tmp_path: Path) -> N
 
 
 def test_a_commit_of_many_short_portions_lets_the_loop_turn(tmp_path: Path) -> None:
-    class Loop(asyncio.SelectorEventLoop):
-        """Time passes only when the clock is read, so the machine's speed does not matter."""
-
-        now = 0.0
-
-        def time(self) -> float:
-            self.now += SLICE_SECONDS / 20
-            return self.now
-
     async def work() -> None:
         backend = Backend.open(OsFiles(), str(tmp_path / "db"), None, sync=False)
         for number in range(200):
@@ -479,6 +466,6 @@ def test_a_commit_of_many_short_portions_lets_the_loop_turn(tmp_path: Path) -> N
         await closing
         assert 0 < longest < 3 * SLICE_SECONDS
 
-    loop = Loop()
+    loop = TickingLoop(SLICE_SECONDS / 20)
     with asyncio.Runner(loop_factory=lambda: loop) as runner:
         runner.run(work())

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import random
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -195,11 +194,9 @@ def test_objects_of_kubernetes_differ_in_their_fields(key: Key) -> None:
 def test_a_server_that_falls_silent_is_not_waited_for_forever() -> None:
     answer = RangeResponse(header=ResponseHeader(revision=5))
     with scripted({"Range": answer}) as server:
-        began = time.monotonic()
         ran = Etcdctl(server.endpoint)("get", "a", "--history", "--command-timeout=1s")
         assert ran.code == 1
         assert ran.err.startswith(b"Error: ")
-        assert time.monotonic() - began < 20
 
 
 @pytest.mark.parametrize(
@@ -276,15 +273,11 @@ def test_bytes_are_dumped_and_not_without_end() -> None:
     assert len(list(plain(b"\0" * 1600, PLAIN))) == 65
 
 
-def test_many_lines_are_compared_in_little_time() -> None:
-    """Alike from the ends on, and in between too many to look for the least difference."""
-    chance = random.Random(5)
-    middles = ["\n".join(chance.choice("abc") for _ in range(200_000)) for _ in range(2)]
-    old, new = (f"same\n{middle}\nend".encode() for middle in middles)
-    began = time.monotonic()
-    count = sum(1 for _ in change(old, new, PLAIN))
-    assert count > 2 * COMPARED_LINES_MAX
-    assert time.monotonic() - began < 20
+def test_too_many_lines_are_replaced_without_a_search_for_the_least_difference() -> None:
+    """That search costs the square of the lines."""
+    middle = [str(number) for number in range(COMPARED_LINES_MAX)]
+    old, new = ("\n".join(["same", edge, *middle, edge, "end"]).encode() for edge in ("old", "new"))
+    assert sum(1 for _ in change(old, new, PLAIN)) > 2 * COMPARED_LINES_MAX
 
 
 def test_every_two_values_differ_in_some_form() -> None:

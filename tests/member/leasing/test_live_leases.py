@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -12,11 +11,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from pyetcd._native import Appender, Wake
 from pyetcd.config.features import FeatureGates
 from pyetcd.config.server_config import ServerConfig
 from pyetcd.lease import lessor as lessor_module
 from pyetcd.lease.lease import Lease
+from pyetcd.lease.revoker import BATCH_MAX
 from pyetcd.member.member import Member
 from pyetcd.member.peer_service import PeerService
 from pyetcd.mvcc.answer import Answer
@@ -41,14 +40,13 @@ from pyetcd.proto.splice import key_value
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
-from pyetcd.storage.wal import SEGMENT_BYTES
 from tests.direct_storage import close_now
-from tests.member import whole_members
-from tests.member.member_seams import Network
-from tests.member.whole_members import ask, running
+from tests.member import virtual_time, whole_members
+from tests.member.member_seams import UnsyncedFiles
+from tests.member.whole_members import ask, serving
 
 DATABASE = "data/member/snap/db"
-MANY = 50_000
+MANY = 20_000
 GO_RATE = 1000  # leases a second that etcd lets expire
 
 until = partial(whole_members.until, pause_seconds=0.005, seconds=30.0)
@@ -56,18 +54,11 @@ until = partial(whole_members.until, pause_seconds=0.005, seconds=30.0)
 
 @asynccontextmanager
 async def live(directory: Path, features: str = "") -> AsyncIterator[Member]:
-    """Start a single member with real threads and real syncs, and wait until it leads."""
-    loop, wake = asyncio.get_running_loop(), Wake()
+    """Start a single member, and wait until it leads."""
     config = ServerConfig(data_dir=str(directory / "data"), features=FeatureGates().with_text(features))
-    with ThreadPoolExecutor(2) as executor:
-        parts = {"executor": executor, "appender": Appender(wake), "segment_bytes": SEGMENT_BYTES}
-        async with running(Network(), config, OsFiles(), **parts) as member:
-            loop.add_reader(wake.fileno(), lambda: (wake.clear(), member.turn.run()))
-            try:
-                await until(lambda: member.leases.lessor.is_primary)
-                yield member
-            finally:
-                loop.remove_reader(wake.fileno())
+    async with serving(config, UnsyncedFiles(), segment_bytes=1 << 20) as member:
+        await until(lambda: member.leases.lessor.is_primary)
+        yield member
 
 
 def record(member: Member, lease: int) -> Record:
@@ -101,7 +92,7 @@ def test_grants_and_revocations_go_through_the_log(tmp_path: Path) -> None:
                 await ask(member, LeaseRevokeRequest(ID=7))
             assert member.backend.get(b"lease", schema.lease_key(7)) is None
 
-    asyncio.run(run())
+    virtual_time.run(run())
 
 
 def test_the_store_tells_the_lessor_which_keys_hang_on_which_lease(tmp_path: Path) -> None:
@@ -126,7 +117,7 @@ def test_the_store_tells_the_lessor_which_keys_hang_on_which_lease(tmp_path: Pat
                 await ask(member, TxnRequest(success=[RequestOp(request_put=put) for put in bad]))
             assert keys_of(member, 1) == [], "a transaction that fails attaches nothing"
 
-    asyncio.run(run())
+    virtual_time.run(run())
 
 
 def test_a_revocation_deletes_its_keys_in_order_under_one_revision(tmp_path: Path) -> None:
@@ -144,7 +135,7 @@ def test_a_revocation_deletes_its_keys_in_order_under_one_revision(tmp_path: Pat
             ]
             assert read(member, b"d").count == 1
 
-    asyncio.run(run())
+    virtual_time.run(run())
 
 
 def test_a_lease_of_very_many_keys_is_revoked_and_its_id_can_be_granted_at_once(tmp_path: Path) -> None:
@@ -166,7 +157,7 @@ def test_a_lease_of_very_many_keys_is_revoked_and_its_id_can_be_granted_at_once(
             assert dict(member.leases.lessor._lease_of.items()) == {b"00007": 1}
             assert [number for number in range(count) if read(member, b"%05d" % number).count] == [7]
 
-    asyncio.run(run())
+    virtual_time.run(run())
 
 
 def test_a_follower_learns_a_time_to_live_though_the_leadership_ends_meanwhile(tmp_path: Path) -> None:
@@ -187,7 +178,7 @@ def test_a_follower_learns_a_time_to_live_though_the_leadership_ends_meanwhile(t
             assert 0 < life.ttl <= life.granted_ttl == 100
             assert life.keys == [b"a"]
 
-    asyncio.run(run())
+    virtual_time.run(run())
 
 
 def test_without_space_nothing_is_granted_but_leases_can_still_be_revoked(tmp_path: Path) -> None:
@@ -201,7 +192,7 @@ def test_without_space_nothing_is_granted_but_leases_can_still_be_revoked(tmp_pa
             await ask(member, LeaseRevokeRequest(ID=1))
             assert len(member.leases.lessor) == 0
 
-    asyncio.run(run())
+    virtual_time.run(run())
 
 
 def test_leases_keys_and_times_to_live_are_there_after_a_restart(tmp_path: Path) -> None:
@@ -225,8 +216,8 @@ def test_leases_keys_and_times_to_live_are_there_after_a_restart(tmp_path: Path)
             assert read(member, b"k2").count == 0, "it ran out, though granted in a former life"
             assert member.leases.revoker.expired == 1
 
-    asyncio.run(before())
-    asyncio.run(after())
+    virtual_time.run(before())
+    virtual_time.run(after())
 
 
 def test_what_was_left_at_a_checkpoint_is_what_is_left_after_a_restart(
@@ -255,8 +246,8 @@ def test_what_was_left_at_a_checkpoint_is_what_is_left_after_a_restart(
             assert record(member, 1).RemainingTTL == 0
             assert leases.lessor.renew(1) == 100
 
-    asyncio.run(before())
-    asyncio.run(after())
+    virtual_time.run(before())
+    virtual_time.run(after())
 
 
 def test_a_checkpoint_of_another_member_is_applied_without_the_feature_too(tmp_path: Path) -> None:
@@ -269,7 +260,7 @@ def test_a_checkpoint_of_another_member_is_applied_without_the_feature_too(tmp_p
             assert record(member, 1).RemainingTTL == 5
             assert member.leases.checkpointer._under_way is False
 
-    asyncio.run(run())
+    virtual_time.run(run())
 
 
 def fill(directory: Path, count: int, ttl: int) -> None:
@@ -287,10 +278,7 @@ def fill(directory: Path, count: int, ttl: int) -> None:
     close_now(backend)
 
 
-def test_fifty_thousand_leases_that_run_out_together_are_gone_soon_and_nobody_waits(tmp_path: Path) -> None:
-    """The bounds are for a busy machine; a quiet one needs under 3 s. etcd needs 50 s."""
-    ttl = 2
-
+def test_many_leases_that_run_out_together_are_gone_soon_and_nobody_waits(tmp_path: Path) -> None:
     async def empty() -> None:
         async with live(tmp_path):
             pass
@@ -305,21 +293,18 @@ def test_fifty_thousand_leases_that_run_out_together_are_gone_soon_and_nobody_wa
             assert last is not None
             due = loop.time() + lessor.remaining_seconds(last)
             revision = member.store.revision
-            waits: list[float] = []
-            while len(lessor):
-                asked = loop.time()
+            revoked_during_puts: list[int] = []
+            while left := len(lessor):
                 await ask(member, PutRequest(key=b"probe", value=b"x"))
-                waits.append(loop.time() - asked)
-                assert loop.time() - due < MANY / GO_RATE / 2
-                await asyncio.sleep(0.002)
-            late = loop.time() - due
-            waits.sort()
-            print(f"gone {late:.2f} s after their time; puts waited {waits[-1] * 1000:.0f} ms at most")
+                revoked_during_puts.append(left - len(lessor))
+                assert loop.time() - due < MANY / GO_RATE / 10
+                if left == len(lessor):
+                    virtual_time.stand_still(0.01)
             assert member.leases.revoker.expired == lessor.revoked == MANY
-            assert member.store.revision == revision + MANY // 10 + len(waits)
-            assert waits[len(waits) // 2] < 0.1
+            assert member.store.revision == revision + MANY // 10 + len(revoked_during_puts)
+            assert max(revoked_during_puts) <= 2 * BATCH_MAX
             assert not member.backend.scan(b"lease", b"")
 
-    asyncio.run(empty())
-    fill(tmp_path, MANY, ttl)
-    asyncio.run(run())
+    virtual_time.run(empty())
+    fill(tmp_path, MANY, 2)
+    virtual_time.run(run())

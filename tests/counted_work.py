@@ -1,0 +1,62 @@
+"""Measures work by counting, so that the result is the same on a slow or busy machine."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
+from typing import TypeVar
+
+Result = TypeVar("Result")
+
+
+class Work:
+    """Counts steps, and remembers the most that one of them did.
+
+    `calls` are the function calls of interpreted code. `objects` is by how many the allocated objects grew or
+    shrank, which also shows what compiled code builds or frees.
+    """
+
+    def __init__(self) -> None:
+        self.steps = self.calls = self.objects = 0
+
+    @contextmanager
+    def step(self) -> Iterator[None]:
+        events = 0
+
+        def count(frame: object, event: str, argument: object) -> None:
+            nonlocal events
+            events += 1
+
+        profiler, objects = sys.getprofile(), sys.getallocatedblocks()
+        sys.setprofile(count)
+        try:
+            yield
+        finally:
+            sys.setprofile(profiler)
+            self.steps += 1
+            self.calls = max(self.calls, events // 2)  # a call and its return
+            self.objects = max(self.objects, abs(sys.getallocatedblocks() - objects))
+
+    def run(self, job: Generator[None, None, Result]) -> Result:
+        """Run a job to its end. Each slice is a step."""
+        while True:
+            with self.step():
+                try:
+                    next(job)
+                except StopIteration as stop:
+                    result: Result = stop.value
+                    return result
+
+
+class TickingLoop(asyncio.SelectorEventLoop):
+    """Time passes only when the clock is read, so the machine's speed does not matter."""
+
+    def __init__(self, tick_seconds: float) -> None:
+        super().__init__()
+        self.now, self._tick_seconds = 0.0, tick_seconds
+
+    def time(self) -> float:
+        self.now += self._tick_seconds
+        return self.now
