@@ -252,8 +252,6 @@ def test_ctrl_c_interrupts_a_blocked_call(harness, kind):
     command = [sys.executable, "-c", BLOCKED, f"127.0.0.1:{harness.port}", kind]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     harness.wait("UNARY" if kind == "unary" else "OPEN")
-    begun = time.monotonic()
     process.send_signal(signal.SIGINT)
     output, _ = process.communicate(timeout=10)
     assert output.split() == ["waiting", "interrupted"]
-    assert time.monotonic() - begun < 2

@@ -7,7 +7,7 @@ import pytest
 
 from pyetcd._native import ClientTls, HttpResponse, Limits, Server, Tls, Wake
 from tests.native.scripted_servers import OK, closing_after_each_answer, scripted
-from tests.native.wire_harness import Harness, eventually, listen_tcp, listen_unix, pem, serving
+from tests.native.wire_harness import HOUR, Harness, eventually, listen_tcp, listen_unix, pem, serving
 
 
 @pytest.fixture
@@ -477,19 +477,33 @@ def test_a_silent_peer_is_left_after_the_idle_timeout(harness, said, stream):
         begun = time.monotonic()
         harness.server.dial(target, "GET", "/", [], stream=stream, idle_timeout=0.2)
         assert reason(harness).endswith("i/o timeout")
-        assert 0.15 < time.monotonic() - begun < 1
+        assert time.monotonic() - begun > 0.15
 
 
-def test_a_peer_that_drips_is_alive_but_not_for_ever(harness, peer):
+def test_the_idle_timeout_begins_anew_with_every_byte(harness, peer):
+    calls = long_answers(peer)
+    sent_at = [time.monotonic()]
+    call = harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=0.2)
+    eventually(lambda: calls or harness.events("FAILED"))
+    while len(sent_at) < 15 and not harness.events("FAILED"):
+        sent_at.append(time.monotonic())
+        peer.server.send_many([(calls[0], b".")])
+        time.sleep(0.02)
+    assert reason(harness).endswith("i/o timeout")
+    assert time.monotonic() - sent_at[len(parts_of(harness, call))] > 0.15
+
+
+def test_a_peer_that_drips_is_left_at_the_deadline(harness, peer):
+    def has_failed():
+        peer.server.send_many([(call, b".") for call in calls])
+        return harness.events("FAILED")
+
     calls = long_answers(peer)
     begun = time.monotonic()
-    harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=0.2, timeout=0.6)
-    harness.wait("RESPONSE")
-    while not harness.events("FAILED"):
-        peer.server.send_many([(calls[0], b".")])
-        time.sleep(0.05)
+    harness.server.dial(at(peer), "GET", "/", [], stream=True, idle_timeout=HOUR, timeout=0.2)
+    eventually(has_failed)
     assert reason(harness) == "context deadline exceeded"
-    assert 0.5 < time.monotonic() - begun < 1.5
+    assert time.monotonic() - begun > 0.15
 
 
 def test_a_handshake_has_its_own_timeout(harness):
@@ -531,10 +545,9 @@ def test_a_shutdown_ends_what_was_dialled(peer):
     streaming = harness.server.dial(at(peer), "GET", "/", [], stream=True)
     harness.wait("RESPONSE")
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        waiting = harness.server.dial(f"127.0.0.1:{silent.getsockname()[1]}", "GET", "/", [], tls=identity())
-        begun = time.monotonic()
-        harness.server.shutdown(5)
-        assert time.monotonic() - begun < 1
+        target = f"127.0.0.1:{silent.getsockname()[1]}"
+        waiting = harness.server.dial(target, "GET", "/", [], tls=identity(), connect_timeout=HOUR)
+        harness.shut_down_without_waiting()
     ended = {event.call: event.payload for event in harness.wait("FAILED", 2)}
     assert ended == {streaming: b"context canceled", waiting: b"context canceled"}
     assert peer.wait("CANCEL")[0].call == calls[0]

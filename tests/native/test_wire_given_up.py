@@ -6,11 +6,23 @@ import socket
 import struct
 import time
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
 from pyetcd._native import UNARY
-from tests.native.wire_harness import ACK, DATA, PING, RST_STREAM, Harness, Raw, frame, message, serving
+from tests.native.wire_harness import (
+    ACK,
+    DATA,
+    PING,
+    RST_STREAM,
+    Harness,
+    Raw,
+    eventually,
+    frame,
+    message,
+    serving,
+)
 
 
 @pytest.fixture
@@ -72,10 +84,24 @@ def test_news_behind_what_is_none_any_more_is_told_at_once(harness: Harness, raw
 
 @pytest.mark.parametrize("body", [b"", b"content-length: 2\r\n"])
 def test_a_post_ends_with_its_clients_half(harness: Harness, body: bytes) -> None:
-    client = Raw(harness.port, hello=False)
-    client.send(b"POST /hold HTTP/1.1\r\nhost: h\r\n" + body + b"\r\n" + (b"{}" if body else b""))
-    call = harness.wait("HTTP")[0].call
-    begun = time.monotonic()
-    client.socket.shutdown(socket.SHUT_WR)
-    assert harness.wait("CANCEL")[0].call == call
-    assert time.monotonic() - begun < 1.5  # a page is waited for two seconds
+    """A half-closed GET is waited for. If a POST were too, it could not end before an earlier GET."""
+
+    def half_close(client: Raw, request: bytes) -> int:
+        count = len(harness.events("HTTP"))
+        client.send(request)
+        call = harness.wait("HTTP", count + 1)[-1].call
+        client.socket.shutdown(socket.SHUT_WR)
+        return call
+
+    def cancelled() -> set[int]:
+        return {event.call for event in harness.events("CANCEL")}
+
+    def overtakes_a_get() -> bool:
+        with closing(Raw(harness.port, hello=False)) as one, closing(Raw(harness.port, hello=False)) as two:
+            get = half_close(one, b"GET /hold HTTP/1.1\r\nhost: h\r\n\r\n")
+            time.sleep(0.05)  # or equal waits might end in either order
+            post = half_close(two, b"POST /hold HTTP/1.1\r\nhost: h\r\n" + body + b"\r\n" + (body and b"{}"))
+            eventually(lambda: post in cancelled())
+            return get not in cancelled()
+
+    eventually(overtakes_a_get)

@@ -30,7 +30,7 @@ from tests.native.wire_harness import (
 
 @pytest.fixture
 def harness() -> Iterator[Harness]:
-    with serving(Limits(recv_message_bytes=10_000, keepalive_min_time=0, header_timeout=2.0)) as running:
+    with serving(Limits(recv_message_bytes=10_000, keepalive_min_time=0)) as running:
         yield running
 
 
@@ -131,17 +131,19 @@ def test_a_call_ends_at_its_deadline_though_its_client_says_nothing(harness: Har
     begun = time.monotonic()
     raw.request(1, path, grpc_timeout="300m")
     event = harness.wait("CANCEL")[0]
-    assert 0.25 < time.monotonic() - begun < 5
+    assert time.monotonic() - begun > 0.25
     assert event.call == harness.wait("UNARY" if path.endswith("Hold") else "OPEN")[0].call
     assert raw.status(1) == ("4", "context deadline exceeded")
 
 
 def test_deadlines_are_kept_whatever_their_order(harness: Harness, raw: Raw) -> None:
-    for stream, timeout in ((1, "60S"), (3, "500m"), (5, "200m")):
+    for stream, timeout in ((1, "1H"), (3, "500m"), (5, "200m")):
         raw.request(stream, "/test.Echo/Hold", grpc_timeout=timeout)
-    assert [raw.status(stream)[0] for stream in (5, 3)] == ["4", "4"]
-    assert len(harness.wait("CANCEL", 2)) == 2
-    harness.server.reply_many([(harness.wait("UNARY", 3)[0].call, b"in time")])
+    ends = [raw.until(HEADERS, flags=END_STREAM) for _ in range(2)]
+    statuses = {end.stream: dict(raw.decoder.decode(end.payload))["grpc-status"] for end in ends}
+    assert statuses == {3: "4", 5: "4"}
+    eventually(lambda: len(harness.events("CANCEL")) == len(harness.events("UNARY")) - 1)
+    harness.server.reply_many([(harness.wait("UNARY")[0].call, b"in time")])
     assert raw.until(DATA, 1).payload == message(b"in time")
 
 

@@ -23,6 +23,7 @@ from tests.native.wire_harness import (
     FRAME_SIZE_ERROR,
     GOAWAY,
     HEADERS,
+    HOUR,
     PING,
     PREFACE,
     PRIORITY,
@@ -43,7 +44,13 @@ from tests.native.wire_harness import (
 
 @pytest.fixture(scope="module")
 def harness():
-    with serving(Limits(keepalive_min_time=0, header_timeout=0.4, header_bytes=64 << 10)) as running:
+    with serving(Limits(keepalive_min_time=0, header_timeout=HOUR, header_bytes=64 << 10)) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def impatient():
+    with serving(Limits(keepalive_min_time=0, header_timeout=0.4)) as running:
         yield running
 
 
@@ -258,12 +265,12 @@ def test_any_number_of_cancels_leaves_the_connection_open(harness):
     assert raw.until(DATA, 60_003)
 
 
-def test_dripped_headers_are_cut_off(harness):
-    raw = Raw(harness.port)
-    raw.send(frame(HEADERS, 0, 1, raw.head()))
+def test_dripped_headers_are_cut_off(impatient):
     begun = time.monotonic()
+    raw = Raw(impatient.port)
+    raw.send(frame(HEADERS, 0, 1, raw.head()))
     assert raw.ends()
-    assert 0.2 < time.monotonic() - begun < 3
+    assert time.monotonic() - begun > 0.2
 
 
 @pytest.mark.parametrize(
@@ -271,16 +278,14 @@ def test_dripped_headers_are_cut_off(harness):
     [b"", b"PRI * HT", b"GET / HT", PREFACE],
     ids=["nothing", "half a preface", "half a request", "no settings"],
 )
-def test_a_client_that_does_not_go_on_is_cut_off(harness, said):
-    raw = Raw(harness.port, hello=False)
+def test_a_client_that_does_not_go_on_is_cut_off(impatient, said):
+    raw = Raw(impatient.port, hello=False)
     raw.send(said)
-    begun = time.monotonic()
     assert raw.ends()
-    assert time.monotonic() - begun < 3
 
 
-def test_an_idle_connection_is_not_a_slow_one(harness):
-    raw = Raw(harness.port)
+def test_an_idle_connection_is_not_a_slow_one(impatient):
+    raw = Raw(impatient.port)
     raw.request(1)
     raw.until(DATA, 1)
     time.sleep(0.8)  # twice the header timeout: there is no event to wait for

@@ -12,6 +12,7 @@ from tests.native.wire_harness import (
     END_HEADERS,
     END_STREAM,
     HEADERS,
+    HOUR,
     RST_STREAM,
     Raw,
     eventually,
@@ -24,8 +25,13 @@ EVENT = 512 << 10  # more than one event carries
 
 
 @pytest.fixture
-def harness():
-    limits = Limits(header_timeout=0.3, http_body_bytes=100_000, keepalive_min_time=0)
+def header_timeout():
+    return HOUR
+
+
+@pytest.fixture
+def harness(header_timeout):
+    limits = Limits(header_timeout=header_timeout, http_body_bytes=100_000, keepalive_min_time=0)
     with serving(limits, streamed_paths=["/hold/upload", "/echo"]) as running:
         yield running
 
@@ -220,6 +226,7 @@ def test_the_head_of_a_long_answer_leaves_at_once(harness, raw):
     assert raw.socket.recv(4096).startswith(b"HTTP/1.1 200")
 
 
+@pytest.mark.parametrize("header_timeout", [0.3])
 def test_a_long_answer_outlives_the_header_timeout_and_ends_with_its_client(harness, raw):
     calls = []
 

@@ -7,12 +7,29 @@ import grpc
 import pytest
 
 from pyetcd._native import Limits, Tls
-from tests.native.wire_harness import CERTS, DATA, Raw, eventually, listen_tcp, listen_unix, pem, serving
+from tests.native.wire_harness import (
+    CERTS,
+    DATA,
+    HOUR,
+    Raw,
+    eventually,
+    listen_tcp,
+    listen_unix,
+    pem,
+    serving,
+)
 
 
 @pytest.fixture
-def harness():
-    with serving(Limits(handshake_timeout=0.4, header_timeout=5, keepalive_min_time=0)) as running:
+def handshake_timeout():
+    return HOUR
+
+
+@pytest.fixture
+def harness(handshake_timeout):
+    with serving(
+        Limits(handshake_timeout=handshake_timeout, header_timeout=HOUR, keepalive_min_time=0)
+    ) as running:
         yield running
 
 
@@ -91,12 +108,12 @@ def test_a_unix_socket_may_speak_tls(harness, tmp_path):
     assert secured.recv(4096).endswith(b"GET /u 0")
 
 
+@pytest.mark.parametrize("handshake_timeout", [0.4])
 def test_plaintext_to_a_tls_port_and_stalled_handshakes_are_cut_off(harness):
     port = listen_tcp(harness.server, 0, server_tls())
     for said in (b"", b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00"):
         raw = Raw(port, hello=False)
         raw.send(said)
-        raw.socket.settimeout(3)
         try:
             while raw.socket.recv(4096):
                 pass

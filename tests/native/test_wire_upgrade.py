@@ -7,7 +7,7 @@ import time
 import pytest
 
 from pyetcd._native import Limits, Meta, Tls
-from tests.native.wire_harness import CERTS, Harness, eventually, listen_unix, pem
+from tests.native.wire_harness import CERTS, HOUR, Harness, eventually, listen_unix, pem
 
 HEAD = b"GET /raw HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: raw\r\n\r\n"
 AHEAD_BYTES = 1 << 20  # what the wire reads ahead of Python
@@ -25,8 +25,13 @@ class Upgrading(Harness):
 
 
 @pytest.fixture
-def harness():
-    running = Upgrading(Limits(header_timeout=0.3, keepalive_min_time=0))
+def header_timeout():
+    return HOUR
+
+
+@pytest.fixture
+def harness(header_timeout):
+    running = Upgrading(Limits(header_timeout=header_timeout, keepalive_min_time=0))
     running.listen()
     yield running
     running.close()
@@ -123,6 +128,7 @@ def test_a_client_is_read_no_faster_than_python_deals_with_it(harness):
     connection.close()
 
 
+@pytest.mark.parametrize("header_timeout", [0.3])
 def test_an_open_connection_outlives_the_header_timeout(harness):
     connection, call = upgraded(harness)
     connection.settimeout(0.6)  # twice the timeout of headers

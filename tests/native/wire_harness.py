@@ -41,6 +41,7 @@ from pyetcd.net.listen import Sockets
 from pyetcd.net.urls import parse_url
 
 CERTS = Path(__file__).parent / "certs"
+HOUR = 3600.0  # a timeout that no test outlasts, so finishing proves that nothing waited for it
 METHODS = [
     ("/test.Echo/Say", False),  # answers with its payload
     ("/test.Echo/Hold", False),  # never answers by itself
@@ -181,6 +182,12 @@ class Harness:
                 left = deadline - time.monotonic()
                 assert left > 0, f"only {len(found)} of {count} {kind} events; seen {self.seen[-20:]}"
                 self._news.wait(left)
+
+    def shut_down_without_waiting(self) -> None:
+        """Fail if the server waits for its grace period. No signal ends that wait, hence the thread."""
+        thread = threading.Thread(target=self.server.shutdown, args=(HOUR,), daemon=True)
+        thread.start()
+        eventually(lambda: not thread.is_alive())
 
     def close(self) -> None:
         self.server.shutdown(0.0)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -256,9 +255,10 @@ def test_a_stream_that_is_silent_for_longer_than_the_timeout_of_reads_is_dialled
         timeouts = Timeouts(read_seconds=0.5)
         one = Member(1, parse_url(f"http://127.0.0.1:{free_port()}"), timeouts=timeouts)
         try:
+            began = loop.time()
             one.transport.add_peer(2, [parse_url(f"http://127.0.0.1:{port}")])
             await until(lambda: len(dialled) > 2)
-            assert min(later - sooner for sooner, later in pairwise(dialled)) > 0.4
+            assert all(at - began >= 0.4 * number for number, at in enumerate(dialled))
         finally:
             await one.close()
             for writer in kept:
