@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 import pyetcd
-from pyetcd.client import unread
+from pyetcd.client import codec, unread
 from pyetcd.client.blocking import watch_stream
 from tests.client.client_harness import PATIENCE, only_pyetcd, until
 from tests.go_programs import go_program
@@ -73,8 +73,13 @@ def test_a_rate_limit_that_ends_the_stream_fails_no_watch_and_no_lock(rate_limit
     lock = client.lock(request.node.name, ttl=LONG)
     lock.acquire()
     stream = subscription_of(staying).stream
-    while not client._connection.balancer.current.watch_pause_seconds:
-        client.watch("other").close()
+    until(lambda: len(stream._created) == 2)
+    moving = [*stream._created.values()]
+    stream._unsent.extend([codec.watch_cancellation(1 << 30)] * 1000)  # too many at any speed
+    client.watch("other").close()  # it is sent after those, so the stream ends first
+    assert client._connection.balancer.current.watch_pause_seconds
+    # A request for progress amid the moves would open a second stream, and exceed the limit again.
+    until(lambda: all(each.stream is not stream and each.watch_id is not None for each in moving))
     until_moved(staying, stream)
     with pyetcd.connect(rate_limited.client_url, timeout=PATIENCE) as writer:
         compact_all(writer)
