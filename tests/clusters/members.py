@@ -53,6 +53,10 @@ class Output:
         with self._changed:
             return any(text in line for line in self._lines)
 
+    def count(self, text: str) -> int:
+        with self._changed:
+            return sum(text in line for line in self._lines)
+
     def wait(self, text: str, seconds: float) -> bool:
         """True once a line has `text`; False when the time is over or the process has ended without it."""
         with self._changed:

@@ -31,7 +31,7 @@ def test_a_lease_is_granted_by_one_member_kept_alive_by_others_and_ends_on_all(l
     assert all(member.client.range(b"leased/", b"leased0").count == 3 for member in led.members)
     for member in led.members:
         assert leases(member.client) == set(granted.values())
-    until(lambda: not led.leader().client.range(b"leased/", b"leased0").count, "leases end", 2 * seconds)
+    until(lambda: not led.leader().client.range(b"leased/", b"leased0").count, "leases end")
     for member in led.members:
         for lease in granted.values():
             assert time_to_live(member.client, lease).TTL == -1

@@ -3,8 +3,6 @@ after compactions. The cluster then serves almost nothing."""
 
 from __future__ import annotations
 
-import time
-
 import grpc
 import pytest
 
@@ -22,6 +20,7 @@ from pyetcd.proto.rpc_pb2 import (
 from pyetcd.storage import schema
 from pyetcd.storage.backend import Backend
 from pyetcd.storage.files import OsFiles
+from tests.api.scrape import scrape_url
 from tests.clusters.cluster import Cluster, until
 from tests.clusters.conftest import Start
 from tests.clusters.members import Member
@@ -189,22 +188,38 @@ def compact(member: Member, revision: int) -> None:
     member.client.ask("KV/Compact", CompactionRequest(revision=revision), CompactionResponse)
 
 
+def until_compared(leader: Member, compactions: int, *, ended: bool) -> None:
+    """Wait for a comparison that begins after the leader has finished so many compactions."""
+
+    def is_logged() -> bool:
+        after = "".join(leader.log.read_text().split("finished scheduled compaction")[compactions:])
+        _, begun, rest = after.partition("starting compact hash check")
+        return "finished compaction hash check" in rest if ended else bool(begun)
+
+    until(is_logged, "the leader compares hashes", FOUND_SECONDS)
+
+
+def removed_records(member: Member) -> float:
+    return scrape_url(member.client_url).values["etcd_debugging_mvcc_db_compaction_keys_total"]
+
+
 def test_a_member_that_stood_still_during_a_compaction_holds_the_same(start: Start) -> None:
     """Nothing is left but the history, as of a lock that was given back."""
-    cluster = start([OURS], 3, compact_hash_check_time="500ms")
+    cluster = start([OURS], 3, compact_hash_check_time="100ms")
     leader = cluster.leader()
     compact(leader, leader.client.put(b"lock", b"taken"))
     late = cluster.others(leader)[0]
-    for _ in range(3):
+    until_compared(leader, 1, ended=True)
+    for compactions in (2, 3, 4):
         leader.client.put(b"lock", b"taken")
         revision = delete_all(leader)
         cluster.wait_revision(revision)
         late.freeze()
         compact(leader, revision)
-        time.sleep(1.5)  # the leader's comparison is under way
+        until_compared(leader, compactions, ended=False)
         late.thaw()
         cluster.wait_revision(leader.client.put(b"lock", b"taken"))
-    assert leader.output.wait("finished compaction hash check", FOUND_SECONDS)
+        until_compared(leader, compactions, ended=True)
     assert alarms(leader) == []
 
 
@@ -220,7 +235,8 @@ def test_a_member_that_is_restarted_during_a_compaction_starts(start: Start) -> 
     compact(leader, revision)
     restarted = cluster.others(leader)[0]
     restarted.stop()
-    time.sleep(2.0)  # the others go on with it
+    removed = {member: removed_records(member) for member in cluster.others(restarted)}
+    until(lambda: all(removed_records(m) > before for m, before in removed.items()), "the others go on")
     cluster.restart(restarted)
     assert not restarted.output.has("found different hash values from remote peer")
     cluster.wait_revision(leader.client.put(b"a", b"the cluster goes on"))

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import random
 import signal
-import time
 from collections.abc import Callable
 
 import pytest
@@ -112,9 +111,11 @@ def test_a_follower_that_was_cut_off_does_not_disturb_the_leader_when_it_is_back
     cluster = start(mixture, 3, proxied=True)
     leader, follower = cluster.leader(), cluster.follower()
     term = leader.client.status().raftTerm
+    campaign = "is starting a new election"
+    before = follower.output.count(campaign)
     cluster.isolate(follower, State.STALLED)
     until(lambda: follower.client.status().leader == 0, "the follower knows that it has no leader")
-    time.sleep(1)  # as long as another attempt at an election takes
+    until(lambda: follower.output.count(campaign) >= before + 2, "it tries a second election")
     cluster.heal()
     assert cluster.leader() is leader
     assert leader.client.status().raftTerm == term

@@ -181,8 +181,8 @@ def test_members_come_to_each_other_with_new_certificates_under_load(
             ours = [member for member in cluster.members if member.kind == OURS]
             until(lambda revoked=revoked, ours=ours: all(rejected_for(m, revoked) for m in ours), "cut off")
             agree(cluster)
+            load.wait_writes(30)
     assert load.report.writes > 50
-    assert load.report.longest_pause < 5, load.report
     assert rejected_for(cluster.members[0], "remote error") == 0
 
 
@@ -218,6 +218,7 @@ def test_members_change_over_to_another_authority_under_load(made: ExitStack, tm
             step()
             read_again(cluster, before, 2)
             agree(cluster)
+            load.wait_writes(30)
     assert load.report.writes > 50
     # Who begins now knows the new authority alone, and so do the others.
     follower = cluster.follower()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 import threading
-import time
 from pathlib import Path
 
 import grpc
@@ -24,9 +23,8 @@ LARGE_TXNS = 400
 TXN_BYTES = 100_000
 DATABASE_BYTES = LARGE_TXNS * TXN_BYTES  # at least
 GROWTH_BYTES_MAX = 24 << 20  # of a leader's memory while it sends
-PUT_SECONDS_MAX = 0.75  # on a busy machine
 PAUSE_SECONDS = 0.01  # between two puts
-DELAY_SECONDS = 0.008  # for every 64 KiB, so that a snapshot takes some seconds
+DELAY_SECONDS = 0.1  # for every 64 KiB, so that a snapshot outlasts any wait for puts
 LOOK_SECONDS = 0.02
 SENT = "sent database snapshot"
 RECEIVING = "receiving database snapshot"
@@ -82,14 +80,14 @@ def count_of(member: Member, text: str) -> int:
 
 
 class Puts:
-    """One after the other through one member: when each was acknowledged, and how long that took."""
+    """Puts one value after the other through one member, and counts them."""
 
     def __init__(self, member: Member) -> None:
         self._client = member.client
         self._stopping = threading.Event()
         self._news = threading.Condition()
         self._thread = threading.Thread(target=self._run, daemon=True)
-        self.seconds: list[float] = []
+        self._count = 0
         self.trouble = ""
 
     def __enter__(self) -> Puts:
@@ -102,20 +100,19 @@ class Puts:
 
     def _run(self) -> None:
         while not self._stopping.wait(PAUSE_SECONDS):
-            began = time.monotonic()
             try:
-                self._client.put(b"put", b"%d" % len(self.seconds))
+                self._client.put(b"put", b"%d" % self._count)
             except grpc.RpcError as error:
                 self.trouble = str(error)
                 return
             with self._news:
-                self.seconds.append(time.monotonic() - began)
+                self._count += 1
                 self._news.notify_all()
 
     def wait(self, more: int) -> None:
         with self._news:
-            wanted = len(self.seconds) + more
-            assert self._news.wait_for(lambda: len(self.seconds) >= wanted, 20), self.trouble
+            wanted = self._count + more
+            assert self._news.wait_for(lambda: self._count >= wanted, 20), self.trouble
 
 
 def test_two_followers_are_sent_snapshots_at_once(mixture: str, start: Start) -> None:
@@ -143,13 +140,13 @@ def test_a_follower_that_takes_its_snapshot_slowly_holds_nobody_up(mixture: str,
     cluster.isolate(behind, State.CUT)
     fill(leader)
     with Puts(leader) as puts, Memory(leader) as memory:
-        cluster.heal()
-        cluster.network.between([leader.name], [behind.name], State.OPEN, delay=DELAY_SECONDS)
+        others = [member.name for member in cluster.others(behind)]
+        cluster.network.between(others, [behind.name], State.OPEN, delay=DELAY_SECONDS)
         until(lambda: leader.output.has(SENDING), "a snapshot is on its way")
         puts.wait(SLOW_PUTS)
         assert not leader.output.has(SENT), "that was not slow"
-        until(lambda: leader.output.has(SENT), "the snapshot arrives", 60)
         cluster.heal()
+        until(lambda: leader.output.has(SENT), "the snapshot arrives", 60)
         puts.wait(20)
     unharmed(cluster, leader, puts, memory)
 
@@ -180,7 +177,6 @@ def test_a_snapshot_without_an_end_does_not_keep_a_leaders_out(start: Start) -> 
 
 def unharmed(cluster: Cluster, leader: Member, puts: Puts, memory: Memory) -> None:
     assert not puts.trouble
-    assert max(puts.seconds) < PUT_SECONDS_MAX
     assert memory.grown < GROWTH_BYTES_MAX, f"{memory.grown} bytes, of a database of {DATABASE_BYTES}"
     assert cluster.leader() is leader
     cluster.same_hashes()

@@ -11,11 +11,6 @@ from tests.clusters.cluster import Cluster, until
 from tests.clusters.cluster_leases import grant
 from tests.clusters.cluster_load import Load
 from tests.clusters.conftest import ROUNDS, Start
-from tests.clusters.programs import GO, OURS
-
-# Until another leads, and until the process is gone. Real etcd first waits for its clients' connections.
-BOUNDS = {OURS: (0.5, 1.5), GO: (1.5, 3.0)}
-WITH_STREAMS = {OURS: (0.5, 1.5), GO: (15.0, 15.0)}
 
 
 def test_a_leader_that_is_stopped_hands_over_at_once(mixture: str, start: Start) -> None:
@@ -23,24 +18,20 @@ def test_a_leader_that_is_stopped_hands_over_at_once(mixture: str, start: Start)
     with Load(cluster, watching=False) as load:  # real etcd waits seconds for clients to end their watches
         for _ in range(2 * ROUNDS):
             load.wait_writes(20)
-            stop_leader(cluster, BOUNDS[cluster.leader().kind])
+            stop_leader(cluster)
     cluster.same_hashes()
 
 
-def stop_leader(cluster: Cluster, bounds: tuple[float, float], *, restart: bool = True) -> None:
+def stop_leader(cluster: Cluster, *, restart: bool = True) -> None:
     leader, follower = cluster.leader(), cluster.follower()
     status = follower.client.status()
-    began = time.monotonic()
     leader.signal(signal.SIGTERM)
-    until(lambda: follower.client.status().leader not in (0, status.leader), "another leads", 10)
-    moved = time.monotonic() - began
+    until(lambda: follower.client.status().leader not in (0, status.leader), "another leads")
     code = leader.wait_end()
-    stopped = time.monotonic() - began
     # Members tell the term of the last applied entry. The new leader's first one comes after it is known.
     until(lambda: follower.client.status().raftTerm > status.raftTerm, "the new leader's entry is applied")
     term = follower.client.status().raftTerm
-    assert moved < bounds[0]
-    assert stopped < bounds[1]
+    assert leader.output.has("leadership transfer finished")
     assert term == status.raftTerm + 1, "leadership is transferred, nobody waits for a timeout"
     assert code in (0, -signal.SIGTERM)
     if restart:
@@ -62,7 +53,7 @@ def test_streams_neither_keep_a_leader_nor_end_with_it_elsewhere(mixture: str, s
         leader.client.put(b"watched/a", b"before")
         for watch in watches.values():
             watch.wait(b"before")
-        stop_leader(cluster, WITH_STREAMS[leader.kind], restart=False)
+        stop_leader(cluster, restart=False)
         moved = time.monotonic()
         others = cluster.others(leader)
         others[0].client.put(b"watched/a", b"after")

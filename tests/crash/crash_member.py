@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import time
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -31,7 +30,6 @@ class Refusal:
     code: int
     lines: list[dict[str, object]]
     text: str
-    seconds: float
 
     @property
     def last_word(self) -> dict[str, object]:
@@ -85,23 +83,21 @@ class Crashable(Etcd):
 
     def refused(self, prepare: Prepare | None = None, *values: object) -> Refusal:
         """Make a start that is expected to fail, and return its outcome."""
-        began = time.monotonic()
         self.begin(prepare, *values)
-        return self.ending(began, REFUSAL_SECONDS)
+        return self.ending(REFUSAL_SECONDS)
 
-    def ending(self, began: float, seconds: float) -> Refusal:
+    def ending(self, seconds: float) -> Refusal:
         """Wait for the process to exit by itself."""
         try:
             code = self.process.wait(seconds)
         except subprocess.TimeoutExpired:
             self.end()
             raise AssertionError(f"still there after {seconds} s:\n{self.printed.text()}") from None
-        took = time.monotonic() - began
         self.printed.end()
         text = self.printed.text()
         lines = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
         assert "Traceback" not in text, text
-        return Refusal(code, lines, text, took)
+        return Refusal(code, lines, text)
 
     def call(self, path: str, request: Message, response: type[Message]) -> Message:
         """Make a unary call such as "KV/Range". The timeout is generous, because the machine may be busy."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -154,11 +153,10 @@ def test_where_damage_is_met_by_an_entry_or_in_the_background_the_member_ends_an
     placed.put(b"acknowledged", b"1")
     at = path.read_bytes().index(b"01000 01000")
     flip(path, at)
-    began = time.monotonic()
     with pytest.raises(grpc.RpcError) as caught:
         meet(placed)
     assert caught.value.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
-    ending = placed.ending(began, 10)
+    ending = placed.ending(10)
     named = f"{path}: page {at // PAGE} at offset {at // PAGE * PAGE}: "
     assert ending.code == 1
     assert named in ending.fatal

@@ -116,9 +116,8 @@ def put_until_it_ends(member: Crashable, value: bytes, upto: int = 3000) -> dict
 @contextmanager
 def ended_by_its_disk(member: Crashable, *names: str) -> Iterator[None]:
     """Within, the member meets the end of its disk, and ends with one clear line that names the file."""
-    began = time.monotonic()
     yield
-    ending = member.ending(began, 60)
+    ending = member.ending(60)
     assert ending.code == 1, ending.text
     assert any(reason in ending.fatal for reason in REASONS), ending.fatal
     assert any(str(member.data / name) in ending.fatal for name in names), ending.fatal
@@ -176,7 +175,7 @@ def test_a_disk_that_others_fill_ends_the_member_and_once_they_are_gone_everythi
     if member.printed.wait_ready(READY_SECONDS):
         is_there(member, written)
         member.process.send_signal(signal.SIGTERM)
-    assert member.ending(time.monotonic(), 20).code in (1, -signal.SIGTERM)
+    assert member.ending(20).code in (1, -signal.SIGTERM)
     ballast.unlink()
     member.start(small_segments, 1 << 20)
     is_there(member, written)

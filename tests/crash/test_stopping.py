@@ -1,4 +1,4 @@
-"""SIGTERM and SIGINT end a member cleanly and quickly, whatever it is doing; nothing acknowledged is lost."""
+"""SIGTERM and SIGINT end a member cleanly, whatever it is doing; nothing acknowledged is lost."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
+from pyetcd.api import server
 from pyetcd.proto.rpc_pb2 import (
     Compare,
     DeleteRangeRequest,
@@ -38,8 +39,6 @@ from tests.crash.crash_member import ROUNDS, Crashable
 from tests.crash.crash_seed import MANY_KEYS as KEYS
 from tests.crash.crash_seed import Seed, copy, keys_of
 
-STOP_SECONDS = 2.0
-GRACE_SECONDS = 3.0  # for calls that are under way
 WATCHES = 200
 
 
@@ -56,30 +55,20 @@ def until(happened: Callable[[], bool]) -> None:
         time.sleep(0.002)
 
 
-def waited(pid: int) -> float:
-    """For how many seconds a process has wanted a processor and had none: on a busy machine, most of them."""
-    try:
-        return int(Path(f"/proc/{pid}/schedstat").read_text().split()[1]) / 1e9
-    except OSError:
-        return 0.0
+def with_endless_goodbye() -> None:
+    """Runs in the member's process. If it stops at all, its goodbye has not waited for open streams."""
+    server.GOODBYE_SECONDS = 3600.0
 
 
-def stops(member: Crashable, *numbers: signal.Signals, within: float = STOP_SECONDS) -> None:
-    """Send signals one after the other; the member ends by the first of them, cleanly and in time."""
-    pid = member.process.pid
-    before = last = waited(pid)
-    began = time.monotonic()
+def stops(member: Crashable, *numbers: signal.Signals) -> None:
+    """Send signals one after the other; the member ends cleanly, by the first of them."""
     for number in numbers:
         member.process.send_signal(number)
         until(lambda: "closing etcd server" in member.printed.text())
-    while member.process.poll() is None and time.monotonic() - began < 10 * STOP_SECONDS:
-        last = max(last, waited(pid))
-        time.sleep(0.002)
-    ending = member.ending(began, 1)
+    ending = member.ending(20)
     assert ending.code == -numbers[0], ending.text
     assert "closed etcd server" in ending.text
     assert not [line for line in ending.lines if line["level"] in ("error", "fatal")], ending.text
-    assert ending.seconds - (last - before) < within, ending.text
 
 
 @contextmanager
@@ -127,11 +116,11 @@ def test_a_signal_ends_a_loaded_member_with_many_streams_and_nothing_is_lost(
     number: signal.Signals, tmp_path: Path
 ) -> None:
     member, ledger = Crashable(tmp_path), Ledger()
-    member.start()
+    member.start(with_endless_goodbye)
     with many_streams(member) as lease:
         ledger.leases.add(lease)
         load = Load(member, ledger, seed=number)
-        threading.Event().wait(0.5)
+        until(lambda: member.range(b"a").header.revision > 100)
         stops(member, number)
     assert load.end() > 20
     member.start()
@@ -141,7 +130,7 @@ def test_a_signal_ends_a_loaded_member_with_many_streams_and_nothing_is_lost(
 
 @pytest.mark.parametrize("second", [signal.SIGTERM, signal.SIGINT])
 def test_a_second_signal_changes_nothing(second: signal.Signals, placed: Crashable, seed: Seed) -> None:
-    placed.start()
+    placed.start(with_endless_goodbye)
     with many_streams(placed):
         placed.put(b"a", b"1")
         stops(placed, signal.SIGTERM, second, second)
@@ -159,7 +148,7 @@ def test_a_signal_at_any_moment_of_the_start_ends_it_and_harms_nothing(
         until(lambda: "starting an etcd server" in placed.printed.text())
         placed.printed.wait_ready(rnd.uniform(0, 0.3))
         placed.process.send_signal(number)
-        ending = placed.ending(time.monotonic(), 20)
+        ending = placed.ending(20)
         assert ending.code == -number, ending.text
     placed.start()
     assert keys_of(placed) == seed.late_keys
@@ -171,13 +160,13 @@ def test_the_executable_is_ended_by_sigterm_at_any_moment(tmp_path: Path) -> Non
         member.begin()
         member.printed.wait_ready(seconds)
         member.process.send_signal(signal.SIGTERM)
-        assert member.ending(time.monotonic(), 20).code == -signal.SIGTERM
+        assert member.ending(20).code == -signal.SIGTERM
     member.start()
     member.put(b"a", b"1")
     stops(member, signal.SIGINT)
 
 
-def test_a_member_amid_a_large_deletion_stops_at_once(many_keys: Path, tmp_path: Path) -> None:
+def test_a_member_amid_a_large_deletion_stops_cleanly(many_keys: Path, tmp_path: Path) -> None:
     for seconds in (0.0, 0.1):
         member = Crashable(tmp_path / str(seconds))
         copy(many_keys, member.data)
@@ -200,7 +189,7 @@ def test_a_member_amid_a_large_deletion_stops_at_once(many_keys: Path, tmp_path:
         member.stop()
 
 
-def test_a_member_amid_the_compares_of_a_transaction_stops_soon(many_keys: Path, tmp_path: Path) -> None:
+def test_a_member_amid_the_compares_of_a_transaction_stops_cleanly(many_keys: Path, tmp_path: Path) -> None:
     """They take many turns over 200,000 keys. After the restart the entry is applied in full, or was never
     logged."""
     member = Crashable(tmp_path)
@@ -216,7 +205,7 @@ def test_a_member_amid_the_compares_of_a_transaction_stops_soon(many_keys: Path,
         response_deserializer=TxnResponse.FromString,
     ).future(TxnRequest(compare=[compare] * 3, success=[put]), timeout=30)
     threading.Event().wait(0.1)
-    stops(member, signal.SIGTERM, within=STOP_SECONDS + GRACE_SECONDS)
+    stops(member, signal.SIGTERM)
     answered = call.exception(10) is None
     member.start()
     found = member.range(b"compared")

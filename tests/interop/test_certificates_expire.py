@@ -14,7 +14,7 @@ from pyetcd.doctor.scrapes import scrape
 from pyetcd.net.dialing import Tls
 from pyetcd.net.endpoints import Target
 from tests.interop.authority import Authority
-from tests.interop.test_certificates_change import within
+from tests.interop.test_certificates_change import until
 from tests.interop.tls_servers import TlsServer, ask, connected, context
 
 HOSTS = ["127.0.0.1", "localhost"]
@@ -92,7 +92,7 @@ def test_a_member_announces_its_own_certificates_and_those_of_its_connections(tm
         titles, row = (line.split() for line in shown.splitlines()[7:9])
         assert (titles[-1], row[-1]) == ("CERT", "9d")
 
-        within(PATIENCE_SECONDS, lambda: len(warned()) >= 4)
+        until(lambda: len(warned()) >= 4)
         assert warned() == [
             ("cert-file", ["CN=server"]),
             ("clients", ["worker"]),
@@ -103,9 +103,9 @@ def test_a_member_announces_its_own_certificates_and_those_of_its_connections(tm
         old = end_of(cert)
         renewed, renewed_key = clients.issue("server", HOSTS, file="renewed", days=(-1, 80))
         renewed.replace(cert)
-        within(PATIENCE_SECONDS, lambda: "failed to create peer certificate" in server.printed.text())
+        until(lambda: "failed to create peer certificate" in server.printed.text())
         assert ends()["cert-file"] == old, "without its key, the new certificate is not in use"
         renewed_key.replace(key)
         Authority(tmp_path / "next", "ca", days=400).ca.replace(peers.ca)
         expected = {of: end_of(path) for of, path in files.items()}
-        within(PATIENCE_SECONDS, lambda: ends() == expected)
+        until(lambda: ends() == expected)

@@ -56,10 +56,11 @@ def generated(
     made.close()
 
 
-def run(etcdctl: Path, *arguments: object) -> tuple[int, str]:
+def run(etcdctl: Path, *arguments: object, timeout: str = "1h") -> tuple[int, str]:
+    """A command that is refused tries until its `timeout`."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCDCTL_")}
     done = subprocess.run(
-        [str(etcdctl), "--command-timeout=2s", "--dial-timeout=2s", *map(str, arguments)],
+        [str(etcdctl), f"--command-timeout={timeout}", f"--dial-timeout={timeout}", *map(str, arguments)],
         env={**environment, "ETCDCTL_API": "3"},
         capture_output=True,
         text=True,
@@ -82,7 +83,7 @@ def test_with_authority_certificate_and_key_it_is_let_in_and_else_it_is_not(
     assert run(etcdctl, secured, "--insecure-skip-tls-verify", *own, *put) == (0, "OK\n")
     assert run(etcdctl, bare, "--insecure-transport=false", ca, *own, *put) == (0, "OK\n")
     for wrong in ([secured, ca], [secured, foreign, *own], [bare], [secured, *own]):
-        code, printed = run(etcdctl, *wrong, *put)
+        code, printed = run(etcdctl, *wrong, *put, timeout="1s")
         assert code != 0
         assert printed == ""
 
@@ -97,7 +98,7 @@ def test_a_certificate_the_member_made_may_be_named_as_its_authority(
     assert run(etcdctl, where, f"--cacert={made}", "put", "k", "v") == (0, "OK\n")
     trusting = ["--insecure-transport=false", "--insecure-skip-tls-verify"]
     assert run(etcdctl, where, *trusting, "put", "k", "v") == (0, "OK\n")
-    assert run(etcdctl, where, "put", "k", "v")[0] != 0
+    assert run(etcdctl, where, "put", "k", "v", timeout="1s")[0] != 0
 
 
 @pytest.mark.timeout(900)
@@ -117,7 +118,7 @@ def test_top_sees_all_with_certificates_and_says_what_it_lacks_without(
         rates = printed.splitlines()[1]
         assert rates.endswith(" reads/s")
         assert " - " not in rates, "the metrics are read with the same certificates"
-    code, printed = run(OURS, f"--endpoints={server.client_url}", *once)
+    code, printed = run(OURS, f"--endpoints={server.client_url}", *once, timeout="2s")
     assert code == 1
     assert "0 of 1 endpoints answer" in printed
     assert "no status: " in printed

@@ -126,10 +126,10 @@ def test_a_lease_without_an_id_gets_a_positive_one_of_its_own(etcd: Etcd) -> Non
 
 
 def test_a_lease_that_is_kept_alive_keeps_its_keys_and_one_that_is_not_loses_them(etcd: Etcd) -> None:
+    granted = time.monotonic()
     kept, left = grant(etcd, MIN_TTL), grant(etcd, MIN_TTL)
     put(etcd, b"kept", kept.ID)
     put(etcd, b"left", left.ID)
-    granted = time.monotonic()
     stream = KeepAlive(etcd)
 
     def is_gone() -> bool:
@@ -169,13 +169,14 @@ def test_a_watcher_sees_the_keys_of_a_lease_go_under_one_revision(etcd: Etcd) ->
 
 
 def test_a_time_to_live_lists_many_keys_in_slices_and_leaves_out_deleted_ones(etcd: Etcd) -> None:
+    granted = time.monotonic()
     lease = grant(etcd, 600).ID
     for start in range(0, 2500, 100):
         puts = [PutRequest(key=b"many-%04d" % number, lease=lease) for number in range(start, start + 100)]
         etcd.call("KV/Txn", TxnRequest(success=[RequestOp(request_put=each) for each in puts]), TxnResponse)
     found = time_to_live(etcd, lease, keys=True)
     assert sorted(found.keys) == [b"many-%04d" % number for number in range(2500)]
-    assert 590 <= found.TTL < 600
+    assert 599 - (time.monotonic() - granted) <= found.TTL < 600
     assert found.grantedTTL == 600
     assert not time_to_live(etcd, lease).keys
     for start in range(0, 2500, 500):  # asked while the keys leave: all of them or none
@@ -198,15 +199,14 @@ def test_what_was_granted_survives_kill_9_and_lives_its_time_anew(etcd: Etcd) ->
     put(etcd, b"long", long.ID)
     put(etcd, b"short", short.ID)
     before = etcd.hash()
+    killed = time.monotonic()
     etcd.restart(signal.SIGKILL)
-    restarted = time.monotonic()
     found = time_to_live(etcd, long.ID, keys=True)
     assert list(found.keys) == [b"long"]
-    assert 90 <= found.TTL <= 100 + ELECTION_SECONDS
-    if etcd.range(b"short").kvs:
-        assert etcd.hash() == before
-        until(lambda: not etcd.range(b"short").kvs)
-    assert time.monotonic() - restarted < MIN_TTL + ELECTION_SECONDS + 5
+    assert 99 - (time.monotonic() - killed) <= found.TTL <= 100 + ELECTION_SECONDS
+    assert time_to_live(etcd, short.ID).TTL <= MIN_TTL + ELECTION_SECONDS
+    assert etcd.hash() == before or not etcd.range(b"short").kvs
+    until(lambda: not etcd.range(b"short").kvs)
     assert leases(etcd) == [long.ID]
 
 

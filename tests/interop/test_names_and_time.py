@@ -1,61 +1,70 @@
-"""The duration of a failed login does not reveal whether the user exists.
-
-The test alternates known and unknown names and compares their median times, on a server whose hashes take
-milliseconds. Without a decoy hash, an unknown name would fail in a fraction of that. Noise may spoil a round,
-so there are several.
-"""
+"""A login takes as long as the hashes that it compares, so these tests record the costs of those."""
 
 from __future__ import annotations
 
-import statistics
-import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import grpc
 import pytest
 
-from pyetcd.proto.rpc_pb2 import AuthenticateRequest
-from tests.interop.servers import Etcd
-from tests.interop.test_same_auth import with_root
+from pyetcd.auth import passwords
+from pyetcd.proto.rpc_pb2 import AuthUserChangePasswordRequest
+from tests.crash.crash_member import Crashable
+from tests.interop.test_request_limits import SECONDS, authenticate, locked
 
-COST = 9  # about 25 ms
-LOGINS = 15
-ROUNDS = 4
-APART_MAX = 1.3
+COST = 5
 
 
-def login_seconds(etcd: Etcd, name: str) -> float:
-    login = etcd.channel.unary_unary("/etcdserverpb.Auth/Authenticate")
-    began = time.perf_counter()
-    with pytest.raises(grpc.RpcError, match="invalid user ID or password"):
-        login(AuthenticateRequest(name=name, password="wrong").SerializeToString(), timeout=10)
-    return time.perf_counter() - began
+def record_costs(file: Path) -> None:
+    """Runs in the member's process."""
+    matches = passwords.matches
+
+    def recording(password: bytes, stored: bytes) -> bool:
+        with file.open("a") as costs:
+            print(passwords.cost_of(stored), file=costs)
+        return matches(password, stored)
+
+    passwords.matches = recording
 
 
-def apart(etcd: Etcd) -> float:
-    """By which factor the median times of a name that is there and one that is not differ."""
-    times: dict[str, list[float]] = {"root": [], "nobody": []}
-    for _ in range(LOGINS):
-        for name, taken in times.items():
-            taken.append(login_seconds(etcd, name))
-    medians = sorted(statistics.median(taken) for taken in times.values())
-    return medians[1] / medians[0]
+@pytest.fixture
+def etcd(tmp_path: Path) -> Iterator[Crashable]:
+    member = Crashable(tmp_path, bcrypt_cost=COST, password_cache_ttl="1h")
+    member.start(record_costs, tmp_path / "costs")
+    yield member
+    member.stop()
+
+
+def login(etcd: Crashable, name: str, password: str) -> tuple[bool, list[int]]:
+    """Return whether it succeeds, and the costs of the hashes that it has compared."""
+    costs = etcd.directory / "costs"
+    costs.write_text("")
+    try:
+        token = authenticate(etcd, name, password)
+    except grpc.RpcError as error:
+        if "invalid user ID or password" not in error.details():
+            raise
+        token = ""
+    return bool(token), [int(cost) for cost in costs.read_text().split()]
 
 
 @pytest.mark.parametrize("later_cost", [COST, 4])
-def test_a_name_that_is_not_there_takes_as_long_as_one_that_is(tmp_path: Path, later_cost: int) -> None:
-    """`later_cost`: at which hashes are made when it is asked, which need not be that of root's."""
-    etcd = Etcd(tmp_path, bcrypt_cost=COST)
-    try:
-        with_root(etcd)
-        if later_cost != COST:
-            etcd.flags["bcrypt-cost"] = str(later_cost)
-            etcd.restart()
-        first = login_seconds(etcd, "nobody"), login_seconds(etcd, "root")
-        assert min(first) > 0.002, "hashes are compared at all"
-        found = []
-        while not found or (found[-1] > APART_MAX and len(found) < ROUNDS):
-            found.append(apart(etcd))
-        assert found[-1] <= APART_MAX, found
-    finally:
-        etcd.close()
+def test_a_name_that_is_not_there_takes_as_long_as_one_that_is(etcd: Crashable, later_cost: int) -> None:
+    """New hashes are made at `later_cost`, which need not be the cost of root's."""
+    locked(etcd, "root")
+    etcd.stop()
+    etcd.flags["bcrypt-cost"] = str(later_cost)
+    etcd.start(record_costs, etcd.directory / "costs")
+    assert login(etcd, "nobody", "wrong") == login(etcd, "root", "wrong") == (False, [COST])
+
+
+def test_a_remembered_password_saves_the_comparison_until_users_change(etcd: Crashable) -> None:
+    token = locked(etcd, "root", "a")["root"]
+    assert login(etcd, "a", "p") == (True, [])
+    assert login(etcd, "a", "q") == (False, [COST])
+    change = AuthUserChangePasswordRequest(name="a", password="q")
+    method = etcd.channel.unary_unary("/etcdserverpb.Auth/UserChangePassword")
+    method(change.SerializeToString(), metadata=(("token", token),), timeout=SECONDS)
+    assert login(etcd, "a", "p") == (False, [COST])
+    assert login(etcd, "a", "q") == (True, [COST])

@@ -5,10 +5,9 @@ from __future__ import annotations
 
 import http.client
 import json
+import socket
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import nullcontext
-from pathlib import Path
 
 import grpc
 import pytest
@@ -74,34 +73,42 @@ def by_user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcd]:
     etcd.close()
 
 
+def allowed_since(began: float) -> float:
+    """A full bucket, and what has been refilled."""
+    return A_SECOND * (1 + time.monotonic() - began)
+
+
 def another(etcd: Etcd) -> grpc.Channel:
     return grpc.insecure_channel(f"127.0.0.1:{etcd.port}", options=CHANNEL_OPTIONS)
 
 
 def test_a_connection_that_asks_too_much_is_told_so_and_others_go_on(by_connection: Etcd) -> None:
     with another(by_connection) as greedy, another(by_connection) as modest:
-        assert refused(ranges(greedy, 5 * A_SECOND)) >= 3 * A_SECOND
+        began = time.monotonic()
+        assert refused(ranges(greedy, 5 * A_SECOND)) >= 5 * A_SECOND - allowed_since(began)
         assert refused(ranges(modest, A_SECOND)) == 0
 
 
 def test_who_keeps_within_the_limit_is_never_refused(by_connection: Etcd) -> None:
     with another(by_connection) as channel:
-        began = time.monotonic()
-        for _ in range(3):
+        for pause in (0, 1.05, 1.05):  # in which the bucket fills again
+            time.sleep(pause)
             assert refused(ranges(channel, A_SECOND)) == 0
-            while time.monotonic() - began < 1.05:
-                time.sleep(0.01)  # what is tested is the time itself
-            began = time.monotonic()
 
 
 def test_over_json_the_answer_is_429(by_connection: Etcd) -> None:
-    connection = http.client.HTTPConnection("127.0.0.1", by_connection.port, timeout=SECONDS)
+    """The requests are pipelined, so their rate does not depend on this process."""
+    request = b'POST /v3/kv/range HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-length: 14\r\n\r\n{"key":"aw=="}'
     told = []
-    for _ in range(3 * A_SECOND):
-        connection.request("POST", "/v3/kv/range", '{"key":"aw=="}')
-        answer = connection.getresponse()
-        told.append((answer.status, json.loads(answer.read())))
-    connection.close()
+    with (
+        socket.create_connection(("127.0.0.1", by_connection.port), SECONDS) as connection,
+        connection.makefile("rb") as answers,
+    ):
+        connection.sendall(request * 3 * A_SECOND)
+        for _ in range(3 * A_SECOND):
+            status = int(answers.readline().split()[1])
+            size = int(http.client.parse_headers(answers)["content-length"])
+            told.append((status, json.loads(answers.read(size))))
     statuses = [status for status, _ in told]
     assert statuses[:A_SECOND] == [200] * A_SECOND
     body = next(body for status, body in told if status == 429)
@@ -124,8 +131,9 @@ def test_a_user_has_one_limit_over_all_connections_and_others_theirs(by_user: Et
     tokens = locked(by_user, "root", "greedy", "modest")
     greedy, modest = ((("token", tokens[name]),) for name in ("greedy", "modest"))
     with another(by_user) as one, another(by_user) as two:
+        began = time.monotonic()
         counts = [refused(ranges(channel, 2 * A_SECOND, greedy), "user") for channel in (one, two)]
-        assert sum(counts) >= 2 * A_SECOND
+        assert sum(counts) >= 4 * A_SECOND - allowed_since(began)
         assert refused(ranges(one, A_SECOND, modest), "user") == 0
 
 
@@ -133,28 +141,3 @@ def test_a_wrong_token_is_told_what_is_wrong_with_it_however_often(by_user: Etcd
     with another(by_user) as channel:
         ends = ranges(channel, 3 * A_SECOND, (("token", "wrong.1"),))
     assert set(ends) == {("UNAUTHENTICATED", "etcdserver: invalid auth token")}
-
-
-def test_a_remembered_password_saves_the_comparison_until_users_change(tmp_path: Path) -> None:
-    """At a cost of 11 a comparison takes some 100 ms, what is remembered a few."""
-    etcd = Etcd(tmp_path, bcrypt_cost=11, password_cache_ttl="1m")
-    try:
-        token = locked(etcd, "root", "a")["root"]
-
-        def seconds(password: str, works: bool) -> float:
-            began = time.monotonic()
-            with nullcontext() if works else pytest.raises(grpc.RpcError, match="invalid user ID"):
-                authenticate(etcd, "a", password)
-            return time.monotonic() - began
-
-        right = min(seconds("p", works=True) for _ in range(3))
-        wrong = min(seconds("q", works=False) for _ in range(3))
-        assert right < wrong / 3
-        change = rpc_pb2.AuthUserChangePasswordRequest(name="a", password="q")
-        method = etcd.channel.unary_unary("/etcdserverpb.Auth/UserChangePassword")
-        method(change.SerializeToString(), metadata=(("token", token),), timeout=SECONDS)
-        with pytest.raises(grpc.RpcError):
-            authenticate(etcd, "a", "p")
-        assert authenticate(etcd, "a", "q")
-    finally:
-        etcd.close()

@@ -1,47 +1,58 @@
-"""Downgrade requests get the same responses as from real etcd. The cluster version is re-evaluated every five
-seconds, so all requests are sent right after the servers start."""
+"""Downgrade requests get the same responses as from real etcd.
+
+Each server re-evaluates its versions on its own timer, so they are compared only where both have settled.
+"""
 
 from __future__ import annotations
 
 import json
-import random
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from contextlib import closing
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from pyetcd.proto.rpc_pb2 import DowngradeRequest, StatusRequest, StatusResponse
+from tests.clusters.cluster import until
 from tests.interop.servers import Server
 from tests.interop.twins import Twins
 
 VALIDATE, ENABLE, CANCEL = DowngradeRequest.VALIDATE, DowngradeRequest.ENABLE, DowngradeRequest.CANCEL
-TARGETS = ("3.6", "3.6.0", "3.6.7", "3.6.0-rc.1", "3.5", "3.7", "3.8", "2.6", "", "3", "odd", "3.6.x")
-REQUESTS = 150
-INTERVAL_SECONDS = 5.0
+UNKNOWN_ACTION = 7
+VALID = ("3.6", "3.6.0", "3.6.7", "3.6.0-rc.1")
+TARGETS = (*VALID, "3.5", "3.7", "3.8", "2.6", "", "3", "odd", "3.6.x")
 
 
-@pytest.fixture
-def twins(goetcd: Path, tmp_path: Path) -> Iterator[Twins]:
-    both = Twins(goetcd, tmp_path)
-    both.begin("downgrades")
-    both.restart()
-    yield both
-    both.close()
+@pytest.fixture(scope="module")
+def twins(goetcd: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Twins]:
+    with closing(Twins(goetcd, tmp_path_factory.mktemp("downgrades"))) as both:
+        settle(both, "3.7.0")
+        yield both
 
 
-@pytest.mark.alone
-def test_random_requests_get_the_same_answers(twins: Twins) -> None:
-    chance = random.Random(5)
-    began = time.monotonic()
-    for _ in range(REQUESTS):
-        action = chance.choice((VALIDATE, VALIDATE, ENABLE, CANCEL, 7))
-        twins.ask(DowngradeRequest(action=action, version=chance.choice(TARGETS)))  # type: ignore[arg-type]
-        twins.same("Status", *(downgrade_told_by(server) for server in (twins.ours, twins.theirs)))
-    twins.ask(DowngradeRequest(action=CANCEL))
-    assert time.monotonic() - began < INTERVAL_SECONDS - 2, "versions may have been looked at meanwhile"
+def settle(twins: Twins, version: str) -> None:
+    servers = twins.ours, twins.theirs
+    until(lambda: all(downgrade_told_by(each)[2] == version for each in servers), f"storage of {version}")
+
+
+def test_requests_get_the_same_answers_before_and_during_a_downgrade(goetcd: Path, tmp_path: Path) -> None:
+    def ask(action: int, version: str) -> None:
+        twins.ask(DowngradeRequest(action=action, version=version))  # type: ignore[arg-type]
+        twins.same("Status", *(downgrade_told_by(server)[:2] for server in (twins.ours, twins.theirs)))
+
+    with closing(Twins(goetcd, tmp_path)) as twins:
+        settle(twins, "3.7.0")
+        for action, version in product((VALIDATE, ENABLE, CANCEL, UNKNOWN_ACTION), TARGETS):
+            if action != ENABLE or version not in VALID:
+                ask(action, version)
+        ask(ENABLE, "3.6.7")
+        settle(twins, "3.6.0")
+        for action, version in product((VALIDATE, ENABLE, UNKNOWN_ACTION), TARGETS):
+            ask(action, version)
+        ask(CANCEL, "")
 
 
 @pytest.mark.parametrize(

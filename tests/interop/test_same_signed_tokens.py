@@ -155,6 +155,7 @@ def reasons(text: str) -> list[str]:
 def test_either_takes_the_tokens_of_the_other_and_its_own(files: Files, start: Start, method: str) -> None:
     twins = start(files.signing(method))
     lock(twins)
+    began = int(time.time())
     twins.authenticate("root", "root")
     twins.authenticate("low", "low")
     for name in ("root", "low"):
@@ -164,8 +165,7 @@ def test_either_takes_the_tokens_of_the_other_and_its_own(files: Files, start: S
         ]
         ends = [claim.pop("exp") for claim in claims]
         assert claims[0] == claims[1] == {"username": name, "revision": AUTH_REVISION}
-        assert abs(ends[0] - ends[1]) <= 1
-        assert abs(ends[0] - time.time() - 300) < 30
+        assert all(began <= end - 300 <= time.time() for end in ends)
         for token in tokens:
             told = twins.ask_as(token, PutRequest(key=b"own", value=b"v"))
             assert told is not None
@@ -285,17 +285,20 @@ def test_who_only_verifies_hands_out_none_and_takes_those_of_others(files: Files
 
 
 def test_tokens_end_with_their_time_and_with_a_change_of_users(files: Files, start: Start) -> None:
-    twins = start(files.signing("RS256", ",ttl=3s"))
+    twins = start(files.signing("RS256", ",ttl=1s"))
     lock(twins)
     twins.authenticate("low", "low")
-    assert twins.ask_as("low", RangeRequest(key=b"own")) is not None
     # The two tokens may end a second apart, so the answers are compared only once both have.
     ends = [jwt.decode(token, options={"verify_signature": False})["exp"] for token in twins.tokens["low"]]
-    assert max(ends) <= time.time() + 3
-    time.sleep(max(ends) + 1 - time.time())
+    assert max(ends) <= time.time() + 1
+    time.sleep(max(0, max(ends) + 1 - time.time()))
     assert twins.ask_as("low", RangeRequest(key=b"own")) is None, "the token does not end"
+    for server in (twins.ours, twins.theirs):
+        server.flags["auth-token"] = server.flags["auth-token"].replace("ttl=1s", "ttl=1h")
+    twins.restart()
     for name in ("root", "low"):
         twins.authenticate(name, name)
+    assert twins.ask_as("low", RangeRequest(key=b"own")) is not None
     assert twins.ask_as("root", AuthUserAddRequest(name="new", password="new")) is not None
     assert twins.ask_as("low", RangeRequest(key=b"own")) is None, "its revision is old"
     twins.authenticate("root", "root")
