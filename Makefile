@@ -141,6 +141,7 @@ bench: setup  ## compare speed and memory with Go etcd, and write bench/results 
 	$(if $(ARGS),,$(PY) -m bench.per_core)
 	$(if $(ARGS),,$(PY) -m bench.large_values)
 	$(if $(ARGS),,$(PY) -m bench.clients)
+	$(if $(ARGS),,$(PY) -m bench.stalls)
 	$(if $(ARGS),,$(MAKE) bench-tarball)
 
 bench-tarball: setup tarball  ## compare the tarball with the checkout and Go etcd; also part of `make bench`

@@ -134,7 +134,9 @@ def build(group: Group) -> None:
         def build_extension(self, ext: Any) -> None:
             flags = [*ext.extra_compile_args, *C_FLAGS]
             tools = repr((sys.version, mypy_version, self.compiler.compiler_so, flags)).encode()
-            headers = b"".join(path.read_bytes() for path in sorted(group.build.glob("__native*.h")))
+            folder = group.build.joinpath(*group.name.split(".")[:-1])  # where mypyc puts the headers
+            headers = b"".join(path.read_bytes() for path in sorted(folder.glob("__native*.h")))
+            ext.include_dirs = [*ext.include_dirs, str(folder)]
 
             def compiled(source: str) -> str:
                 (made,) = self.compiler.object_filenames([source], output_dir=self.build_temp)

@@ -131,7 +131,7 @@ def test_repeated_flags_and_items_add_up() -> None:
         ('"/a/"=1KB "/b/"=2KB', "by commas"),
         ('"/a/=1KB,/b/=2KB"', "quote only the prefix"),
         ("/a/*=1KB", re.escape('write "/a/*"=SIZE')),
-        ("/a/*/b/=1KB", "no pattern"),
+        ("/a/*/b/=1KB", "prefixes are literal"),
         ("'/a/'=1KB", "stray quote"),
         ("\u201c/a/\u201d=1KB", "stray quote"),
         ("/a/==1KB", "stray"),
