@@ -54,6 +54,7 @@ clean:  ## remove what was built (never data directories)
 test: $(if $(ARGS),current)  ## run the quick tests, which need only what `make run` needs; ARGS=tests/mvcc runs any others
 	@scripts/setup --quick-tests
 	@$(PY) scripts/compile.py --remove-stale
+	@$(BYTECODE)
 	@WAIVE="mypyc $(WAIVE)" $(PYTEST) $(or $(ARGS),@tests/quick.txt)
 
 test-all: simulator  ## run all tests on the full-speed build, also beside Go etcd; WAIVE="go chromium" excuses what you lack

@@ -59,7 +59,7 @@ def test_a_line_is_compact_json_with_zaps_keys_in_order(memory: Memory) -> None:
     assert level == logs.INFO
     assert re.fullmatch(
         rb'\{"level":"info","ts":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}(Z|[+-]\d{4})",'
-        rb'"caller":"tests/logs/test_logs.py:\d+","msg":"ready","size":1,"name":"a"\}\n',
+        rb'"caller":"logs/test_logs.py:\d+","msg":"ready","size":1,"name":"a"\}\n',
         line,
     )
 
